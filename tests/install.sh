@@ -48,7 +48,7 @@ try_deb() {
 try_embed() {
     cargo new --quiet --name embedder embed
     cd embed
-    awk '/^### /{ours = /Embed it/} /^```/{code = ours && /rust/; next} code' "$repository/README.md" >src/main.rs
+    awk '/^### /{ours = /Embed a cluster/} /^```/{code = ours && /rust/; next} code' "$repository/README.md" >src/main.rs
     cargo add --quiet --path "$repository" --no-default-features raftyard
     cp "$repository/Cargo.lock" .
     cargo run --profile "$profile" "${flags[@]}" -- new
