@@ -19,10 +19,10 @@ use crate::sides::children::Process;
 /// Threads that all clients share. On the machine for planning the servers need the other cores.
 const THREADS: usize = 2;
 
-/// A client that writes over the network.
+/// A client that makes requests over the network.
 pub trait Client: Clone + Send + Sync + 'static {
-    /// Writes a value; whether it was acknowledged.
-    fn put(&self, key: Bytes, value: Bytes) -> impl Future<Output = bool> + Send;
+    /// Makes one request, as a rule a write of the value. Returns whether the request succeeded.
+    fn request(&self, key: Bytes, value: Bytes) -> impl Future<Output = bool> + Send;
 }
 
 /// What the clients run on.
@@ -73,7 +73,7 @@ async fn write_until_over<C: Client>(client: C, mut keys: Keys, window: Arc<Wind
     while !window.over.load(Ordering::Relaxed) {
         let Write { key, value, .. } = keys.next();
         let began = Instant::now();
-        let acknowledged = client.put(key, value).await;
+        let acknowledged = client.request(key, value).await;
         window.count(acknowledged, began, &mut latency);
     }
     latency

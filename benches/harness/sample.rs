@@ -75,7 +75,7 @@ impl fmt::Display for Sample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:>8.0} writes/s, p50 {:.2} ms, p99 {:.2} ms, max {:.0} ms",
+            "{:>8.0} requests/s, p50 {:.2} ms, p99 {:.2} ms, max {:.0} ms",
             self.rate(),
             self.latency_ms(50.0),
             self.latency_ms(99.0),
@@ -87,7 +87,7 @@ impl fmt::Display for Sample {
         if self.failures > 0 {
             write!(f, ", {} FAILED", self.failures)?;
         }
-        write!(f, "; {:.0} µs of CPU per write", self.cpu_per_write())?;
+        write!(f, "; {:.0} µs of CPU each", self.cpu_per_write())?;
         let mut groups: Vec<_> = self.cpu.groups.iter().collect();
         groups.sort_by_key(|(_, time)| std::cmp::Reverse(**time));
         for (at, (group, time)) in groups.into_iter().take(6).enumerate() {

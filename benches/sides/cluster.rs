@@ -23,7 +23,7 @@ pub struct Cluster {
     handles: Vec<StoreHandle>,
     routes: Arc<Vec<Route>>,
     /// Behind the handles, so that the stores stop last.
-    _stores: Vec<Store>,
+    stores: Vec<Store>,
 }
 
 struct Route {
@@ -39,25 +39,53 @@ impl Cluster {
     /// # Errors
     /// When a store cannot be opened, or leaders do not come about.
     pub fn open(directory: &Path, regions: usize) -> Result<Arc<Self>, String> {
+        Self::with_idle(directory, regions, 0)
+    }
+
+    /// The same with further regions that get no requests. Their leaders stay where they were elected.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn with_idle(directory: &Path, regions: usize, idle: usize) -> Result<Arc<Self>, String> {
         let network = Arc::new(LocalNetwork::new());
         let members: Vec<StoreId> = (1..=REPLICAS as u64).map(StoreId).collect();
         let mut stores = Vec::new();
         for member in &members {
             let config = Config::new(*member, directory.join(format!("store-{member}")), network.clone())
                 .members(members.clone())
-                .split_keys((1..regions).map(first_key))
+                .split_keys((1..regions + idle).map(first_key))
                 .first_start(true);
             stores.push(Store::open(config).map_err(|error| error.to_string())?);
         }
         let handles: Vec<StoreHandle> = stores.iter().map(|store| store.handle().clone()).collect();
-        let routes = handles[0].regions().into_iter().enumerate().map(|(at, view)| Route {
+        let routes = handles[0].regions().into_iter().take(regions).enumerate().map(|(at, view)| Route {
             id: view.descriptor.id,
             epoch: view.descriptor.epoch,
             leader: AtomicUsize::new(at % REPLICAS),
         });
-        let cluster = Self { routes: Arc::new(routes.collect()), handles, _stores: stores };
+        let cluster = Self { routes: Arc::new(routes.collect()), handles, stores };
+        let mut leaderless: Vec<RegionId> =
+            cluster.handles[0].regions().iter().map(|view| view.descriptor.id).collect();
+        wait::until("a leader of every region", SETTLE, || {
+            while leaderless.pop_if(|region| (0..REPLICAS).any(|at| cluster.leads(at, *region))).is_some() {}
+            leaderless.is_empty()
+        })?;
         cluster.spread_leaders()?;
         Ok(Arc::new(cluster))
+    }
+
+    /// The store that leads a region.
+    pub fn leader(&self, region: usize) -> &Store {
+        &self.stores[self.routes[region].leader.load(Ordering::Relaxed)]
+    }
+
+    /// Messages that the regions of all stores have sent.
+    pub fn messages_sent(&self) -> f64 {
+        let pages: String = self.stores.iter().map(|store| store.metrics().gather_text()).collect();
+        let lines = pages.lines().filter(|line| line.starts_with("raftyard_raft_sent_message_total"));
+        let sum = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum();
+        assert!(sum > 0.0, "elections took messages, so the metric has another name");
+        sum
     }
 
     /// Flushes every state engine.

@@ -67,7 +67,8 @@ impl Etcd {
         let mut ended = Ok(());
         wait::until("etcd to serve", START, || {
             ended = self.members.iter_mut().try_for_each(Process::check);
-            let put = |client: &EtcdClient| runtime.block_on(client.put(Bytes::from("first"), Bytes::from("write")));
+            let put =
+                |client: &EtcdClient| runtime.block_on(client.request(Bytes::from("first"), Bytes::from("write")));
             ended.is_err() || clients.iter().all(put)
         })?;
         ended
@@ -100,7 +101,7 @@ pub struct EtcdClient {
 }
 
 impl Client for EtcdClient {
-    async fn put(&self, key: Bytes, value: Bytes) -> bool {
+    async fn request(&self, key: Bytes, value: Bytes) -> bool {
         let mut grpc = Grpc::new(self.channel.clone());
         if grpc.ready().await.is_err() {
             return false;

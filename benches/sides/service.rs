@@ -58,7 +58,7 @@ impl Service {
             if ended.is_ok()
                 && let Ok(client) = self.connect(1, runtime)
             {
-                left.retain(|region| !runtime.block_on(client.put(key(*region, 0), Bytes::from("first write"))));
+                left.retain(|region| !runtime.block_on(client.request(key(*region, 0), Bytes::from("first write"))));
             }
             ended.is_err() || left.is_empty()
         })?;
@@ -87,11 +87,12 @@ impl Service {
 /// Our own client, with a `BatchCommands` stream on each connection.
 #[derive(Clone)]
 pub struct ServiceClient {
-    client: RawClient,
+    /// The client itself.
+    pub client: RawClient,
 }
 
 impl Client for ServiceClient {
-    async fn put(&self, key: Bytes, value: Bytes) -> bool {
+    async fn request(&self, key: Bytes, value: Bytes) -> bool {
         self.client.put(key, value).await.is_ok()
     }
 }

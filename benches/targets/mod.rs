@@ -1,9 +1,11 @@
 //! What is measured, id by id.
 
 mod bytes_written;
+mod idle;
 mod latency;
 mod links;
 mod protocol;
+mod reads;
 mod regions;
 mod restart;
 mod snapshots;
@@ -35,12 +37,14 @@ pub const ALL: &[Target] = &[
     Target { id: "R4", what: "fsyncs for 1,000 writes; 1 to 1,000 active regions", measure: regions::fsyncs },
     Target { id: "R5", what: "tail latency at half of peak load", measure: latency::measure },
     Target { id: "R6", what: "throughput with more active regions", measure: regions::throughput },
+    Target { id: "R7", what: "what idle regions cost", measure: idle::measure },
     Target { id: "R8", what: "writes over the network protocol against etcd", measure: protocol::measure },
     Target {
         id: "NET",
         what: "messages between stores, near and far; writes beside another build",
         measure: links::measure,
     },
+    Target { id: "R10", what: "linearizable reads against raw; reads over the protocol", measure: reads::measure },
     Target { id: "R11", what: "how long a region's writes go unanswered", measure: unavailability::measure },
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
