@@ -53,7 +53,7 @@ pub use embed::parts::engine_rocks::{Compression, LogEngineConfig, StateEngineCo
 pub use embed::parts::observe::{Registry, closure_logger};
 pub use embed::parts::region::Role;
 pub use embed::parts::slog::{Level, Logger};
-pub use embed::parts::store::{RegionView, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState};
+pub use embed::parts::store::{RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState};
 pub use embed::*;
 #[cfg(feature = "tcp")]
 pub use mesh::{TcpNetwork, TcpOptions};

@@ -312,6 +312,7 @@ fn damaged_raft_messages_harm_nobody() {
         let mut messages = Vec::new();
         for raft in rafts {
             let message = RegionMessage {
+                word: 0,
                 region_id: route.descriptor.id.0,
                 from: peer(leader),
                 to: peer(follower),
@@ -330,7 +331,7 @@ fn damaged_raft_messages_harm_nobody() {
             messages.extend([message, elsewhere, nobody]);
         }
         println!("{} raft messages", messages.len());
-        let batch = Frame { kind: Some(frame::Kind::Batch(Batch { messages })) };
+        let batch = Frame { kind: Some(frame::Kind::Batch(Batch { messages, ..Batch::default() })) };
         // The leader's own stream comes back at any time and replaces ours. Snapshots are of ours alone.
         let ours = "raftyard_raft_received_message_total{type=\"snapshot\"";
         let status_address = cluster.stores[follower_place].status_address.clone();

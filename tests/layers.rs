@@ -22,6 +22,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("net", 2),
     ("observe", 1),
     ("engine", 1),
+    ("lease", 1),
     ("region", 2),
     ("apply", 2),
     ("placement", 2),
@@ -103,7 +104,7 @@ const RESERVED: &[Reserved] = &[
 
 /// Crates whose whole behaviour is a function of what is handed in (ARCHITECTURE.md, "Determinism").
 const DETERMINISTIC: &[&str] =
-    &["types", "engine", "region", "apply", "placement", "store", "coordinator", "sim", "snapshot"];
+    &["types", "engine", "lease", "region", "apply", "placement", "store", "coordinator", "sim", "snapshot"];
 
 /// What a deterministic crate may not depend on outside its tests.
 const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash", "chrono", "time", "tempfile"];

@@ -133,9 +133,7 @@ impl Member {
     /// What it tells of itself now.
     pub fn card(&self) -> Card {
         let (store, named) = (&self.0.store, self.0.named.clone());
-        let regions = store.regions();
-        let hosts: BTreeSet<_> =
-            regions.iter().flat_map(|view| &view.descriptor.peers).map(|peer| peer.store_id).collect();
+        let hosts = store.hosts();
         let met = hosts.union(&named).filter_map(|other| Some((*other, store.instance_of(*other)?))).collect();
         Card { ident: store.ident(), hosts, named, met, has_begun: self.has_begun(), joins: self.0.joins }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 use region::RegionMessage;
-use store::{ReadResponder, Shipment, StoreHandle};
+use store::{ReadResponder, Shipment, Signal, StoreHandle};
 use types::{RequestError, RequestHeader, StoreId};
 
 use crate::carrier::Couriers;
@@ -29,6 +29,13 @@ pub trait Network: Send + Sync + 'static {
 
     /// Pushes out what was sent; called once a round.
     fn flush(&self) {}
+
+    /// Takes a beat or its answer to [`StoreHandle::receive_signal`] of a store, at once. Must not block, and may lose the
+    /// signal. Returns whether the network carries signals to this store at all. Without signals each read asks a quorum, and
+    /// no region sleeps.
+    fn signal(&self, _: StoreId, _: Sealed<Signal>) -> bool {
+        false
+    }
 
     /// Takes a snapshot to a store that the log cannot help any more. Must not block: it is driven elsewhere. One that is
     /// dropped did not arrive; networks that drop all of them leave such members behind.
@@ -110,6 +117,13 @@ impl Network for LocalNetwork {
 
     fn send(&self, to: StoreId, message: Sealed<RegionMessage>) -> bool {
         self.open(to, message).map(|(store, message)| store.receive(message)).is_some()
+    }
+
+    fn signal(&self, to: StoreId, signal: Sealed<Signal>) -> bool {
+        if let Some((store, signal)) = self.open(to, signal) {
+            store.receive_signal(signal);
+        }
+        true
     }
 
     fn carry(&self, to: StoreId, shipment: Sealed<Shipment>) {

@@ -4,4 +4,4 @@
 //! Everything that a signature names has a path here. Unlike the rest, these crates promise nothing: names and fields change with every
 //! version.
 
-pub use {apply, bytes, engine, engine_rocks, observe, proto, region, runtime, slog, snapshot, store, types};
+pub use {apply, bytes, engine, engine_rocks, lease, observe, proto, region, runtime, slog, snapshot, store, types};

@@ -86,15 +86,24 @@ pub type RegionResponder = Responder<Result<RegionResponse, RequestError>>;
 /// Carries out a request at the store that leads the region; answers like [`StoreHandle::write`] and
 /// [`StoreHandle::query`].
 pub fn execute(store: &StoreHandle, header: RequestHeader, request: RegionRequest, responder: RegionResponder) {
-    execute_within(store, header, request, None, responder);
+    execute_with(store, header, request, Reading::default(), responder);
 }
 
-/// The same for a client that waits for a limited time: a read ends then.
-pub(crate) fn execute_within(
+/// How a client at the same store wants its reads served.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Reading {
+    /// How long the client waits.
+    pub(crate) within: Option<Duration>,
+    /// Whether a follower may serve the read.
+    pub(crate) replica_read: bool,
+}
+
+/// The same for a client at this store.
+pub(crate) fn execute_with(
     store: &StoreHandle,
     header: RequestHeader,
     request: RegionRequest,
-    within: Option<Duration>,
+    reading: Reading,
     responder: RegionResponder,
 ) {
     match request {
@@ -124,12 +133,12 @@ pub(crate) fn execute_within(
         }
         RegionRequest::Get { family, key } => {
             let query = Query::Get { family, key };
-            read(store, header, query, within, responder, |found| RegionResponse::Value(found.into_value()));
+            read(store, header, query, reading, responder, |found| RegionResponse::Value(found.into_value()));
         }
         RegionRequest::Scan { family, range, limit, reverse, key_only } => {
             let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
             let query = Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false });
-            read(store, header, query, within, responder, |found| {
+            read(store, header, query, reading, responder, |found| {
                 let (pairs, exhausted) = found.into_pairs();
                 RegionResponse::Pairs { pairs, exhausted }
             });
@@ -141,13 +150,14 @@ fn read(
     store: &StoreHandle,
     header: RequestHeader,
     query: Query,
-    within: Option<Duration>,
+    reading: Reading,
     responder: RegionResponder,
     answer: fn(Found) -> RegionResponse,
 ) {
+    let Reading { within, replica_read } = reading;
     let deadline = within.map(|within| store.now() + within);
     let done = move |read: Result<ReadAnswer, RequestError>| responder.respond(read.map(|read| answer(read.found)));
-    store.query(ReadRequest { header, query, deadline, room: None }, Responder::new(done));
+    store.query(ReadRequest { header, query, deadline, room: None, replica_read }, Responder::new(done));
 }
 
 /// Reads a key of a region.

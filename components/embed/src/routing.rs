@@ -7,14 +7,14 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use store::{RegionView, StoreHandle, StoreState};
+use store::{Query, ReadAnswer, ReadRequest, ReadResponder, RegionView, StoreHandle, StoreState};
 use types::{Instant, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder};
 
 use crate::error::Error;
 use crate::member::Standing;
 use crate::network::Network;
 use crate::pulse::{BEAT, Pulse};
-use crate::request::{RegionRequest, RegionResponse, execute_within};
+use crate::request::{Reading, RegionRequest, RegionResponse, execute_with};
 use crate::sealed::Sealed;
 
 /// How long a request waits before it is tried again.
@@ -31,6 +31,8 @@ pub(crate) struct Routing {
     pub(crate) standing: Standing,
     pub(crate) pulse: Pulse,
     pub(crate) timeout: Duration,
+    /// Whether this store's own replica serves the requests, which must be reads then.
+    pub(crate) replica_read: bool,
 }
 
 /// Which region a request is for. It is looked up for each try: regions split while requests are under way.
@@ -74,7 +76,7 @@ impl Routing {
             Place::EndOf(range) => {
                 let reaches =
                     |region: &KeyRange| region.end.is_empty() || (!range.end.is_empty() && range.end <= region.end);
-                let last = self.store.regions().into_iter().rev().find(|view| view.descriptor.range.overlaps(range));
+                let last = self.store.region_before(&range.end).filter(|view| view.descriptor.range.overlaps(range));
                 last.filter(|view| reaches(&view.descriptor.range))
             }
         }
@@ -92,28 +94,37 @@ impl Routing {
         let ask = |view: &RegionView, leader: Peer, responder| {
             let (header, request) = (header(view, leader), build(&view.descriptor)?);
             if leader.store_id == self.store.ident().store {
-                let left = deadline.since(self.pulse.now());
-                execute_within(&self.store, header, request, Some(left), responder);
+                let within = Some(deadline.since(self.pulse.now()));
+                execute_with(
+                    &self.store,
+                    header,
+                    request,
+                    Reading { within, replica_read: self.replica_read },
+                    responder,
+                );
             } else {
                 self.network.call(leader.store_id, self.seal((header, request)), responder);
             }
             Ok(())
         };
-        self.retry(place, deadline, unknown, ask).await
+        self.retry(place, deadline, unknown, true, ask).await
     }
 
     /// Takes a snapshot of the region that holds `key`.
     pub(crate) async fn snapshot(&self, key: &Bytes, deadline: Instant) -> Result<RegionSnapshot, Error> {
-        let ask = |view: &RegionView, leader: Peer, responder| {
+        let ask = |view: &RegionView, leader: Peer, responder: ReadResponder| {
             let header = header(view, leader);
             if leader.store_id == self.store.ident().store {
-                self.store.read(header, responder);
+                let request =
+                    ReadRequest { replica_read: self.replica_read, ..ReadRequest::new(header, Query::Snapshot) };
+                let give = |read: Result<ReadAnswer, _>| responder.respond(read.map(|read| read.found.into_snapshot()));
+                self.store.query(request, Responder::new(give));
             } else {
                 self.network.snapshot(leader.store_id, self.seal(header), responder);
             }
             Ok(())
         };
-        Ok(self.retry(Place::At(key), deadline, Unknown::Ask, ask).await?.1)
+        Ok(self.retry(Place::At(key), deadline, Unknown::Ask, false, ask).await?.1)
     }
 
     fn seal<T>(&self, content: T) -> Sealed<T> {
@@ -125,14 +136,17 @@ impl Routing {
         place: Place<'_>,
         deadline: Instant,
         unknown: Unknown,
+        leader_can_serve: bool,
         ask: impl Fn(&RegionView, Peer, Responder<Result<T, RequestError>>) -> Result<(), Error>,
     ) -> Result<(Arc<RegionDescriptor>, T), Error> {
         let full_until = deadline.min(self.pulse.now() + FULL_DISK_PATIENCE);
+        let mut asks_replica = self.replica_read;
         loop {
             if let Some(refusal) = self.standing.refusal() {
                 return Err(refusal);
             }
             let view = self.find(place);
+            let region = view.as_ref().map(|view| view.descriptor.id);
             let refusal = match view.map(|view| (view.leader, view)) {
                 Some((Some(leader), view)) => {
                     let (sender, receiver) = oneshot::channel();
@@ -140,7 +154,9 @@ impl Routing {
                         // Whoever has stopped waiting was told that the outcome is unknown.
                         let _ = sender.send(answer);
                     });
-                    ask(&view, leader, responder)?;
+                    ask(&view, if asks_replica { view.peer } else { leader }, responder)?;
+                    // A replica that cannot serve takes turns with the leader. Only the replica may be able to give a snapshot.
+                    asks_replica = self.replica_read && !(asks_replica && leader_can_serve);
                     match self.answer(receiver, deadline, unknown).await {
                         Ok(answer) => return Ok((view.descriptor, answer)),
                         Err(Miss::Over(error)) => return Err(error),
@@ -150,6 +166,10 @@ impl Routing {
                 Some((None, view)) => RequestError::NotLeader { region: view.descriptor.id, leader: None },
                 None => RequestError::ServerIsBusy { reason: "no region is known to hold the keys" },
             };
+            if let Some(region) = region {
+                // This store's peer may sleep, and know of no trouble.
+                self.store.miss_leader(region);
+            }
             if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) {
                 return Err(self.standing.failure().map_or(Error::Refused(refusal), Error::Stopped));
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::StoreIdent;
 use region::RegionMessage;
-use store::{Outbox, Shipment, SnapshotCarrier, StoreHandle};
+use store::{Outbox, Shipment, Signal, SnapshotCarrier, StoreHandle};
 use types::StoreId;
 
 use crate::network::Network;
@@ -53,6 +53,10 @@ pub(crate) struct Post {
 impl Outbox for Post {
     fn send(&self, message: RegionMessage) -> bool {
         self.network.send(message.to.store_id, Sealed::new(self.from, message))
+    }
+
+    fn signal(&self, signal: Signal) -> bool {
+        self.network.signal(signal.to, Sealed::new(self.from, signal))
     }
 
     fn flush(&self) {

@@ -34,6 +34,11 @@ pub struct Settings {
     pub election_timeout: Duration,
     /// Bytes a second that copies of regions may take from the network in each direction; 0 for no bound. 100 MiB by default.
     pub copy_bytes_per_second: u64,
+    /// Whether a leader serves reads under a lease, without a message. On by default. Turn it off on machines that can stand
+    /// still without their clocks showing it.
+    pub lease_reads: bool,
+    /// Whether regions without work do without ticks and heartbeats. On by default.
+    pub sleep: bool,
 }
 
 impl Default for Settings {
@@ -53,6 +58,8 @@ impl Settings {
             region_bytes: store.split.region_bytes,
             election_timeout: store.tick * store.region.election_ticks,
             copy_bytes_per_second: store.snapshots.bytes_per_second,
+            lease_reads: store.region.lease_reads,
+            sleep: store.region.sleep,
         }
     }
 
@@ -86,6 +93,7 @@ impl Settings {
         store.split = store.split.with_region_bytes(self.region_bytes);
         store.tick = self.election_timeout / store.region.election_ticks;
         store.snapshots.bytes_per_second = self.copy_bytes_per_second;
+        (store.region.lease_reads, store.region.sleep) = (self.lease_reads, self.sleep);
     }
 }
 
@@ -114,6 +122,8 @@ mod tests {
     #[test]
     fn each_setting_reaches_the_store() {
         let settings = Settings {
+            lease_reads: false,
+            sleep: false,
             cache_bytes: 11 * MIB,
             write_buffer_bytes: 12 * MIB,
             log_buffer_bytes: 13 * MIB,

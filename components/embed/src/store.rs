@@ -12,9 +12,7 @@ use runtime::clock::{Clock, MonotonicClock};
 use runtime::spawn::ThreadSpawner;
 use slog::{info, o};
 use store::{Engines, RegionView, RunningStore, StopProgress, StoreError, StoreHandle, StoreState, Surroundings};
-use types::{
-    ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId, successor,
-};
+use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
 
 use crate::config::Config;
 use crate::engines::open;
@@ -25,6 +23,7 @@ use crate::member::{Member, Standing};
 use crate::network::Network;
 use crate::operation::Operation;
 use crate::pulse::{Beat, Timers};
+use crate::reader::Reader;
 use crate::request::{Pair, RegionRequest, RegionResponse};
 use crate::routing::{Place, Routing, Unknown};
 use crate::sealed::Post;
@@ -32,9 +31,6 @@ use crate::snapshot::Snapshot;
 
 /// Most keys at which one region is cut at once: the store cuts at more, this keeps each step short.
 const KEYS_PER_SPLIT: usize = 64;
-
-/// Most pairs that one piece of a scan brings back.
-const SCAN_PIECE: usize = 1024;
 
 /// One member of a static cluster. Cheap to share behind an `Arc`; dropping it stops the member as a crash would, which
 /// loses nothing that was acknowledged.
@@ -67,7 +63,9 @@ const SCAN_PIECE: usize = 1024;
 /// ```
 pub struct Store {
     running: Option<RunningStore>,
-    routing: Routing,
+    routing: Arc<Routing>,
+    reader: Reader,
+    replica: Reader,
     metrics: Registry,
     /// Ends the waits of operations that are still under way when the store is gone.
     _beat: Option<Beat>,
@@ -207,17 +205,43 @@ impl Store {
             config.network.leave(&handle);
             return Err(refusal);
         }
-        let routing =
-            Routing { store: handle, network: config.network, standing, pulse: beat.pulse(), timeout: config.timeout };
-        Ok(Self { running: Some(running), routing, metrics, _beat: Some(beat) })
+        let routing = Routing {
+            store: handle,
+            network: config.network,
+            standing,
+            pulse: beat.pulse(),
+            timeout: config.timeout,
+            replica_read: false,
+        };
+        Ok(Self::new(Some(running), routing, metrics, Some(beat)))
     }
 
     /// The facade over a store that somebody else drives, such as a simulator: the same operations, routing and retries,
     /// and no thread.
     pub fn attach(attached: Attached) -> Self {
         let Attached { store, network, timers, timeout, metrics } = attached;
-        let routing = Routing { store, network, standing: Standing::default(), pulse: timers.pulse(), timeout };
-        Self { running: None, routing, metrics, _beat: None }
+        let routing = Routing {
+            store,
+            network,
+            standing: Standing::default(),
+            pulse: timers.pulse(),
+            timeout,
+            replica_read: false,
+        };
+        Self::new(None, routing, metrics, None)
+    }
+
+    fn new(running: Option<RunningStore>, routing: Routing, metrics: Registry, beat: Option<Beat>) -> Self {
+        let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
+        Self { running, routing: Arc::new(routing), reader, replica, metrics, _beat: beat }
+    }
+
+    /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().get(key)`.
+    ///
+    /// They are linearizable like all other reads. A follower asks the leader only how far to apply, so the data do not
+    /// travel, and a snapshot works in any process. A `get` or `scan` that the replica cannot serve goes to the leader.
+    pub fn replica(&self) -> &Reader {
+        &self.replica
     }
 
     /// Sets a key's value in column family `default`.
@@ -241,14 +265,7 @@ impl Store {
 
     /// The value of a key.
     pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
-        let (routing, key) = (self.routing.clone(), key.into());
-        Operation::new(async move {
-            let build = |_: &RegionDescriptor| Ok(RegionRequest::Get { family, key: key.clone() });
-            match routing.request(Place::At(&key), routing.deadline(), Unknown::Ask, build).await? {
-                (_, RegionResponse::Value(value)) => Ok(value),
-                (_, other) => Err(unexpected(&other)),
-            }
-        })
+        self.reader.get_from(family, key)
     }
 
     /// Applies a batch atomically. All of its keys must lie in one region.
@@ -290,28 +307,7 @@ impl Store {
 
     /// The pairs of a range in order, region by region: each region's part is linearizable by itself.
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
-        let routing = self.routing.clone();
-        Operation::new(async move {
-            let (deadline, mut pairs, mut left) = (routing.deadline(), Vec::new(), range);
-            while pairs.len() < options.limit && !left.is_empty() {
-                let limit = SCAN_PIECE.min(options.limit - pairs.len());
-                let ScanOptions { family, reverse, key_only, .. } = options;
-                let build = |_: &RegionDescriptor| {
-                    Ok(RegionRequest::Scan { family, range: left.clone(), limit, reverse, key_only })
-                };
-                let place = if reverse { Place::EndOf(&left) } else { Place::At(&left.start) };
-                let (region, response) = routing.request(place, deadline, Unknown::Ask, build).await?;
-                let RegionResponse::Pairs { pairs: piece, exhausted } = response else {
-                    return Err(unexpected(&response));
-                };
-                match rest(left, &region, piece.last(), exhausted, options.reverse) {
-                    Some(rest) => left = rest,
-                    None => left = KeyRange::new("\0", "\0"),
-                }
-                pairs.extend(piece);
-            }
-            Ok(pairs)
-        })
+        self.reader.scan(range, options)
     }
 
     /// Removes the keys of a range, region by region: each region's part is atomic by itself.
@@ -393,8 +389,7 @@ impl Store {
 
     /// A linearizable snapshot of the region that holds a key.
     pub fn snapshot(&self, key: impl Into<Bytes>) -> Operation<Snapshot> {
-        let (routing, key) = (self.routing.clone(), key.into());
-        Operation::new(async move { Ok(Snapshot(routing.snapshot(&key, routing.deadline()).await?)) })
+        self.reader.snapshot(key)
     }
 
     /// Makes another member lead a region. Only at the member that leads it.
@@ -505,27 +500,6 @@ fn check_enclosed(routing: &Routing, region: &RegionDescriptor, keys: &KeyRange)
     Err(Error::AcrossRegions { first: region.id.0, second, key })
 }
 
-/// What is left of a range behind a piece; `None` when nothing is.
-fn rest(
-    left: KeyRange,
-    region: &RegionDescriptor,
-    last: Option<&Pair>,
-    exhausted: bool,
-    reverse: bool,
-) -> Option<KeyRange> {
-    let rest = match (reverse, exhausted, last) {
-        (false, false, Some((key, _))) => KeyRange { start: successor(key), ..left },
-        (true, false, Some((key, _))) => KeyRange { end: key.clone(), ..left },
-        (false, ..) if region.range.end.is_empty() => return None,
-        (false, ..) => KeyRange { start: region.range.end.clone(), ..left },
-        (true, ..) if region.range.start.is_empty() => return None,
-        (true, ..) => KeyRange { end: region.range.start.clone(), ..left },
-    };
-    // An empty end means "no upper bound": a reverse scan that has arrived at the first key is over.
-    let is_over = rest.is_empty() || (reverse && rest.end.is_empty());
-    (!is_over).then_some(rest)
-}
-
 fn expect_written(response: RegionResponse) -> Result<(), Error> {
     match response {
         RegionResponse::Written(_) => Ok(()),
@@ -533,6 +507,6 @@ fn expect_written(response: RegionResponse) -> Result<(), Error> {
     }
 }
 
-fn unexpected(response: &RegionResponse) -> Error {
+pub(crate) fn unexpected(response: &RegionResponse) -> Error {
     Error::Undetermined(format!("the leader's store gave an answer of another kind: {response:?}"))
 }

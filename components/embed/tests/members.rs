@@ -182,3 +182,24 @@ fn a_scan_of_large_values_comes_in_pieces_and_is_whole() {
         assert_eq!(seen, expected);
     }
 }
+
+#[test]
+fn a_task_that_reads_under_a_lease_lets_other_tasks_run() {
+    let members = Members::start();
+    members.store(0).put("kiwi", "green").wait().unwrap();
+    let leader = members.store(0).handle().region_at(b"kiwi").unwrap().leader.unwrap();
+    let (store, has_run) = (members.store(leader.store_id.0 as usize - 1), std::cell::Cell::new(false));
+    let leased = || store.handle().get_leased(DEFAULT, &"kiwi".into());
+    let began = std::time::Instant::now();
+    while leased().is_none() {
+        assert!(began.elapsed().as_secs() < 60, "the leader gets no lease");
+        std::thread::yield_now();
+    }
+    let reading = async {
+        for _ in 0..1000 {
+            assert_eq!(store.get("kiwi").await.unwrap().unwrap(), "green");
+        }
+        assert!(has_run.get());
+    };
+    futures::executor::block_on(futures::future::join(reading, async { has_run.set(true) }));
+}

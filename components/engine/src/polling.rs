@@ -30,12 +30,17 @@ impl Drop for PollerMark {
     }
 }
 
+/// Whether this thread polls regions at the moment.
+pub fn is_poller() -> bool {
+    MARKS.get() > 0
+}
+
 /// For the engines of tests, before they read.
 ///
 /// # Panics
 /// When a raft poller wants to read what users stored.
 pub fn refuse_on_poller(family: Family) {
-    let is_allowed = family == Family::Meta || MARKS.get() == 0;
+    let is_allowed = family == Family::Meta || !is_poller();
     assert!(is_allowed, "{family:?} is read on a raft poller (V5): ask the store for it, whose workers read");
 }
 

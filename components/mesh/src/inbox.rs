@@ -7,6 +7,7 @@ use embed::request::execute;
 use embed::{Member, Sealed};
 use engine::StoreIdent;
 use region::RegionMessage;
+use store::Signal;
 use transport::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
 use types::{InstanceId, RequestError, Responder, StoreId};
 
@@ -25,6 +26,12 @@ impl Receiver for Inbox {
         // Before that it promises nothing: the others might not know its disk again.
         if self.member.has_begun() {
             self.member.store().receive(message);
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        if self.member.has_begun() {
+            self.member.store().receive_signal(signal);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use region::RegionMessage;
-use store::{Outbox, StoreHandle, WeakStoreHandle};
+use store::{Outbox, Signal, StoreHandle, WeakStoreHandle};
 use transport::{InstanceCheck, InstanceError, Receiver, Transport};
 use types::{InstanceId, StoreId};
 
@@ -28,6 +28,12 @@ impl Receiver for LocalStore {
     fn receive(&self, message: RegionMessage) {
         if let Some(store) = self.get() {
             store.receive(message);
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(store) = self.get() {
+            store.receive_signal(signal);
         }
     }
 
@@ -57,6 +63,10 @@ impl Outbox for TransportOutbox {
 
     fn flush(&self) {
         self.0.flush();
+    }
+
+    fn signal(&self, signal: Signal) -> bool {
+        self.0.signal(signal)
     }
 
     fn understands_merges(&self, store: StoreId) -> bool {

@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use region::RegionMessage;
 use runtime::clock::Clock;
 use slog::Logger;
-use store::{Shipment, SnapshotCarrier, StoreHandle};
+use store::{Shipment, Signal, SnapshotCarrier, StoreHandle};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -253,6 +253,10 @@ impl Network for TcpNetwork {
 
     fn send(&self, _: StoreId, message: Sealed<RegionMessage>) -> bool {
         self.begun().is_some_and(|joined| joined.transport.send(message.unseal().1))
+    }
+
+    fn signal(&self, _: StoreId, signal: Sealed<Signal>) -> bool {
+        self.begun().is_none_or(|joined| joined.transport.signal(signal.unseal().1))
     }
 
     fn flush(&self) {

@@ -120,6 +120,22 @@ fn every_operation_reaches_the_leader_from_every_member() {
 }
 
 #[test]
+fn every_member_reads_its_own_replica_and_sees_the_last_write() {
+    let members = Members::start(|config| config.first_start(true).split_keys(["m"]));
+    for (round, store) in members.stores.values().cycle().take(30).enumerate() {
+        let value = round.to_string();
+        members.put(ONE, "a", &value);
+        // No other process could give this snapshot.
+        let snapshot = eventually("a snapshot", || store.replica().snapshot("a").wait());
+        assert_eq!(snapshot.get(ColumnFamily::Default, "a").unwrap().unwrap(), value);
+        members.put(TWO, "z", &value);
+        assert_eq!(eventually("a read", || store.replica().get("z").wait()).unwrap(), value);
+        let pairs = eventually("a scan", || store.replica().scan(KeyRange::all(), ScanOptions::default()).wait());
+        assert_eq!(pairs, ["a", "z"].map(|key| (key.into(), value.clone().into())));
+    }
+}
+
+#[test]
 fn a_cluster_begins_when_all_members_are_there_and_goes_on_with_most() {
     let all = [ONE, TWO, THREE];
     let mut members = Members::new();

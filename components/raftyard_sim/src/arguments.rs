@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
     pub(crate) stores: u64,
 
-    /// How many regions a cluster has.
+    /// How many regions a cluster has; in the profile `idle`, 15 times as many.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub(crate) regions: u64,
 

@@ -61,6 +61,11 @@ impl Applies {
         !std::mem::replace(&mut self.has_asked, true)
     }
 
+    /// Frees the unused memory of the queue.
+    pub(crate) fn shrink(&mut self) {
+        self.outstanding.shrink_to_fit();
+    }
+
     /// One tick passed.
     pub(crate) fn tick(&mut self) {
         self.has_asked = false;

@@ -39,23 +39,28 @@ impl Region {
         }
     }
 
-    fn is_leaderless(&self) -> bool {
+    pub(crate) fn is_leaderless(&self) -> bool {
         let patience = self.config.election_ticks.saturating_mul(LEADERLESS_TIMEOUTS);
+        // A peer with spare ticks counts slowly, but its store does not.
+        let is_cut_off = || self.standing.leader.is_none() && self.lacks_stores(patience);
         let is_member = self.is_initialised() && !self.is_removed();
-        is_member && self.standing.role != Role::Leader && self.leaderless_ticks >= patience
+        is_member && self.standing.role != Role::Leader && (self.leaderless_ticks >= patience || is_cut_off())
     }
 
     /// One tick passed. Once in an election timeout, a leader compares its members' logs with its own log as of the look before:
     /// entries that are on their way at this moment are no lag.
     pub(crate) fn tick_lag(&mut self) {
-        let (timeout, last_index) = (self.config.election_ticks, self.last_index());
-        let Some(leader) = self.leader_mut() else { return };
-        leader.lag.ticks += 1;
-        if leader.lag.ticks < timeout {
-            return;
+        let Some(lag) = self.role.leader_mut().map(|leader| &mut leader.lag) else { return };
+        lag.ticks += 1;
+        if lag.ticks >= self.config.election_ticks {
+            let before = lag.last_index;
+            self.measure_lag(before);
         }
-        let mut lag = Lag { last_index, ..Lag::default() };
-        let before = leader.lag.last_index;
+    }
+
+    /// Counts the members that lack entries up to an index.
+    pub(crate) fn measure_lag(&mut self, before: LogIndex) {
+        let mut lag = Lag { last_index: self.last_index(), ..Lag::default() };
         for member in self.descriptor.peers.iter().filter(|member| member.id != self.peer.id) {
             let missing = before.get().saturating_sub(self.matched(member.id).get());
             lag.members += u32::from(missing > 0);

@@ -42,6 +42,10 @@ pub struct RegionConfig {
     /// Ticks without a leader's word after which a peer asks the members that it knows whether it still is one, and again
     /// after as many; four election timeouts are enough for one that knows of its removal.
     pub stale_ticks: u32,
+    /// Whether a leader serves reads under a lease. Without leases each read asks a quorum, and no clock matters.
+    pub lease_reads: bool,
+    /// Whether a region without work does without ticks and heartbeats.
+    pub sleep: bool,
     /// Where the peers' chance comes from.
     pub seed: Seed,
     /// Bugs to be found by the simulator; always none in a build for users.
@@ -66,6 +70,8 @@ impl Default for RegionConfig {
             newcomer_ticks: 600,
             joint_ticks: 0,
             stale_ticks: 600,
+            lease_reads: true,
+            sleep: true,
             seed: Seed(0),
             planted: PlantedBugs::NONE,
         }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use engine::{ApplyState, Child, Entry, HardState, HashTask};
+use lease::Question;
 use types::{
     EndedRegion, Freeze, Generation, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId,
-    RequestError, Term, WriteResponder,
+    RequestError, StoreId, Term, WriteResponder,
 };
 
 use crate::extent::Extent;
@@ -14,6 +15,7 @@ use crate::input::{
     TransferResponder,
 };
 use crate::message::RegionMessage;
+use crate::permit::Permit;
 
 /// A peer's raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +72,7 @@ pub struct Apply {
 pub struct ReadGrant {
     /// The region, and whether its data are whole.
     pub extent: Extent,
-    /// The newest index that is applied.
+    /// An index that is applied. Under a lease, many later entries may be applied too.
     pub applied: LogIndex,
 }
 
@@ -322,6 +324,10 @@ pub enum Effect {
     Refuse(WriteResponder, RequestError),
     /// Allow a confirmed read.
     Grant(GrantResponder, ReadGrant),
+    /// Let readers use this permit, in place of the region's previous one.
+    Permit(Arc<Permit>),
+    /// Ask a store about its leader, with the next beat.
+    Ask(StoreId, Question),
     /// Read the log for members that are behind.
     ReadLog(ReadLog),
     /// Tell a client that its read cannot be served.

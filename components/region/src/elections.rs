@@ -64,6 +64,15 @@ impl ElectionTimeouts {
         }
     }
 
+    /// The tick at which the peer campaigns after the end of its bond to a leader. The other voters take turns, in an order
+    /// that depends on region and term. The first one waits a tick, so that the promises of the other stores have ended too.
+    pub(crate) fn after_loss(&self, descriptor: &RegionDescriptor, leader: PeerId, term: Term) -> usize {
+        let others = descriptor.peers.iter().filter(|peer| peer.role != PeerRole::Learner && peer.id != leader);
+        let turn = |peer: PeerId| Seed(0).hash(&[self.region.0, term.0, peer.0]);
+        let before = others.filter(|other| turn(other.id) < turn(self.peer)).count();
+        2 + before * ((self.election_ticks - 1) / self.voters).max(1) as usize
+    }
+
     fn draw(&self, term: Term) -> usize {
         let room = self.election_ticks - 1;
         let width = (room / self.voters).max(1);

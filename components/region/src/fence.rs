@@ -52,8 +52,10 @@ impl Region {
         }
         // Before `note_heard`: a fenced member must not count for a quorum (D10).
         if message.raft.request_snapshot != raft::INVALID_INDEX {
+            self.note_word(message.from, None);
             return self.forget_heard(member);
         }
+        self.note_word(message.from, message.word);
         self.note_heard(member);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(member.0) {
             progress.pending_request_snapshot = raft::INVALID_INDEX;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use engine::{ApplyState, Change, EngineError, Entry, Room};
+use lease::Denial;
 use proto::log::Command;
 use types::{
     EndedRegion, Freeze, Generation, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RangeChanges,
-    ReadyNumber, RegionDescriptor, RegionEpoch, RegionId, RequestError, RequestHeader, Responder, SplitPlan, Term,
-    WriteResponder,
+    ReadyNumber, RegionDescriptor, RegionEpoch, RegionId, RequestError, RequestHeader, Responder, SplitPlan, StoreId,
+    Term, WriteResponder,
 };
 
 use crate::effect::{ReadGrant, Role};
@@ -165,6 +166,23 @@ pub enum Input {
     Propose(Proposal),
     /// A client wants to read.
     Read(Read),
+    /// A client wants to read, and any member may serve the read.
+    ReplicaRead(Read),
+    /// A [`Note::AskIndex`](crate::Note::AskIndex) arrived. The driver adds the time, which decides about the lease.
+    IndexAsked {
+        /// The asking member.
+        from: Peer,
+        /// The number of the question.
+        number: u64,
+        /// The store's clock after the arrival.
+        at: Instant,
+    },
+    /// A client at this store did not find the leader that this peer knows.
+    LeaderMissed,
+    /// A member wants a heartbeat from its leader.
+    Greet,
+    /// A store's answer no to an [`Effect::Ask`](crate::Effect::Ask).
+    Denied(StoreId, Denial),
     /// A request to transfer the leadership.
     TransferLeader {
         /// The member.

@@ -18,6 +18,7 @@
 //! - A removed peer serves no requests and never campaigns. But it votes and acknowledges until a leader tells it that
 //!   the members no longer need it (D9).
 //! - A peer whose state is missing neither votes nor acknowledges, and asks for a snapshot (D10).
+//! - A peer that gave its word to a leader neither votes nor campaigns until the leader's lease is over (P5).
 //! - After [`Effect::ApplySnapshot`] or [`Effect::Destroy`], a machine sends no promise and no request (D10, D11).
 //!
 //! # What the driver must do
@@ -42,6 +43,9 @@
 //! | a restart finds the snapshot's data damaged | | [`Restored::fenced`]: the peer only asks for a new snapshot | D10 |
 //! | the peer must go | [`Effect::Destroy`] | the steps of D9 | D9 |
 //! | a peer has had no leader for long | [`Effect::LeaderMissing`] | ask the placement driver, if there is one; [`Input::Members`] | |
+//! | a lease begins | [`Effect::Permit`] | show the permit to readers | V3 |
+//! | a bound peer doubts its leader | [`Effect::Ask`] | send the question with the next beat; [`Input::Denied`] if the answer is no | Q4 |
+//! | a round ends | | send the ticks that [`Region::pace`] asks for | Q1 |
 //! | replicas are compared | [`Effect::Hash`] | hash on a worker, then [`Input::HashComputed`] | |
 //! | replicas differ | [`Effect::Inconsistent`] | report it, and stop serving the minority's data | |
 //!
@@ -55,6 +59,7 @@
 //! - requests: `role`, `requests`, `proposals` with `waiting`, `reads` with [`extent`], `transfer`, `validate` with
 //!   `contacts`;
 //! - elections: `elections` with `backlog`;
+//! - leases and sleep: `bond`, `permit`, `follower_reads`, `sleep`;
 //! - the log: `compaction`, `progress`, `room`, `status`, `condition`; below raft, `storage`, `cache` and `log_reads`;
 //! - changes of the region: `admin`, `splits`, `merges` and `absorb`, `membership` with `plan` and `joint`,
 //!   `consistency`;
@@ -66,6 +71,7 @@ mod absorb;
 mod admin;
 mod applies;
 mod backlog;
+mod bond;
 mod cache;
 mod compaction;
 mod condition;
@@ -76,6 +82,7 @@ pub mod effect;
 mod elections;
 pub mod extent;
 mod fence;
+mod follower_reads;
 pub mod input;
 mod joint;
 mod library_log;
@@ -85,6 +92,7 @@ mod membership;
 mod merges;
 pub mod message;
 mod newcomer;
+mod permit;
 mod persists;
 mod plan;
 mod progress;
@@ -96,6 +104,7 @@ mod requests;
 mod restore;
 mod role;
 mod room;
+mod sleep;
 mod snapshots;
 mod splits;
 mod status;
@@ -105,6 +114,7 @@ mod unapplied;
 mod validate;
 mod waiting;
 
+pub use bond::Bond;
 pub use condition::Condition;
 pub use config::RegionConfig;
 pub use effect::{
@@ -118,6 +128,8 @@ pub use input::{
 };
 pub use machine::{Region, RegionError, Restored};
 pub use message::{MessageType, Note, RegionMessage};
+pub use permit::Permit;
 /// What [`RegionMessage::raft`] is made of.
 pub use raft_proto;
+pub use sleep::Pace;
 pub use validate::{DropReason, Dropped};

@@ -260,6 +260,8 @@ impl Region {
         self.settle_in_flight(index);
         let next = self.last_index().next();
         if let Some(leader) = self.leader_mut() {
+            // Before the members hear of the commit: the permit counts the old voters.
+            leader.lease.end_permit();
             leader.removed.configuration_begins(next);
             gone.into_iter().for_each(|peer| leader.removed.remember(peer));
         }
@@ -292,6 +294,8 @@ impl Region {
         }
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
+        // This peer cannot campaign. If no successor comes, its question for the members makes the bound ones look for a leader.
+        self.is_contested = true;
         self.follow_standing(effects);
     }
 
@@ -307,7 +311,9 @@ impl Region {
     pub(crate) fn is_healthy(&self, member: PeerId) -> bool {
         let limit = self.config.election_ticks.saturating_mul(2);
         let heard = self.leader().and_then(|leader| leader.heard.get(&member));
-        member == self.peer.id || heard.is_some_and(|ticks| *ticks <= limit)
+        // A sleeping leader counts no ticks, but its store does.
+        let is_away = || self.descriptor.peer(member).is_some_and(|peer| self.silence_of(peer.store_id).is_some());
+        member == self.peer.id || heard.is_some_and(|ticks| *ticks <= limit) && !is_away()
     }
 
     fn has_caught_up(&self, member: PeerId) -> bool {

@@ -1,9 +1,10 @@
 //! Messages between two peers of a region.
 
+use lease::PromiseNumber;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 pub use raft::eraftpb::MessageType;
-use types::{KeyRange, LogIndex, Peer, RangeChanges, RegionEpoch, RegionId};
+use types::{KeyRange, LogIndex, Peer, RangeChanges, RegionEpoch, RegionId, Term};
 
 /// What peers say to each other beside raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,20 @@ pub enum Note {
         index: LogIndex,
         /// The hash of most voters.
         hash: u64,
+    },
+    /// How far must I apply before I read? A follower asks its leader.
+    AskIndex {
+        /// The number of the question.
+        number: u64,
+    },
+    /// Apply up to this committed entry, then read.
+    Index {
+        /// The number of the question.
+        number: u64,
+        /// The entry's index.
+        index: LogIndex,
+        /// The entry's term.
+        term: Term,
     },
 }
 
@@ -54,15 +69,21 @@ pub struct RegionMessage {
     pub range_changes: RangeChanges,
     /// Whether the disk of the sender's store is full, so that it wants nothing that it is not needed for.
     pub is_disk_full: bool,
+    /// With an answer to the leader: "I follow you in this term, under my store's promise with this number" (P4).
+    pub word: Option<PromiseNumber>,
 }
 
 impl RegionMessage {
     /// Whether a store that has no peer for the message may make one: a question for a vote, or the word of a leader that
     /// does not know that anything of the region is there. Everything else speaks to a peer that was there before.
     pub fn may_make_a_peer(&self) -> bool {
-        let asks = matches!(self.raft.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let greets = self.raft.get_msg_type() == MessageType::MsgHeartbeat && self.raft.commit == 0;
-        self.note.is_none() && (asks || greets)
+        self.note.is_none() && (self.asks_for_vote() || greets)
+    }
+
+    /// Whether the message is a request for a vote or a pre-vote.
+    pub(crate) fn asks_for_vote(&self) -> bool {
+        matches!(self.raft.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
     }
 
     /// Whether the message says that its own region has ended in another one. A store says so for a peer that was there.

@@ -184,6 +184,12 @@ impl Persists {
         self.outstanding.is_empty()
     }
 
+    /// Frees the unused memory of the queues.
+    pub(crate) fn shrink(&mut self) {
+        self.outstanding.shrink_to_fit();
+        self.held.shrink_to_fit();
+    }
+
     /// Whether another ready may be taken.
     pub(crate) fn has_room(&self) -> bool {
         self.outstanding.len() < MAX_OUTSTANDING

@@ -71,6 +71,7 @@ impl Gathered {
 impl Region {
     /// Gathers a client's command, or refuses it.
     pub(crate) fn on_propose(&mut self, proposal: Proposal, effects: &mut Vec<Effect>) {
+        self.note_demand(effects);
         let bytes = proposal.command.encoded_len() as u64 + COMMAND_OVERHEAD_BYTES;
         if let Err(error) = self.check_proposal(&proposal, bytes) {
             effects.push(Effect::Refuse(proposal.responder, error));

@@ -1,4 +1,4 @@
-//! Linearizable reads with ReadIndex.
+//! Linearizable reads with ReadIndex, for a leader without a valid lease.
 //!
 //! Each read is in one of three states:
 //! 1. **Queued,** until the leader has committed an entry of its own term and may send another question.
@@ -11,16 +11,18 @@
 
 use std::collections::VecDeque;
 
+use engine::ApplyState;
 use raft::ReadState;
-use types::{LogIndex, PlantedBug, Term};
+use types::{LogIndex, Peer, PlantedBug, Term};
 
 use crate::effect::{Effect, ReadGrant};
 use crate::input::{GrantResponder, Read};
 use crate::machine::Region;
+use crate::message::Note;
 
 /// Most questions of a region on their way at a time. Reads that come meanwhile gather into the next one, so that a busy
 /// region sends a bounded number of heartbeats for each round trip.
-const MAX_ASKED: usize = 8;
+pub(crate) const MAX_ASKED: usize = 8;
 
 /// A question's context: term, then a number that the leader of that term counts up. A peer leads each term once at
 /// most, restarts included (D1), so no context is ever used twice.
@@ -28,12 +30,29 @@ fn context(term: Term, number: u64) -> Vec<u8> {
     [term.0.to_be_bytes(), number.to_be_bytes()].concat()
 }
 
-/// A read, and the version of the region that it was asked for: a read that meets a split must not be answered with what
-/// the parent kept.
+/// A read that waits in the machine.
 #[derive(Debug)]
-struct WaitingRead {
-    responder: GrantResponder,
-    version: u64,
+pub(crate) enum WaitingRead {
+    /// A client's read, and the version of the region that it was asked for: a read that meets a split must not be answered
+    /// with what the parent kept.
+    Client { responder: GrantResponder, version: u64 },
+    /// A follower's question for an index. The question gets no refusal: the follower gives up by itself.
+    Member { peer: Peer, number: u64 },
+}
+
+impl WaitingRead {
+    pub(crate) fn into_responder(self) -> Option<GrantResponder> {
+        match self {
+            Self::Client { responder, .. } => Some(responder),
+            Self::Member { .. } => None,
+        }
+    }
+}
+
+impl From<Read> for WaitingRead {
+    fn from(read: Read) -> Self {
+        Self::Client { responder: read.responder, version: read.header.epoch.version }
+    }
 }
 
 #[derive(Debug)]
@@ -58,7 +77,7 @@ impl AskedReads {
     }
 
     /// Adds a read.
-    fn queue(&mut self, read: WaitingRead) {
+    pub(crate) fn queue(&mut self, read: WaitingRead) {
         self.count += 1;
         self.queued.push(read);
     }
@@ -84,7 +103,7 @@ impl AskedReads {
 
     /// All reads, oldest first.
     pub(crate) fn into_responders(self) -> impl Iterator<Item = GrantResponder> {
-        self.asked.into_iter().flat_map(|asked| asked.reads).chain(self.queued).map(|read| read.responder)
+        self.asked.into_iter().flat_map(|asked| asked.reads).chain(self.queued).filter_map(WaitingRead::into_responder)
     }
 }
 
@@ -101,7 +120,7 @@ impl ConfirmedReads {
         self.count
     }
 
-    fn push(&mut self, index: LogIndex, reads: Vec<WaitingRead>) {
+    pub(crate) fn push(&mut self, index: LogIndex, reads: Vec<WaitingRead>) {
         self.count += reads.len();
         self.reads.push_back((index, reads));
     }
@@ -118,17 +137,18 @@ impl ConfirmedReads {
 
     /// All reads, oldest first.
     pub(crate) fn into_responders(self) -> impl Iterator<Item = GrantResponder> {
-        self.reads.into_iter().flat_map(|(_, reads)| reads).map(|read| read.responder)
+        self.reads.into_iter().flat_map(|(_, reads)| reads).filter_map(WaitingRead::into_responder)
     }
 }
 
 impl Region {
     /// Queues a read, or refuses it.
     pub(crate) fn on_read(&mut self, read: Read, effects: &mut Vec<Effect>) {
+        self.note_demand(effects);
         if let Err(error) = self.check_header(&read.header).and_then(|()| self.check_room()) {
             effects.push(Effect::RefuseRead(read.responder, error));
         } else if let Some(leader) = self.leader_mut() {
-            leader.reads.queue(WaitingRead { responder: read.responder, version: read.header.epoch.version });
+            leader.reads.queue(read.into());
         }
     }
 
@@ -170,10 +190,16 @@ impl Region {
             return;
         }
         let extent = self.wholeness.extent(&self.descriptor);
-        let applied = self.node.store().apply_state().applied;
+        let ApplyState { applied, applied_term, .. } = self.node.store().apply_state();
         let early = self.config.planted.has(PlantedBug::ReadBeforeApplied);
-        for WaitingRead { responder, version } in self.confirmed.take(if early { LogIndex(u64::MAX) } else { applied })
-        {
+        for read in self.confirmed.take(if early { LogIndex(u64::MAX) } else { applied }) {
+            let (responder, version) = match read {
+                WaitingRead::Client { responder, version } => (responder, version),
+                WaitingRead::Member { peer, number } => {
+                    self.send_note(peer, Note::Index { number, index: applied, term: applied_term }, effects);
+                    continue;
+                }
+            };
             effects.push(match extent.clone() {
                 None => Effect::RefuseRead(responder, self.not_leader()),
                 Some(_) if version != self.descriptor.epoch.version => {

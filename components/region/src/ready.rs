@@ -186,8 +186,12 @@ impl Region {
 
     /// Sends a message. An append with more entries than a message may hold is sent in parts.
     fn send(&mut self, mut message: Message, effects: &mut Vec<Effect>) {
-        if !self.spare_full_disk(&mut message) {
+        if !self.spare_full_disk(&mut message) || self.breaks_bond(&message) {
             return;
+        }
+        if message.get_msg_type() == MessageType::MsgTimeoutNow {
+            // Before the message leaves (P7).
+            self.forfeit_lease();
         }
         while let Some(rest) = split_append(&mut message, self.config.max_message_bytes) {
             self.send_part(std::mem::replace(&mut message, rest), effects);
@@ -227,12 +231,14 @@ impl Region {
             from: self.peer,
             to,
             epoch: self.descriptor.epoch,
+            word: self.word_for(&message, to),
             raft: message,
             note: None,
             range: None,
             range_changes: RangeChanges::default(),
             is_disk_full: self.has_full_disk(self.peer.id),
         };
+        self.sleep.told_full_disk = message.is_disk_full;
         message.range = message.may_make_a_peer().then(|| self.descriptor.range.clone());
         if message.range.is_some() && message.raft.get_msg_type() == MessageType::MsgHeartbeat {
             // The receiver's store may still have peers of regions that have ended in this one, with their keys.

@@ -1,6 +1,6 @@
 //! Whether a region may serve a request at all.
 
-use types::{CommandKind, KeyRange, RegionId, RequestError, RequestHeader};
+use types::{CommandKind, KeyRange, RegionId, RequestError, RequestHeader, Term};
 
 use crate::effect::Effect;
 use crate::input::Input;
@@ -15,7 +15,7 @@ impl Input {
         let elsewhere = RequestError::NotLeader { region, leader: None };
         effects.push(match self {
             Self::Propose(proposal) => Effect::Refuse(proposal.responder, elsewhere),
-            Self::Read(read) => Effect::RefuseRead(read.responder, elsewhere),
+            Self::Read(read) | Self::ReplicaRead(read) => Effect::RefuseRead(read.responder, elsewhere),
             Self::TransferLeader { responder, .. } => Effect::Transferred(responder, Err(elsewhere)),
             Self::Split(request) => Effect::SplitEnded(request.responder, Err(elsewhere)),
             Self::Merge(request) => Effect::MergeEnded(request.responder, Err(elsewhere)),
@@ -24,6 +24,11 @@ impl Input {
         });
         None
     }
+}
+
+/// Whether a request names a term that is more than one election old.
+pub(crate) fn is_stale_term(header: &RequestHeader, present: Term) -> bool {
+    header.term.is_some_and(|term| term.0.saturating_add(1) < present.0)
 }
 
 impl Region {
@@ -40,15 +45,17 @@ impl Region {
     /// Checks what every request says about the region, in the order in which TiKV does. That the region is here, and on the
     /// right store, was the store's to check.
     pub(crate) fn check_header(&self, header: &RequestHeader) -> Result<(), RequestError> {
+        if self.leader().is_none() { Err(self.not_leader()) } else { self.check_address(header) }
+    }
+
+    /// Checks peer, term and epoch of a request, in any role.
+    pub(crate) fn check_address(&self, header: &RequestHeader) -> Result<(), RequestError> {
         let region = self.descriptor.id;
-        if self.leader().is_none() {
-            return Err(self.not_leader());
-        }
         self.check_patience()?;
         if let Some(requested) = header.peer_id.filter(|id| *id != self.peer.id) {
             return Err(RequestError::MismatchPeerId { requested, actual: self.peer.id });
         }
-        if header.term.is_some_and(|term| term.0.saturating_add(1) < self.standing.term.0) {
+        if is_stale_term(header, self.standing.term) {
             return Err(RequestError::StaleCommand { region });
         }
         // A client that waits for the end of a freeze is not served under this epoch.
@@ -69,7 +76,9 @@ impl Region {
     /// Checks that one more request may wait.
     pub(crate) fn check_room(&self) -> Result<(), RequestError> {
         let asked = self.leader().map_or(0, |leader| leader.gathered.count() + leader.reads.count());
-        if asked + self.waiting.count() + self.confirmed.count() < self.config.max_waiting_requests {
+        if asked + self.waiting.count() + self.confirmed.count() + self.follower_reads.count()
+            < self.config.max_waiting_requests
+        {
             return Ok(());
         }
         Err(RequestError::ServerIsBusy { reason: "too many requests of this region wait for an answer" })

@@ -13,6 +13,7 @@ use crate::effect::{Effect, Role, RoleChange};
 use crate::machine::Region;
 use crate::membership::MembersPlan;
 use crate::merges::Levelling;
+use crate::permit::Lease;
 use crate::proposals::Gathered;
 use crate::reads::AskedReads;
 use crate::removal::Removed;
@@ -24,6 +25,7 @@ use crate::snapshots::Outgoing;
 pub(crate) struct Leader {
     pub(crate) gathered: Gathered,
     pub(crate) reads: AskedReads,
+    pub(crate) lease: Lease,
     pub(crate) compaction: Option<Compaction>,
     /// The command in flight that changes the epoch.
     pub(crate) in_flight: Option<InFlight>,
@@ -50,6 +52,16 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
+    /// Whether a change of the region or of a member is under way.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.in_flight.is_some()
+            || self.levelling.is_some()
+            || self.plan.is_some()
+            || !self.snapshots.is_empty()
+            || !self.catching_up.is_empty()
+            || self.removed.has_any()
+    }
+
     /// Gives up what was begun, with this answer to what was not.
     pub(crate) fn abandon(self, not_leader: &RequestError, effects: &mut Vec<Effect>) {
         for responder in self.gathered.into_responders() {
@@ -77,6 +89,16 @@ pub(crate) enum RoleState {
     PreCandidate,
     Candidate,
     Leader(Box<Leader>),
+}
+
+impl RoleState {
+    /// The leader's part, without a borrow of the whole machine.
+    pub(crate) fn leader_mut(&mut self) -> Option<&mut Leader> {
+        match self {
+            Self::Leader(leader) => Some(leader),
+            _ => None,
+        }
+    }
 }
 
 /// Role, term and leader as raft has them.
@@ -109,10 +131,7 @@ impl Region {
 
     /// The leader's part of the role.
     pub(crate) fn leader_mut(&mut self) -> Option<&mut Leader> {
-        match &mut self.role {
-            RoleState::Leader(leader) => Some(leader),
-            _ => None,
-        }
+        self.role.leader_mut()
     }
 
     /// The leader's part of the role.

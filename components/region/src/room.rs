@@ -24,11 +24,12 @@ use proto::log::{Command, EntryBatch, command, operation};
 use raft::eraftpb::{Message, MessageType};
 use slog::info;
 use types::reserved::is_reserved;
-use types::{ColumnFamily, LogIndex, Peer, PeerId, PeerRole, PlantedBug, RequestError, StoreId};
+use types::{ColumnFamily, LogIndex, PeerId, PeerRole, PlantedBug, RequestError, StoreId};
 
 use crate::effect::Effect;
 use crate::machine::{Region, RegionError};
 use crate::message::RegionMessage;
+use crate::permit::is_quorum;
 use crate::transfer::AfterTransfer;
 
 /// How many times shorter logs are while a disk is full.
@@ -95,8 +96,13 @@ impl Region {
         self.room = room;
     }
 
+    /// Whether this leader's disk is full, and the members with room could do without this peer.
+    pub(crate) fn should_make_way(&self) -> bool {
+        self.room != Room::Ample && self.can_do_without_full()
+    }
+
     /// Whether some member's disk is full.
-    fn is_room_short(&self) -> bool {
+    pub(crate) fn is_room_short(&self) -> bool {
         self.room != Room::Ample || self.leader().is_some_and(|leader| !leader.full_disks.is_empty())
     }
 
@@ -110,12 +116,7 @@ impl Region {
 
     /// Whether the members that have room, and answer, are a majority wherever one is needed.
     fn can_do_without_full(&self) -> bool {
-        let is_able = |peer: &&Peer| !self.has_full_disk(peer.id) && self.is_healthy(peer.id);
-        let is_majority = |votes: fn(PeerRole) -> bool| {
-            let voters = self.descriptor.peers.iter().filter(|peer| votes(peer.role));
-            voters.clone().filter(is_able).count() * 2 > voters.count()
-        };
-        is_majority(PeerRole::voted_before) && is_majority(PeerRole::votes_afterwards)
+        is_quorum(&self.descriptor.peers, |_, peer| !self.has_full_disk(peer.id) && self.is_healthy(peer.id))
     }
 
     /// The voter that has room and should lead next.
@@ -126,10 +127,15 @@ impl Region {
     /// Takes note of what a member says of its disk.
     pub(crate) fn note_room(&mut self, message: &RegionMessage) {
         let Some(leader) = self.leader_mut() else { return };
+        let is_news = message.is_disk_full != leader.full_disks.contains_key(&message.from.id);
         if message.is_disk_full {
             leader.full_disks.entry(message.from.id).or_default();
         } else {
             leader.full_disks.remove(&message.from.id);
+        }
+        if is_news {
+            // The next tick may shorten the log, or hand the leadership over.
+            self.wake();
         }
     }
 
@@ -205,7 +211,7 @@ impl Region {
         leader.full_disks.values_mut().for_each(|full| full.ticks = full.ticks.saturating_add(1));
         // A change of members may be what moves the region away from here.
         let is_busy = leader.plan.is_some() || leader.in_flight.is_some();
-        if is_busy || self.room == Room::Ample || self.transfer.is_some() || !self.can_do_without_full() {
+        if is_busy || self.transfer.is_some() || !self.should_make_way() {
             return Ok(());
         }
         let Some(successor) = self.successor_with_room() else { return Ok(()) };

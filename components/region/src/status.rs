@@ -30,12 +30,14 @@ impl Region {
     fn member_status(&self, peer: Peer) -> MemberStatus {
         let answered = self.node.raft.prs().get(peer.id.0).is_some_and(|progress| progress.recent_active);
         let heard = self.leader().and_then(|leader| leader.heard.get(&peer.id).copied());
+        // A sleeping leader counts no ticks, but its store does.
+        let silence = self.silence_of(peer.store_id);
         let itself = peer.id == self.peer.id;
         MemberStatus {
             peer,
             matched: self.matched(peer.id),
-            active: answered || itself,
-            silent_ticks: if itself { Some(0) } else { heard },
+            active: answered && silence.is_none() || itself,
+            silent_ticks: if itself { Some(0) } else { heard.max(silence) },
         }
     }
 }

@@ -14,6 +14,11 @@ use types::Instant;
 pub trait Clock: Send + Sync + 'static {
     /// This moment. Never before an earlier answer.
     fn now(&self) -> Instant;
+
+    /// This moment by the clock of leases, which goes on while the machine is suspended (P3). Its origin is its own.
+    fn uptime(&self) -> Instant {
+        self.now()
+    }
 }
 
 /// Tells the time of day, which may jump; for timestamps that people or other processes read, never for durations.
@@ -51,6 +56,15 @@ impl Clock for MonotonicClock {
     fn now(&self) -> Instant {
         refuse_in_simulation("the monotonic clock");
         Instant::ORIGIN + self.origin.elapsed()
+    }
+
+    fn uptime(&self) -> Instant {
+        refuse_in_simulation("the monotonic clock");
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the call writes only the struct that it is given.
+        let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
+        assert_eq!(status, 0, "the system has no CLOCK_BOOTTIME");
+        Instant(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
     }
 }
 

@@ -114,9 +114,13 @@ impl<A: Actor> Mailbox<A> {
 
     /// Takes the actor back at the end of a round. It stands on the run queue again when messages wait for it.
     pub(crate) fn give_back(&self, actor: Box<A>) -> Notify {
+        let is_asleep = actor.is_asleep();
         let mut inner = self.inner.lock();
         match inner.state {
             State::Held => {
+                if is_asleep {
+                    inner.messages.shrink_to_fit();
+                }
                 inner.state = State::Idle(actor);
                 if inner.messages.is_empty() { Notify::No } else { inner.notify() }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::ops::Bound;
+
 use std::sync::Arc;
 
 use observe::SystemMetrics;
@@ -10,13 +10,15 @@ use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::mailbox::{Mailbox, Notify};
 
-/// How many ids [`System::broadcast`] collects under one lock.
-const BROADCAST_CHUNK: usize = 256;
-
 /// Something that handles messages, one poller at a time.
 pub trait Actor: Send + 'static {
     /// What is sent to it.
     type Message: Send + 'static;
+
+    /// Whether the actor expects no message soon. Its empty mailbox then frees its memory.
+    fn is_asleep(&self) -> bool {
+        false
+    }
 }
 
 /// Why a message was not accepted; gives it back.
@@ -184,19 +186,20 @@ impl<A: Actor> System<A> {
         Ok(())
     }
 
-    /// Sends a message to every actor, in the order of their ids, and returns how many could not take it. Ids are
-    /// collected in chunks: an actor that comes or goes meanwhile may be left out.
-    pub fn broadcast(&self, mut make: impl FnMut(u64) -> A::Message) -> usize {
-        let mut refused = 0;
-        let mut after = Bound::Unbounded;
-        loop {
-            let chunk: Vec<u64> = {
-                let mailboxes = self.mailboxes.read();
-                mailboxes.by_id.range((after, Bound::Unbounded)).map(|(id, _)| *id).take(BROADCAST_CHUNK).collect()
-            };
-            let Some(last) = chunk.last() else { return refused };
-            after = Bound::Excluded(*last);
-            refused += chunk.into_iter().filter(|id| self.send(*id, make(*id)).is_err()).count();
+    /// Sends a message to each of these actors, as [`force_send`](Self::force_send) does, and wakes the pollers once. Actors
+    /// that are gone are left out.
+    pub fn send_to_each(&self, ids: impl IntoIterator<Item = u64>, make: fn() -> A::Message) {
+        let notify = |id| {
+            let mailbox = Arc::clone(self.mailboxes.read().by_id.get(&id)?);
+            matches!(mailbox.force_send(make()), Ok(Notify::Yes)).then_some(mailbox)
+        };
+        let notified: Vec<_> = ids.into_iter().filter_map(notify).collect();
+        let mut run_queue = self.run_queue.lock();
+        if !run_queue.stopped && !notified.is_empty() {
+            run_queue.waiting.extend(notified);
+            self.metrics.queued_actors.set(run_queue.waiting.len() as i64);
+            drop(run_queue);
+            self.has_work.notify_all();
         }
     }
 
@@ -231,6 +234,11 @@ impl<A: Actor> System<A> {
     /// How many actors wait for a poller.
     pub fn queued(&self) -> usize {
         self.run_queue.lock().waiting.len()
+    }
+
+    /// How many messages wait for the actors that wait for a poller.
+    pub fn queued_messages(&self) -> usize {
+        self.run_queue.lock().waiting.iter().map(|mailbox| mailbox.len()).sum()
     }
 
     /// Does one round without waiting, with the actors that were notified first. False when none was.

@@ -125,7 +125,7 @@ fn a_full_mailbox_refuses_but_a_forced_message_gets_in() {
     assert_eq!(metrics.full.get(), 1);
     assert!(system.force_send(1, Message::Note(5)).is_ok());
     assert_eq!(system.mailbox_len(1), Some(5));
-    assert_eq!(system.broadcast(|_| Message::Note(6)), 1);
+    assert_eq!(system.queued_messages(), 5);
     assert_eq!(drain(&system), [vec![(1, vec![0, 1])], vec![(1, vec![2, 3])], vec![(1, vec![5])]]);
 }
 

@@ -63,6 +63,8 @@ pub enum Call {
         header: RequestHeader,
         /// What it wants.
         call: RegionCall,
+        /// Whether a follower may serve a read.
+        replica_read: bool,
     },
     /// To the coordinator: which region holds a key, and who leads it.
     Route {

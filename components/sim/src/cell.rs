@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use engine::memory::{CrashPoint, MemDisk};
 use engine::{EngineError, LogBatch};
+use lease::{Signal, SignalKind};
 use parking_lot::{Mutex, MutexGuard};
 use region::{Inconsistency, RegionError, RegionMessage, RegionStatus};
 use runtime::clock::Clock;
@@ -28,6 +30,8 @@ use crate::trace::Kind;
 pub(crate) enum Outgoing {
     /// Messages that leave together for another store.
     Frame(StoreId, Vec<Arc<RegionMessage>>),
+    /// A beat or an echo for another store.
+    Signal(Signal),
     /// The answer to a client's call.
     Reply(CallId, Reply),
     /// The coordinator's answer to a store.
@@ -90,6 +94,8 @@ struct Inner {
 
 /// One node; outlives its processes.
 pub(crate) struct Cell {
+    /// The id of a store that takes no beats, like an earlier release; zero for none.
+    pub(crate) old_store: AtomicU64,
     /// Its number in the trace, from 1 on.
     pub(crate) number: u64,
     pub(crate) store: StoreId,
@@ -117,7 +123,15 @@ impl Cell {
             has_faults: false,
         };
         let (clock, wall_clock) = (NodeClock::default(), NodeWallClock::default());
-        Arc::new(Self { number, store, clock, wall_clock, recorder, inner: Mutex::new(inner) })
+        Arc::new(Self {
+            number,
+            store,
+            clock,
+            wall_clock,
+            old_store: AtomicU64::new(0),
+            recorder,
+            inner: Mutex::new(inner),
+        })
     }
 
     /// A process starts.
@@ -277,6 +291,13 @@ impl Life {
         }
     }
 
+    /// Makes a reader's check of a region's lease, and takes down that the check has passed.
+    pub(crate) fn observe_lease(&self, store: &store::StoreHandle, region: RegionId) {
+        if let Some(term) = store.lease(region) {
+            self.observe(|| Event::LeaseHeld { region, term });
+        }
+    }
+
     pub(crate) fn note(&self, kind: Kind, numbers: &[u64]) {
         if let Some(_inner) = self.alive() {
             self.cell.recorder.note(self.cell.number, kind, numbers);
@@ -373,6 +394,23 @@ impl Outbox for Life {
         true
     }
 
+    fn signal(&self, signal: Signal) -> bool {
+        if [signal.from.0, signal.to.0].contains(&self.cell.old_store.load(Ordering::Relaxed)) {
+            return false;
+        }
+        match &signal.kind {
+            SignalKind::Beat(beat) => {
+                self.note(BEAT, &[signal.to.0, beat.hears_you.into(), beat.questions.len() as u64])
+            }
+            SignalKind::Echo(echo) => {
+                self.note(ECHO, &[signal.to.0, echo.number.get(), echo.denials.len() as u64]);
+                self.observe(|| Event::Promised { number: echo.number, lasts: echo.lasts });
+            }
+        }
+        self.give(Outgoing::Signal(signal));
+        true
+    }
+
     fn flush(&self) {
         if let Some(mut inner) = self.alive() {
             inner.cut_frames();
@@ -380,6 +418,8 @@ impl Outbox for Life {
     }
 }
 
+const BEAT: Kind = Kind { name: "beat!", numbers: "to hears questions" };
+const ECHO: Kind = Kind { name: "echo", numbers: "to number denials" };
 const GONE: Kind = Kind { name: "gone", numbers: "region" };
 const CHANGED: Kind = Kind { name: "role", numbers: "region role term leader" };
 

@@ -12,12 +12,15 @@ use types::Instant;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeClock {
     nanos: Arc<AtomicU64>,
+    /// The moment of the event alone. `nanos` runs ahead of it while one thread waits for the disk, and leases must not.
+    uptime: Arc<AtomicU64>,
 }
 
 impl NodeClock {
     /// Shows a moment; never goes back.
     pub(crate) fn show(&self, moment: Instant) {
         self.nanos.fetch_max(moment.0, Ordering::Relaxed);
+        self.uptime.fetch_max(moment.0, Ordering::Relaxed);
     }
 
     /// Lets time pass while an event is handled.
@@ -29,6 +32,10 @@ impl NodeClock {
 impl Clock for NodeClock {
     fn now(&self) -> Instant {
         Instant(self.nanos.load(Ordering::Relaxed))
+    }
+
+    fn uptime(&self) -> Instant {
+        Instant(self.uptime.load(Ordering::Relaxed))
     }
 }
 
@@ -75,7 +82,8 @@ impl Timepiece {
 
     /// The node's own time.
     pub(crate) fn local(&self, now: Instant) -> Instant {
-        let passed = u128::from(now.0 - self.since.0.0) * u128::from(self.speed) / u128::from(RIGHT_SPEED);
+        let passed =
+            u128::from(now.0.saturating_sub(self.since.0.0)) * u128::from(self.speed) / u128::from(RIGHT_SPEED);
         Instant(self.since.1.0 + passed as u64)
     }
 
@@ -99,6 +107,11 @@ impl Timepiece {
     /// Lets the clock jump ahead.
     pub(crate) fn jump(&mut self, now: Instant, by: Duration) {
         self.since = (now, self.local(now) + by);
+    }
+
+    /// Stops the clock for a while.
+    pub(crate) fn stop(&mut self, now: Instant, lasts: Duration) {
+        self.since = (now + lasts, self.local(now));
     }
 
     /// Sets the time of day off by so much.

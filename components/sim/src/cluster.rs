@@ -29,7 +29,10 @@ pub fn scenario(
     scenario: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
 ) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
-    let shape = Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
+    let mut shape =
+        Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
+    // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
+    shape.store.reads.max_inline_keys = 0;
     let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
     let simulation = Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose);
     caught(settings, simulation, |simulation| {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lease::Signal;
 use region::RegionMessage;
 use store::{AnswerResponder, Found, Query, ReadAnswer, ReadRequest, Scan};
 use types::{InstanceId, RequestError, RequestHeader, StoreId, WriteResponder, WriteResult};
@@ -31,6 +32,14 @@ impl Simulation {
         self.push_session(at, to, after);
     }
 
+    /// A beat or an echo leaves for another store.
+    pub(crate) fn send_signal(&mut self, at: usize, signal: Signal, after: Duration) {
+        let to = signal.to.0 as usize - 1;
+        let Some(running) = self.nodes[at].running_mut() else { return };
+        running.session(to).push_signal(signal);
+        self.push_session(at, to, after);
+    }
+
     /// Does what a connection needs to get rid of what waits for it.
     pub(crate) fn push_session(&mut self, at: usize, to: usize, after: Duration) {
         let (now, own) = (self.now + after, Place(at));
@@ -40,7 +49,8 @@ impl Simulation {
         match session.step(now) {
             Step::Wait => {}
             Step::Send(peer) => {
-                let cargo = Cargo::Messages { ends: (life, peer), messages: session.take() };
+                let cargo =
+                    Cargo::Messages { ends: (life, peer), signals: session.take_signals(), messages: session.take() };
                 self.send(after, Packet { from: own, to: Place(to), cargo });
             }
             Step::Connect { attempt } => {
@@ -116,7 +126,7 @@ impl Simulation {
                 let is_ours = self.nodes[at].running_mut().is_some_and(ours);
                 if is_ours { self.lose_connection(at, from) } else { Ok(()) }
             }
-            Cargo::Messages { ends, messages } => self.messages(packet.from, at, ends, messages),
+            Cargo::Messages { ends, signals, messages } => self.messages(packet.from, at, ends, signals, messages),
             Cargo::Call { id, call } => self.called(at, id, *call),
             Cargo::ToCoordinator { life, what } => self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
@@ -189,7 +199,14 @@ impl Simulation {
         Ok(())
     }
 
-    fn messages(&mut self, from: Place, at: usize, ends: Ends, messages: Vec<Arc<RegionMessage>>) -> Result<(), Wrong> {
+    fn messages(
+        &mut self,
+        from: Place,
+        at: usize,
+        ends: Ends,
+        signals: Vec<Signal>,
+        messages: Vec<Arc<RegionMessage>>,
+    ) -> Result<(), Wrong> {
         let running = self.nodes[at].running().filter(|running| running.life.number == ends.1);
         let accepted = running.and_then(|running| running.accepted.get(&from.0)).filter(|(life, _)| *life == ends.0);
         let Some((_, instance)) = accepted.copied() else {
@@ -198,6 +215,7 @@ impl Simulation {
         };
         self.run(at, true, |running, _| {
             let (handle, life) = (running.stepper.handle(), &running.life);
+            signals.into_iter().for_each(|signal| handle.receive_signal(signal));
             for message in messages {
                 let (name, numbers) = note_of(&message);
                 let kind = Kind { name, numbers: "got:region from-to-reject term log-term index commit entries" };
@@ -209,7 +227,7 @@ impl Simulation {
     }
 
     fn called(&mut self, at: usize, id: CallId, call: Call) -> Result<(), Wrong> {
-        let Call::Region { header, call, .. } = call else {
+        let Call::Region { header, call, replica_read, .. } = call else {
             return self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
                     coordinating::call(coordinator, &running.life, id, call);
@@ -222,7 +240,7 @@ impl Simulation {
         let number = self.recorder.number_request();
         self.recorder.note(at as u64 + 1, CALLED, &[id.0, number, header.region_id.0]);
         self.run(at, true, |running, _| {
-            let request = Request { life: running.life.clone(), id, number };
+            let request = Request { life: running.life.clone(), id, number, replica_read };
             let handle = running.stepper.handle();
             request.ask(&handle, header, call);
         })
@@ -234,6 +252,7 @@ struct Request {
     life: Life,
     id: CallId,
     number: u64,
+    replica_read: bool,
 }
 
 impl Request {
@@ -272,17 +291,19 @@ impl Request {
         reply: fn(ReadAnswer) -> RegionReply,
     ) {
         self.life.observe(|| Event::Asked { number: self.number, region: header.region_id, command: None });
+        self.life.observe_lease(handle, header.region_id);
+        let request = ReadRequest { replica_read: self.replica_read, ..ReadRequest::new(header, query) };
         let responder = AnswerResponder::new(move |result: Result<ReadAnswer, RequestError>| {
             if let Ok(ReadAnswer { region, found: Found::Value(_) }) = &result {
                 self.life.observe(|| Event::KeyRead { region: Arc::clone(region) });
             }
             self.answer(result.map(reply), false);
         });
-        handle.query(ReadRequest::new(header, query), responder);
+        handle.query(request, responder);
     }
 
     fn answer(self, reply: Result<RegionReply, RequestError>, is_write: bool) {
-        let Self { life, id, number } = self;
+        let Self { life, id, number, .. } = self;
         // Whatever a process that is gone would still have said, nobody hears it.
         let applied = is_write && reply.is_ok() && life.is_alive();
         life.cell.recorder.note(life.cell.number, ANSWERED, &[number, u64::from(applied)]);

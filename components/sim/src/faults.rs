@@ -1,5 +1,6 @@
 //! What goes wrong: faults drawn from the seed, and how they are inflicted and ended.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::Disk;
@@ -167,6 +168,10 @@ pub(crate) enum Fault {
         node: usize,
         lasts: Duration,
     },
+    /// The machine stands still for as long as leases allow, and its clock does not show that.
+    HiddenPause {
+        node: usize,
+    },
 }
 
 /// The end of a fault.
@@ -300,10 +305,11 @@ impl Faults {
             FaultKind::FullDisk => Fault::FullDisk { node, room: dice.below(8 << 10), lasts },
             FaultKind::FlipBit => Fault::FlipBit { node: store },
             FaultKind::Wipe => Fault::Wipe { node: store },
-            // Up to two per cent; quartz is a thousand times better.
-            FaultKind::Drift => Fault::Drift { node, speed: dice.within(980_000, 1_020_000), lasts },
+            // Up to a tenth, as when a time daemon slews the clock.
+            FaultKind::Drift => Fault::Drift { node, speed: dice.within(900_000, 1_100_000), lasts },
             FaultKind::Jump => Fault::Jump { node, by: dice.millis(1, 20_000) },
             FaultKind::WallJump => Fault::WallJump { by_ms: dice.within(0, 7_200_000) as i64 - 3_600_000 },
+            FaultKind::HiddenPause => Fault::HiddenPause { node: store },
             FaultKind::Pause => Fault::Pause { node, lasts },
         }
     }
@@ -418,6 +424,15 @@ impl Simulation {
                 let home = self.home();
                 self.nodes[home].time.set_wall_offset(by_ms);
             }
+            Fault::HiddenPause { node } => {
+                let timeout = self.shape.election_timeout();
+                // One such pause in the time of a lease is covered, two are not.
+                if self.now >= self.nodes[node].paused_until + timeout * 2 && !self.nodes[node].is_down() {
+                    let lasts = timeout * 18 / 100;
+                    self.nodes[node].time.stop(self.now, lasts);
+                    self.carry_out(Fault::Pause { node, lasts })?;
+                }
+            }
             Fault::Pause { node, lasts } => {
                 if !self.nodes[node].is_down() {
                     // What fell due during an earlier pause waits for the end of that one.
@@ -472,6 +487,7 @@ impl Simulation {
             node.disk.set_capacity(u64::MAX);
             node.disk.set_crowded(false);
             node.cell.calm_disk();
+            node.cell.old_store.store(0, Ordering::Relaxed);
             (node.apply_rests_until, node.is_crowded_until) = (self.now, self.now);
             node.time.mend(self.now);
             if node.is_paused(self.now) {

@@ -46,6 +46,7 @@ mod session;
 mod settle;
 pub mod shape;
 mod simulation;
+mod sleep;
 mod small_disks;
 mod splitting;
 mod stores;

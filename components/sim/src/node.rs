@@ -228,7 +228,10 @@ impl Node {
         if self.part == Part::Store {
             store.handle().attach_split_ids(Arc::new(AskedIds(life.clone())));
         }
-        let stepper = store.into_stepper()?;
+        let mut stepper = store.into_stepper()?;
+        if self.dice.one_in(2) {
+            stepper.halve_apply_rounds();
+        }
         Ok(Running {
             life: life.clone(),
             ident,

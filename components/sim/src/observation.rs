@@ -1,14 +1,16 @@
 //! What happens in a simulated cluster, as the checkers see it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use engine::memory::{CrashPoint, MemDisk};
 use engine::{Durability, Entry, Family, LogBatch, RegionLog, SnapshotMarker, StateBatch, StoreIdent, Told};
+use lease::PromiseNumber;
 use proto::log::Command;
 use region::RegionMessage;
 use store::RegionView;
-use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, StoreId};
+use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, StoreId, Term};
 
 /// Something that happened, and when.
 #[derive(Clone, Debug)]
@@ -116,8 +118,22 @@ pub enum Event {
         /// The pairs.
         pairs: Arc<Vec<(Family, Bytes, Bytes)>>,
     },
-    /// One tick of raft's clock was given to each of its regions.
+    /// One tick of its clock passed.
     Ticked,
+    /// It gave a promise to another store, or renewed one.
+    Promised {
+        /// The promise.
+        number: PromiseNumber,
+        /// For how long, by its own clock.
+        lasts: Duration,
+    },
+    /// A reader's check of a region's lease passes at this moment.
+    LeaseHeld {
+        /// The region.
+        region: RegionId,
+        /// The term of the lease.
+        term: Term,
+    },
     /// A message left it. Whether it arrives is the network's affair.
     Sent {
         /// The message.

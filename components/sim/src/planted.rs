@@ -21,7 +21,7 @@ const STEPS: u64 = 60_000;
 /// How many regions there are: few, so that clients meet.
 const REGIONS: usize = 6;
 
-/// How a bug is hunted: seeds are tried from 1 on, until one fails.
+/// How a bug is hunted: seeds are tried from the one that found it last, until one fails.
 #[derive(Clone, Copy, Debug)]
 pub struct Hunt {
     /// The bug.
@@ -54,7 +54,7 @@ pub enum Missed {
     #[error("this build holds no planted bugs: build with the feature `planted`")]
     NotBuiltIn,
     /// No seed failed.
-    #[error("{bug} was not found by seeds 1 to {SEEDS}")]
+    #[error("{bug} was not found by {SEEDS} seeds")]
     NotFound {
         /// The bug.
         bug: PlantedBug,
@@ -105,18 +105,18 @@ impl Hunt {
         Settings { steps: STEPS, regions: REGIONS, planted, topic: self.topic, ..Settings::new(seed, self.profile) }
     }
 
-    /// Tries seeds until the bug is found, and the same seeds without it.
+    /// Tries seeds until the bug is found, and the finding seed without it.
     ///
     /// # Errors
     /// When it is not found, when something else is, or when a seed fails without the bug as well.
     pub fn run(&self) -> Result<Found, Missed> {
         let bug = self.bug;
         let planted = PlantedBugs::only(bug).ok_or(Missed::NotBuiltIn)?;
-        for seed in 1..=SEEDS {
-            if let Err(failure) = run(&self.settings(seed, PlantedBugs::NONE)) {
-                return Err(Missed::FailsAnyway { bug, seed, what: failure.what });
-            }
+        for seed in self.took..self.took + SEEDS {
             if let Err(failure) = run(&self.settings(seed, planted)) {
+                if let Err(failure) = run(&self.settings(seed, PlantedBugs::NONE)) {
+                    return Err(Missed::FailsAnyway { bug, seed, what: failure.what });
+                }
                 let what = failure.what;
                 let finder = self.finders.iter().find(|(checker, part)| is_said_by(&what, checker, part));
                 let Some((checker, _)) = finder else { return Err(Missed::WrongReason { bug, seed, what }) };
@@ -152,6 +152,10 @@ const NOT_DURABLE: (&str, &str) = ("ledger", "not durable in the store's own log
 /// What clients can see of a read that missed a write.
 const STALE_READ: &[(&str, &str)] = &[("linearizability", ""), ("counters", ""), ("scans", "")];
 
+/// What is said of a lease that outlives its leader, and of a broken word.
+const OUTLIVES: (&str, &str) = ("leases", "has a leader");
+const BREAKS_WORD: (&str, &str) = ("supports", "its word of term");
+
 /// What becomes of a peer that takes another one's completions for its own: whatever it says, its disk does not know.
 const UNSETTLED: &[(&str, &str)] = &[
     ("opening", "is out of range"),
@@ -175,7 +179,7 @@ pub const HUNTS: &[Hunt] = &[
         &[("replay", "does not hold what its log"), ("replay", "makes it RegionDescriptor")],
     ),
     Hunt::new(RoundKeyShared, Calm, 2, &[("watermark", "deletes its log"), ("opening", "is not durable after")]),
-    Hunt::new(LogDeletedEarly, Calm, 1, &[("watermark", "deletes its log")]),
+    Hunt::new(LogDeletedEarly, Calm, 2, &[("watermark", "deletes its log")]),
     Hunt::new(CommitNotRaised, Crash, 1, &[("opening", "are not in order")]),
     Hunt::new(RestartedVoterVotes, Crash, 1, &[("restart", "after it was opened")]),
     Hunt::new(OlderGenerationAccepted, Disk, 1, UNSETTLED),
@@ -188,7 +192,7 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(RemovalUnfenced, Everything, 1, &[("fences", "can still bring its records back")]),
     Hunt::new(RemovedNeverTold, Everything, 1, &[("settling", "")]),
     Hunt::new(DestroyedAtApply, Network, 7, &[("removal", "no quorum of the others")]),
-    Hunt::new(GcTooEarly, Everything, 4, &[("removal", "no quorum of the others")]),
+    Hunt::new(GcTooEarly, Everything, 7, &[("removal", "no quorum of the others")]),
     Hunt::new(GcWhileReplaying, Crash, 4, &[("removal", "it started with")]).about(Topic::RemoveFallen),
     Hunt::new(NextPeerForgotten, Everything, 1, &[("peers", "would take it back")]),
     Hunt::new(
@@ -197,15 +201,15 @@ pub const HUNTS: &[Hunt] = &[
         2,
         &[("fences", "marks a snapshot, it has"), ("replay", "does not hold what its log")],
     ),
-    Hunt::new(SnapshotClearsNewRange, Crash, 41, &[("fences", "as they are")]),
+    Hunt::new(SnapshotClearsNewRange, Crash, 73, &[("fences", "as they are")]),
     Hunt::new(MarkerDroppedEarly, Everything, 1, &[("fences", "that a crash can still take")]),
     Hunt::new(CommitToldEarly, Calm, 1, &[("ahead", "its leader on store")]),
-    Hunt::new(GrowthOnFullDisk, Calm, 5, &[("opening", "on a sound disk")]).about(Topic::SmallDisks),
-    Hunt::new(LogOutgrowsData, Calm, 5, &[("absence", "keeps a log of")]).about(Topic::LongAbsence),
+    Hunt::new(GrowthOnFullDisk, Calm, 9, &[("opening", "on a sound disk")]).about(Topic::SmallDisks),
+    Hunt::new(LogOutgrowsData, Calm, 57, &[("absence", "keeps a log of")]).about(Topic::LongAbsence),
     Hunt::new(
         SplitSkipped,
         Calm,
-        11,
+        13,
         &[("splits", "drops its log with the split"), ("opening", "is not ready for that here")],
     )
     .about(Topic::Overtake),
@@ -213,12 +217,12 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(BootstrapUnfenced, Crash, 1, &[("watermark", "deletes its log"), ("opening", "refuses to open")]),
     Hunt::new(WipedStoreVotes, Disk, 5, &[("peers", "it has met life")]),
     Hunt::new(GapTakenForDamage, Crash, 1, &[("opening", "refuses to open a sound disk")]),
-    Hunt::new(GapPassedOver, Crash, 4, &[("ledger", "was never written")]),
+    Hunt::new(GapPassedOver, Crash, 9, &[("ledger", "was never written")]),
     Hunt::new(CoordinatorLoadsEarly, Everything, 1, &[("timestamps", "went back"), ("ids", "gave Some")]),
     Hunt::new(IdsGivenAgain, Crash, 2, &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")]),
     Hunt::new(TimestampsFromClock, Everything, 1, &[("timestamps", "went back")]),
-    Hunt::new(FreezeInAHurry, Everything, 1, &[("merges", "lacks entry")]).about(Topic::Merge),
-    Hunt::new(AskedTooEarly, Network, 6, &[("ledger", "is not frozen as the entry says")]).about(Topic::Merge),
+    Hunt::new(FreezeInAHurry, Everything, 2, &[("merges", "lacks entry")]).about(Topic::Merge),
+    Hunt::new(AskedTooEarly, Network, 12, &[("ledger", "is not frozen as the entry says")]).about(Topic::Merge),
     Hunt::new(AbsorbAnyEpoch, Calm, 7, &[("replay", "its log up to"), ("ledger", ""), ("merges", "and serves again")])
         .about(Topic::Merge),
     Hunt::new(
@@ -229,17 +233,31 @@ pub const HUNTS: &[Hunt] = &[
     )
     .about(Topic::Merge),
     Hunt::new(MergedKeysCleared, Calm, 1, &[("replay", "does not hold what its log")]).about(Topic::Merge),
-    Hunt::new(MergedEndApart, Network, 9, &[("settling", "")]).about(Topic::Merge),
+    Hunt::new(MergedEndApart, Network, 117, &[("settling", "")]).about(Topic::Merge),
     Hunt::new(ChildEpochNotRaised, Everything, 1, &[("replay", "its log up to"), ("regions", "at one epoch")]),
-    Hunt::new(StaleGcObeyed, Network, 7, &[("removal", "is a member of")]),
-    Hunt::new(JointForever, Everything, 1, &[("settling", "has members")]),
-    Hunt::new(PromotedTooEarly, Everything, 7, &[("promotion", "vote, its log ends at")]),
+    Hunt::new(StaleGcObeyed, Network, 13, &[("removal", "is a member of")]),
+    Hunt::new(JointForever, Everything, 2, &[("settling", "has members")]),
+    Hunt::new(PromotedTooEarly, Everything, 12, &[("promotion", "vote, its log ends at")]),
     Hunt::new(
         SplitServesParent,
         Calm,
-        51,
+        71,
         &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")],
     ),
-    Hunt::new(ReadUnconfirmed, Network, 1, STALE_READ),
-    Hunt::new(ReadBeforeApplied, Disk, 8, STALE_READ),
+    Hunt::new(ReadUnconfirmed, Network, 19, STALE_READ),
+    Hunt::new(ReadBeforeApplied, Disk, 10, STALE_READ),
+    Hunt::new(SupportByClock, Clock, 1, &[BREAKS_WORD]),
+    Hunt::new(LeaseFromAnswer, Network, 7, &[OUTLIVES]),
+    Hunt::new(OldWordCounts, Network, 8, &[OUTLIVES]),
+    Hunt::new(WordReadLate, Everything, 53, &[BREAKS_WORD, OUTLIVES]),
+    Hunt::new(HigherTermFrees, Network, 1, &[BREAKS_WORD]),
+    Hunt::new(RebuildForgetsPromise, Calm, 1, &[BREAKS_WORD]),
+    Hunt::new(LeaseAfterTimeoutNow, Network, 2, &[OUTLIVES]),
+    Hunt::new(StuckStoreBeats, Calm, 15, &[("sleep", "after Stall")]),
+    Hunt::new(DeafStoreBeats, Calm, 2, &[("sleep", "after ")]),
+    Hunt::new(ClockBeforeRead, Calm, 28, &[("extents", "")]),
+    Hunt::new(NewLeaderReadsEarly, Disk, 2, &[("leases", "has applied only")]),
+    Hunt::new(IndexToldLate, Clock, 1, STALE_READ),
+    Hunt::new(SleepsWithMemberBehind, Network, 62, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(NoQuestion, Network, 18, &[("sleep", ""), ("settling", "")]),
 ];

@@ -78,7 +78,7 @@ impl Simulation {
             Probe::Delete => RegionCall::Write(apply::build::batch(vec![apply::build::delete(family, key)])),
             Probe::Done => return None,
         };
-        Some(Call::Region { to, header, call })
+        Some(Call::Region { to, header, call, replica_read: false })
     }
 }
 

@@ -18,6 +18,8 @@ pub enum Profile {
     Clock,
     /// All of it at once.
     Everything,
+    /// Stores come and go under many regions that mostly sleep.
+    Idle,
 }
 
 /// A kind of fault.
@@ -54,6 +56,7 @@ pub(crate) enum FaultKind {
     Jump,
     WallJump,
     Pause,
+    HiddenPause,
     Crowd,
 }
 
@@ -100,11 +103,23 @@ const DISK: Mixture = &[
     (Wipe, 3),
     (KillMachine, 1),
 ];
-const CLOCK: Mixture = &[(MoveLeader, 2), (Drift, 3), (Jump, 3), (WallJump, 3), (Pause, 5), (Crowd, 5)];
+const CLOCK: Mixture =
+    &[(MoveLeader, 2), (Drift, 3), (Jump, 3), (WallJump, 3), (Pause, 5), (HiddenPause, 3), (Crowd, 5)];
+const IDLE: Mixture = &[
+    (MoveLeader, 2),
+    (Rebuild, 1),
+    (StopInOrder, 2),
+    (KillMachine, 3),
+    (CutOff, 3),
+    (CutOneWay, 2),
+    (Weather, 2),
+    (Pause, 2),
+];
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Self; 6] = [Self::Calm, Self::Network, Self::Crash, Self::Disk, Self::Clock, Self::Everything];
+    pub const ALL: [Self; 7] =
+        [Self::Calm, Self::Network, Self::Crash, Self::Disk, Self::Clock, Self::Everything, Self::Idle];
 
     /// The name, as it is written on the command line.
     pub const fn name(self) -> &'static str {
@@ -115,6 +130,7 @@ impl Profile {
             Self::Disk => "disk",
             Self::Clock => "clock",
             Self::Everything => "everything",
+            Self::Idle => "idle",
         }
     }
 
@@ -126,6 +142,7 @@ impl Profile {
             Self::Disk => DISK.to_vec(),
             Self::Clock => CLOCK.to_vec(),
             Self::Everything => [CALM, NETWORK, CRASH, DISK, CLOCK].concat(),
+            Self::Idle => IDLE.to_vec(),
         }
     }
 }

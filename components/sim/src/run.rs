@@ -39,6 +39,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the coordinator may take to serve for the first time.
 const FOUNDING_BOUND: Duration = Duration::from_secs(60);
 
+/// The profile `idle` has so many times the regions that are asked for.
+const IDLE_REGIONS: usize = 15;
+
 /// What is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -107,14 +110,25 @@ pub struct Failure {
 pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
     let seed = settings.seed;
-    let shape = Shape::draw(settings.stores, settings.regions, &mut Dice::fork(seed, "shape", 0));
+    let is_idle = settings.profile == Profile::Idle;
+    let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
+    let shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
     let mut shape = shape.planting(settings.planted);
+    shape.preempts_apply = settings.profile == Profile::Clock;
     shape.store.split = splitting::draw(&mut Dice::fork(seed, "splitting", 0));
-    let shape = shape.with_small_disks(settings.topic, &mut Dice::fork(seed, "small disks", 0));
+    if is_idle {
+        shape.store.region.sleep = true;
+    } else {
+        shape = shape.with_small_disks(settings.topic, &mut Dice::fork(seed, "small disks", 0));
+    }
     let shape = shape.with_long_absences(settings.topic);
     let faults = Faults::new(settings.profile, Dice::fork(seed, "faults", 0));
     let mut dice = Dice::fork(seed, "clients", 0);
-    let workload = Workload::new(draw_workload(&shape, &mut dice), dice.number());
+    let mut clients = draw_workload(&shape, &mut dice);
+    if is_idle {
+        (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(300));
+    }
+    let workload = Workload::new(clients, dice.number());
     let shape = shape.with_spares();
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
@@ -167,6 +181,7 @@ impl Simulation {
         self.rest_clients()?;
         self.start_again()?;
         self.settle()?;
+        self.check_sleep(settings.profile)?;
         self.serve_clients()?;
         self.read_back()?;
         self.come_to_rest()?;
@@ -325,7 +340,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn is_at_rest(&mut self) -> Result<bool, Wrong> {
+    pub(crate) fn is_at_rest(&mut self) -> Result<bool, Wrong> {
         let mut ends: BTreeMap<(bool, RegionId), Vec<RegionStatus>> = BTreeMap::new();
         for at in 0..self.nodes.len() {
             let node = &self.nodes[at];

@@ -3,9 +3,11 @@
 //! Both ends check each other's instance before they accept a message (D14). Messages that cannot be sent are dropped.
 //! The sending store learns that the other one cannot be reached, at most once a second.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
+use lease::Signal;
 use region::RegionMessage;
 use types::Instant;
 
@@ -52,6 +54,7 @@ pub(crate) enum Step {
 pub(crate) struct Session {
     state: State,
     queue: Vec<Arc<RegionMessage>>,
+    signals: Vec<Signal>,
     attempts: u64,
     backoff: Duration,
     not_before: Instant,
@@ -66,6 +69,7 @@ impl Session {
         Self {
             state: State::Closed,
             queue: Vec::new(),
+            signals: Vec::new(),
             attempts: 0,
             backoff: BACKOFF_MIN,
             not_before: Instant::ORIGIN,
@@ -81,9 +85,20 @@ impl Session {
         self.queue.extend(messages.into_iter().take(room));
     }
 
+    /// Queues a signal, in place of a waiting one of the same kind.
+    pub(crate) fn push_signal(&mut self, signal: Signal) {
+        self.signals.retain(|waiting| discriminant(&waiting.kind) != discriminant(&signal.kind));
+        self.signals.push(signal);
+    }
+
+    /// The signals that wait, to be sent.
+    pub(crate) fn take_signals(&mut self) -> Vec<Signal> {
+        std::mem::take(&mut self.signals)
+    }
+
     /// What is to be done about what waits.
     pub(crate) fn step(&mut self, now: Instant) -> Step {
-        if self.queue.is_empty() {
+        if self.queue.is_empty() && self.signals.is_empty() {
             return Step::Wait;
         }
         match self.state {
@@ -132,6 +147,7 @@ impl Session {
     pub(crate) fn close(&mut self, now: Instant) -> bool {
         self.state = State::Closed;
         self.queue.clear();
+        self.signals.clear();
         self.not_before = now + self.backoff;
         self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         let is_due = self.last_report.is_none_or(|last| now.since(last) >= UNREACHABLE_INTERVAL);

@@ -8,7 +8,7 @@ use coordinator::CoordinatorConfig;
 use engine::memory::MemOptions;
 use placement::PlacementConfig;
 use store::StoreConfig;
-use types::{ClusterId, PeerRole, PlantedBugs, RegionDescriptor};
+use types::{ClusterId, PeerRole, PlantedBugs, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
 use crate::workload::WorkloadConfig;
@@ -41,6 +41,10 @@ pub(crate) struct Shape {
     pub(crate) placement: PlacementConfig,
     /// Whether pollers take regions in any order, rather than in the order in which they had work.
     pub(crate) shuffles: bool,
+    /// Whether the threads of apply often lose their core, also between a write and its report.
+    pub(crate) preempts_apply: bool,
+    /// A store that takes no beats until the disturbance ends, like an earlier release before its upgrade.
+    pub(crate) old_store: Option<StoreId>,
 }
 
 impl Shape {
@@ -78,6 +82,8 @@ impl Shape {
             has_long_absences: false,
             placement,
             shuffles,
+            preempts_apply: false,
+            old_store: dice.one_in(8).then_some(StoreId(1)),
         }
     }
 
@@ -91,6 +97,10 @@ impl Shape {
     pub(crate) fn planting(mut self, planted: PlantedBugs) -> Self {
         (self.store.planted, self.store.region.planted, self.disk.planted) = (planted, planted, planted);
         self
+    }
+
+    pub(crate) fn election_timeout(&self) -> Duration {
+        self.store.tick * self.store.region.election_ticks
     }
 
     pub(crate) fn coordinator_config(&self) -> CoordinatorConfig {
@@ -128,6 +138,10 @@ pub(crate) fn draw_workload(shape: &Shape, dice: &mut Dice) -> WorkloadConfig {
         large_values_one_in: if dice.one_in(4) { 16 } else { 256 },
         ..WorkloadConfig::default()
     };
+    if shape.has_long_absences {
+        // Clients that wait for the absent member write too little.
+        config.replica_reads_one_in = u64::MAX;
+    }
     if shape.has_small_disks() {
         // A few of them would fill what is kept back.
         config.large_values_one_in = u64::MAX;
@@ -176,6 +190,11 @@ fn draw_config(is_tight: bool, dice: &mut Dice) -> StoreConfig {
     // One at a time: completions and what they complete lie far apart then.
     if dice.one_in(4) {
         config.messages_per_round = 1;
+    }
+    (config.region.lease_reads, config.region.sleep) = (!dice.one_in(6), !dice.one_in(8));
+    // A read on the calling thread is one event here. On a worker it is two, and anything may happen between them.
+    if dice.one_in(2) {
+        config.reads.max_inline_keys = 0;
     }
     config
 }

@@ -1,6 +1,7 @@
 //! The cluster and its clock: takes the next event, lets it happen, and lets the checkers look.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coordinator::home_region;
@@ -142,6 +143,8 @@ pub(crate) struct Simulation {
     /// Snapshots that wait for the children of their regions, by the stores that they are for.
     pub(crate) held: BTreeSet<(RegionId, StoreId)>,
     pub(crate) steps: u64,
+    /// Messages that the stores' regions have sent, and ticks that they have got.
+    pub(crate) stirs: u64,
     /// Pairs of nodes that know each other's lives.
     pub(crate) met: BTreeSet<(usize, usize)>,
     pub(crate) stores_watch: Watch,
@@ -190,6 +193,7 @@ impl Simulation {
             let mut dice = Dice::fork(seed, "node", number);
             let origin = Instant(dice.within(1, 1_000_000_000_000));
             let cell = Cell::new(number, store, recorder.clone(), Dice::fork(seed, "disk", number));
+            cell.old_store.store(shape.old_store.map_or(0, |store| store.0), Ordering::Relaxed);
             let disk = MemDisk::new(shape.disk);
             if part == Part::Store {
                 disk.set_capacity(shape.disk_bytes);
@@ -232,6 +236,7 @@ impl Simulation {
             is_someone_absent: false,
             held: BTreeSet::new(),
             steps: 0,
+            stirs: 0,
             met: BTreeSet::new(),
             stores_watch: Watch::new(checkers()),
             home_watch: Watch::new(checkers()),
@@ -299,12 +304,28 @@ impl Simulation {
     /// Lets the checkers look at what happened.
     pub(crate) fn look(&mut self) -> Result<(), Wrong> {
         self.recorder.take(&mut self.seen);
+        self.observe_rivals();
+        self.recorder.take(&mut self.seen);
         for observation in self.seen.drain(..) {
+            self.stirs += u64::from(matches!(observation.event, Event::Sent { .. }));
             let watch = if observation.store == HOME { &mut self.home_watch } else { &mut self.stores_watch };
             watch.observe(&observation).map_err(|violation| violation.to_string())?;
         }
         let violation = self.workload.as_ref().and_then(Workload::violation);
         violation.map_or(Ok(()), |violation| Err(violation.to_string()))
+    }
+
+    /// At the moment of an election, asks all stores for a lease of the region. Clients would seldom read just then.
+    fn observe_rivals(&self) {
+        for observation in self.seen.iter().filter(|observation| observation.store != HOME) {
+            let Event::RegionChanged { view } = &observation.event else { continue };
+            for node in self.nodes.iter().filter(|node| node.part == Part::Store && view.role == region::Role::Leader) {
+                if let Some(running) = node.running() {
+                    node.show(self.now);
+                    running.life.observe_lease(&running.stepper.handle(), view.descriptor.id);
+                }
+            }
+        }
     }
 
     /// Lets the checkers judge the whole.
@@ -332,10 +353,17 @@ impl Simulation {
             Due::Tick => {
                 self.recorder.note(at as u64 + 1, TICKS, &[]);
                 self.plan_by_own_clock(self.shape.store.tick, at, life, due);
+                let mut awake = 0;
                 self.run(at, true, |running, _| {
+                    for (poller, turn) in running.raft.iter().enumerate() {
+                        running.stepper.set_raft_busy(poller, turn.free_at > now);
+                    }
                     running.stepper.tick();
                     running.life.observe(|| Event::Ticked);
-                })
+                    awake = running.metrics.awake_regions.get().unsigned_abs();
+                })?;
+                self.stirs += if at == self.home() { 0 } else { awake };
+                Ok(())
             }
             Due::Upkeep => {
                 self.plan_by_own_clock(self.shape.store.upkeep_interval, at, life, due);
@@ -446,6 +474,7 @@ impl Simulation {
         for (after, what) in outgoing {
             match what {
                 Outgoing::Frame(to, messages) => self.send_frame(at, to, messages, after),
+                Outgoing::Signal(signal) => self.send_signal(at, signal, after),
                 Outgoing::Reply(id, reply) => {
                     let (to, reply) = (self.clients_place(), Box::new(reply));
                     self.send(after, Packet { from: Place(at), to, cargo: Cargo::Reply { id, reply } });

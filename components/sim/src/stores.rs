@@ -350,12 +350,13 @@ impl Simulation {
     }
 
     pub(crate) fn apply_round(&mut self, at: usize, poller: usize) -> Result<(), Wrong> {
-        let (shuffles, now) = (self.shape.shuffles, self.now);
+        let (shuffles, preempts, now) = (self.shape.shuffles, self.shape.preempts_apply, self.now);
         self.run(at, true, |running, dice| {
             running.stepper.step_apply(poller, |length| pick(shuffles, dice, length));
+            let away = if preempts && dice.one_in(4) { dice.millis(5, 40) } else { Duration::ZERO };
             let turn = &mut running.apply[poller];
             turn.is_planned = false;
-            turn.free_at = now + running.life.cell.passed();
+            turn.free_at = now + running.life.cell.passed() + away;
         })
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use lease::Signal;
 use region::RegionMessage;
 use types::{InstanceId, Instant, StoreId};
 
@@ -30,7 +31,7 @@ pub(crate) enum Cargo {
     /// It is refused, or nobody is there.
     Refused { attempt: u64 },
     /// Messages on a connection.
-    Messages { ends: Ends, messages: Vec<Arc<RegionMessage>> },
+    Messages { ends: Ends, signals: Vec<Signal>, messages: Vec<Arc<RegionMessage>> },
     /// The other end of the connection is gone.
     Reset { ends: Ends },
     /// A client asks.

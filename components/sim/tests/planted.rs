@@ -1,4 +1,4 @@
-//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the same seeds pass
+//! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the finding seed passes
 //! without it.
 
 #![allow(clippy::unwrap_used)]
@@ -80,6 +80,20 @@ hunts! {
     reads_of_a_parent_that_is_split: SplitServesParent,
     reads_that_are_not_confirmed: ReadUnconfirmed,
     reads_before_what_they_must_see_is_applied: ReadBeforeApplied,
+    promises_that_end_by_the_clock: SupportByClock,
+    a_lease_that_counts_from_the_answer: LeaseFromAnswer,
+    an_old_word_that_counts: OldWordCounts,
+    a_word_that_is_read_late: WordReadLate,
+    a_higher_term_that_frees_a_bound_peer: HigherTermFrees,
+    a_rebuild_that_forgets_its_promise: RebuildForgetsPromise,
+    a_lease_behind_a_transfer: LeaseAfterTimeoutNow,
+    a_stuck_store_that_beats: StuckStoreBeats,
+    a_deaf_store_that_beats: DeafStoreBeats,
+    a_read_without_a_check_behind_it: ClockBeforeRead,
+    a_new_leader_that_reads_early: NewLeaderReadsEarly,
+    an_index_that_is_told_late: IndexToldLate,
+    sleep_with_a_member_behind: SleepsWithMemberBehind,
+    followers_that_ask_no_questions: NoQuestion,
 }
 
 #[test]

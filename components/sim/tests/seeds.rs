@@ -54,3 +54,8 @@ fn clocks_that_go_wrong() {
 fn everything_at_once() {
     runs(Profile::Everything);
 }
+
+#[test]
+fn many_regions_that_sleep() {
+    runs(Profile::Idle);
+}

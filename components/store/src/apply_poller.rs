@@ -36,6 +36,10 @@ pub(crate) struct ApplyHandler {
     round: ApplyRound,
     started: Instant,
     current: RegionId,
+    /// Whether a round ends right after its write. For a driver that lets other things happen before the report.
+    pub(crate) stops_halfway: bool,
+    /// A round that is written and not reported.
+    pub(crate) unreported: Option<RoundOutcome>,
 }
 
 impl ApplyHandler {
@@ -44,7 +48,15 @@ impl ApplyHandler {
         let round = ApplyRound::new(Arc::clone(&shared.engines.state), writer, written)
             .with_arbiter(shared.lifecycle.claims.clone())
             .planting(shared.config.planted);
-        Self { shared, writer, round, started: Instant::ORIGIN, current: RegionId(0) }
+        Self {
+            shared,
+            writer,
+            round,
+            started: Instant::ORIGIN,
+            current: RegionId(0),
+            stops_halfway: false,
+            unreported: None,
+        }
     }
 
     fn execute(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) -> Result<(), ApplyError> {
@@ -58,8 +70,17 @@ impl ApplyHandler {
 
     /// Writes the round, then sends the answers, then tells the regions. So a client with an answer can read its write.
     fn write(&mut self) -> Result<(), ApplyError> {
-        let clock = &self.shared.around.clock;
         let outcome = self.round.finish()?;
+        if self.stops_halfway {
+            self.unreported = Some(outcome);
+        } else {
+            self.report(outcome);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn report(&self, outcome: RoundOutcome) {
+        let clock = &self.shared.around.clock;
         let RoundOutcome { answers, applied, truncations, round, commands, written, .. } = outcome;
         let metrics = &self.shared.around.metrics;
         metrics.apply_commands.inc_by(commands);
@@ -80,7 +101,6 @@ impl ApplyHandler {
             // log.
             let _ = self.shared.raft.force_send(truncation.region.0, RaftMessage::Compacted(truncation));
         }
-        Ok(())
     }
 
     fn guard(&mut self, work: impl FnOnce(&mut Self) -> Result<(), ApplyError>) {

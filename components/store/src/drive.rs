@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use crossbeam_channel::bounded;
 use engine::{Durability, LogBatch, LogOp, WriterId};
-use region::{Input, Restored};
+use region::Restored;
 use runtime::system::{System, SystemConfig};
 use slog::{info, o};
 use types::{Instant, PlantedBug, RegionId};
 
 use crate::apply_poller::ApplyHandler;
+use crate::beats::Beats;
 use crate::config::StoreConfig;
 use crate::error::StoreError;
 use crate::handle::{StoreHandle, StoreState};
@@ -23,12 +24,12 @@ use crate::raft_poller::RaftHandler;
 use crate::reads::Reads;
 use crate::recovery::{read_round, recover, replay_targets};
 use crate::room::DiskWatch;
-use crate::served::ServedRequests;
 use crate::shared::{Engines, Shared, Status, Surroundings};
 use crate::snapshots::{SnapshotWorker, Snapshots};
 use crate::split::Splits;
 use crate::split::checker::SplitChecker;
 use crate::table::RegionTable;
+use crate::ticks::{Ticks, tick};
 use crate::totals::Totals;
 use crate::upkeep::{CleanUpQueue, Upkeep};
 
@@ -61,7 +62,9 @@ impl Store {
             raft: System::new(format!("raft-{}", ident.store), system, around.metrics.raft_system.clone()),
             apply: System::new(format!("apply-{}", ident.store), system, around.metrics.apply_system.clone()),
             table: RegionTable::default(),
-            served: ServedRequests::default(),
+            ticks: Ticks::default(),
+            beats: Beats::new(&config, ident, around.clock.uptime()),
+            region_config: Arc::new(config.region.clone()),
             clean_up: CleanUpQueue::default(),
             status: Status::new(replay_targets(&recovered.peers), Arc::clone(&around.metrics)),
             splits: Splits::new(config.region.seed),
@@ -123,7 +126,7 @@ impl Store {
         let writer = threaded.then(|| RoundWriter::new(Arc::clone(&shared), rounds));
         let lifecycle = LifecycleWorker::new(Arc::clone(&shared))?;
         let snapshots = SnapshotWorker::new(Arc::clone(&shared));
-        let (upkeep, split_checker) = (Upkeep::new(), SplitChecker::new());
+        let (upkeep, split_checker) = (Upkeep::new(), SplitChecker::default());
         Ok(Stepper { raft, apply: apply?, writer, upkeep, lifecycle, snapshots, split_checker, shared })
     }
 }
@@ -164,13 +167,6 @@ pub(crate) fn guarded(shared: &Shared, step: impl FnOnce() -> Result<bool, Store
     }
 }
 
-/// Makes every region's clock tick once.
-pub(crate) fn tick(shared: &Shared) {
-    if shared.is_running() {
-        shared.raft.broadcast(|_| Input::Tick.into());
-    }
-}
-
 /// A store that runs on the calling thread, one round at a time: for tests, the simulator, and programs without
 /// threads.
 ///
@@ -195,9 +191,18 @@ impl Stepper {
         StoreHandle::new(Arc::clone(&self.shared))
     }
 
-    /// Lets one tick of raft's clock pass for every region; their work waits for [`step`](Self::step).
+    /// Lets one tick pass. The regions' work waits for [`step`](Self::step), and a region gets no further tick before that.
+    /// Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
     pub fn tick(&mut self) {
         tick(&self.shared);
+    }
+
+    /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn set_raft_busy(&self, poller: usize, is_busy: bool) {
+        self.raft[poller].watched.set_busy(is_busy);
     }
 
     /// One round of each raft poller, of the log writer and of each apply poller, and a job of each other part. False when
@@ -275,7 +280,7 @@ impl Stepper {
 
     /// Whether a round of apply would do anything.
     pub fn has_apply_work(&self) -> bool {
-        self.shared.apply.queued() > 0
+        self.shared.apply.queued() > 0 || self.apply.iter().any(|poller| poller.unreported.is_some())
     }
 
     /// Whether rounds wait for the log writer. Never where the raft pollers write the log themselves.
@@ -297,7 +302,18 @@ impl Stepper {
     /// # Panics
     /// When there is no such poller.
     pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
-        self.shared.apply.poll_picking(&mut self.apply[poller], pick)
+        let poller = &mut self.apply[poller];
+        let Some(outcome) = poller.unreported.take() else { return self.shared.apply.poll_picking(poller, pick) };
+        poller.report(outcome);
+        true
+    }
+
+    /// Makes two steps of each round of apply: the write, and then the answers and reports. Readers see the data between the
+    /// two, as they do beside a thread. Has no effect with several apply pollers, whose reports could overtake each other.
+    pub fn halve_apply_rounds(&mut self) {
+        if let [poller] = &mut self.apply[..] {
+            poller.stops_halfway = true;
+        }
     }
 
     /// The log writer takes the rounds that wait for it. What comes later waits for its next turn, and a store that is

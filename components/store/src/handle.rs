@@ -1,14 +1,16 @@
 //! The store's handle for other crates.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use engine::{Durability, EngineError, LogBatch, LogOp, StoreIdent, Told};
+use lease::Signal;
 use observe::metrics::store::ProposalKind;
 use proto::log::Command;
 use raft_proto::eraftpb::MessageType;
 use region::{
-    Inconsistency, Input, Inspector, MembersRequest, MembersResponder, MergeRequest, MergeResponder, Proposal,
+    Inconsistency, Input, Inspector, MembersRequest, MembersResponder, MergeRequest, MergeResponder, Note, Proposal,
     RegionMessage, Role, SplitRequest, SplitResponder, TransferResponder,
 };
 use runtime::system::SendError;
@@ -34,6 +36,11 @@ pub trait Outbox: Send + Sync + 'static {
     fn send(&self, message: RegionMessage) -> bool;
     /// Sends the queued messages. Called once a round.
     fn flush(&self);
+    /// Sends a beat or an echo at once, ahead of the queued messages. The signal may get lost. Returns false if signals never
+    /// reach this store, for example because the store runs an earlier release: regions then keep their heartbeats.
+    fn signal(&self, _: Signal) -> bool {
+        false
+    }
     /// Whether another store understands the log entries and messages of merges. An older build stops when it meets such an entry.
     fn understands_merges(&self, _store: StoreId) -> bool {
         true
@@ -147,10 +154,9 @@ impl StoreHandle {
 
     /// What it holds.
     pub fn counts(&self) -> StoreCounts {
-        let regions = self.regions();
-        let leaders = regions.iter().filter(|region| region.role == Role::Leader).count();
+        let (regions, leaders) = (self.shared.table.len(), self.shared.table.leaders());
         let (peers, replaying) = (self.shared.raft.len(), self.shared.status.replaying());
-        StoreCounts { regions: regions.len(), leaders, peers, replaying }
+        StoreCounts { regions, leaders, peers, replaying }
     }
 
     /// Its regions that have had no leader for ten election timeouts, as far as the store sees: see [`region::Condition`].
@@ -164,9 +170,9 @@ impl StoreHandle {
         leaderless > 0 && leaderless >= self.shared.table.len()
     }
 
-    /// The requests that it took for a region, by kind. Only a leader's store takes any.
+    /// The requests that it took for a region, by kind.
     pub fn served(&self, region: RegionId) -> Served {
-        self.shared.served.get(region)
+        self.shared.splits.flows.get(region).map(|counters| counters.served.get()).unwrap_or_default()
     }
 
     /// Its disk, as of the last look: a second ago at the most, unless it is stopped.
@@ -217,9 +223,7 @@ impl StoreHandle {
         if let Some(error) = self.refusal() {
             return responder.respond(Err(error));
         }
-        let shared = &self.shared;
-        shared.splits.flows.note_write(header.region_id, &keys);
-        shared.served.note(header.region_id, RequestKind::of_write(&command), &shared.table);
+        self.shared.splits.flows.note_write(header.region_id, RequestKind::of_write(&command), &keys);
         let responder = self.timed(ProposalKind::Write, responder);
         self.ask(header.region_id, Input::Propose(Proposal { header, command, keys, deadline, responder }));
     }
@@ -325,6 +329,10 @@ impl StoreHandle {
     /// Puts a message into its region's mailbox, or has the peer made that it is for. False when it is dropped.
     fn deliver(&self, message: RegionMessage) -> bool {
         let region = message.region.0;
+        if let Some(Note::AskIndex { number }) = message.note {
+            let asked = Input::IndexAsked { from: message.from, number, at: self.shared.around.clock.uptime() };
+            return self.shared.raft.send(region, asked.into()).is_ok();
+        }
         match self.shared.raft.send(region, Input::Message(Box::new(message)).into()) {
             Ok(()) => true,
             Err(SendError::Unknown(RaftMessage::Input(Input::Message(message)))) => {
@@ -367,7 +375,8 @@ impl StoreHandle {
 
     /// Notes that nothing can be delivered to a store just now.
     pub fn unreachable(&self, store: StoreId) {
-        for view in self.shared.table.all() {
+        // A sleeping region has nothing on its way.
+        for view in self.shared.ticks.awake().into_iter().filter_map(|region| self.region(region)) {
             if let Some(peer) = view.descriptor.peer_on(store) {
                 // A full mailbox has more urgent news, and raft finds out by itself.
                 let _ = self.shared.raft.send(view.descriptor.id.0, Input::Unreachable { peer: peer.id }.into());
@@ -440,6 +449,22 @@ impl StoreHandle {
         self.shared.table.all()
     }
 
+    /// At most `count` regions behind a cursor, in a round over all regions. Moves the cursor. For periodic work that must
+    /// not take all regions at once.
+    pub fn next_regions(&self, cursor: &mut RegionId, count: usize) -> Vec<RegionView> {
+        self.shared.table.next(cursor, count)
+    }
+
+    /// The stores on which the regions of this store have members.
+    pub fn hosts(&self) -> BTreeSet<StoreId> {
+        self.shared.table.hosts()
+    }
+
+    /// The store's last region that starts before the end of a range. An empty end is the end of all keys.
+    pub fn region_before(&self, end: &[u8]) -> Option<RegionView> {
+        self.shared.table.before(end)
+    }
+
     /// A region of the store.
     pub fn region(&self, id: RegionId) -> Option<RegionView> {
         self.shared.table.get(id)
@@ -489,7 +514,7 @@ impl StoreHandle {
         metrics::refused(&self.shared.around.metrics, &error);
         match message {
             RaftMessage::Input(Input::Propose(proposal)) => proposal.responder.respond(Err(error)),
-            RaftMessage::Input(Input::Read(read)) => read.responder.respond(Err(error)),
+            RaftMessage::Input(Input::Read(read) | Input::ReplicaRead(read)) => read.responder.respond(Err(error)),
             RaftMessage::Input(Input::TransferLeader { responder, .. }) => responder.respond(Err(error)),
             RaftMessage::Input(Input::Split(request)) => request.responder.respond(Err(error)),
             RaftMessage::Input(Input::Merge(request)) => request.responder.respond(Err(error)),

@@ -4,7 +4,8 @@
 //! - **Raft pollers** step a batch of regions, write their entries and hard states in one synced batch of the log
 //!   engine, and then send the messages that waited for the write (D1).
 //! - **Apply pollers** execute the committed entries of a batch of regions in one batch of the state engine (D2).
-//! - **Read workers** read user data, after the region's machine has confirmed the read (V1, V2).
+//! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2).
+//! - **The ticker** sends beats to the other stores, and ticks to the regions that are awake (P1, Q1).
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
 //! - **The lifecycle** does what no raft log can replay: it creates peers for messages, installs snapshots and removes
@@ -24,12 +25,13 @@
 //!
 //! Reading order: [`handle`], [`mod@bootstrap`], `recovery`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
 //! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
-//! [`mod@survey`].
+//! `ticks`, `beats` with `watchdog`, [`mod@survey`].
 
 #[macro_use(fail_point)]
 extern crate engine;
 
 mod apply_poller;
+mod beats;
 pub mod bootstrap;
 pub mod carrier;
 pub mod config;
@@ -57,8 +59,10 @@ pub mod split;
 pub mod survey;
 mod table;
 pub mod threads;
+mod ticks;
 mod totals;
 mod upkeep;
+mod watchdog;
 
 pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapped};
 pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
@@ -66,6 +70,7 @@ pub use config::StoreConfig;
 pub use drive::{Stepper, Store};
 pub use error::StoreError;
 pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
+pub use lease::Signal;
 pub use reads::ReadConfig;
 pub use reads::query::{AnswerResponder, AnswerRoom, Found, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
 pub use rebuild::RebuildResponder;

@@ -13,6 +13,7 @@ use crate::error::StoreError;
 use crate::lifecycle::births::Births;
 use crate::panic::catch;
 use crate::shared::Shared;
+use crate::watchdog::Watched;
 
 /// Most rounds that wait for the log-writer thread; a poller waits for room behind them.
 pub(crate) const QUEUED_ROUNDS: usize = 16;
@@ -81,11 +82,12 @@ pub(crate) struct RoundWriter {
     queue: Receiver<RaftRound>,
     /// What is being written.
     taken: RaftRound,
+    watched: Watched,
 }
 
 impl RoundWriter {
     pub(crate) fn new(shared: Arc<Shared>, queue: Receiver<RaftRound>) -> Self {
-        Self { shared, queue, taken: RaftRound::default() }
+        Self { watched: shared.beats.watchdog.watch(), shared, queue, taken: RaftRound::default() }
     }
 
     /// Writes rounds until every poller is gone, waiting where there is none.
@@ -107,6 +109,7 @@ impl RoundWriter {
         for round in self.queue.try_iter().take(QUEUED_ROUNDS) {
             self.taken.extend(round);
         }
+        self.watched.set_busy(!self.taken.is_empty());
         !self.taken.is_empty()
     }
 
@@ -121,6 +124,7 @@ impl RoundWriter {
             Ok(Err(error)) => shared.fail(error),
             Err(cause) => shared.fail(StoreError::Panic { region: RegionId(0), cause }),
         }
+        self.watched.set_busy(false);
     }
 }
 

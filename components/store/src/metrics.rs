@@ -14,6 +14,7 @@ pub(crate) fn message_type(message: &RegionMessage) -> MessageType {
     match &message.note {
         None => {}
         Some(Note::Gc) => return MessageType::Gc,
+        Some(Note::AskIndex { .. } | Note::Index { .. }) => return MessageType::ReadIndex,
         // What raft's part of it says is nothing.
         Some(_) => return MessageType::Other,
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apply::RegionApplier;
-use region::{Input, Region, Restored, Role};
+use region::{Bond, Input, Region, Restored, Role};
 use types::{RegionId, Responder};
 
 use crate::apply_poller::ApplyActor;
@@ -22,7 +22,7 @@ pub(crate) struct NewPeer {
 
 impl NewPeer {
     pub(crate) fn new(shared: &Shared, restored: Restored) -> Result<Self, StoreError> {
-        let parts = PeerParts::new(shared, restored)?;
+        let parts = PeerParts::new(shared, restored, None)?;
         Ok(Self { view: parts.view, raft: RaftActor::new(parts.id, parts.region), apply: parts.apply })
     }
 
@@ -49,14 +49,15 @@ pub(crate) struct PeerParts {
 }
 
 impl PeerParts {
-    pub(crate) fn new(shared: &Shared, restored: Restored) -> Result<Self, StoreError> {
+    pub(crate) fn new(shared: &Shared, restored: Restored, bond: Option<Bond>) -> Result<Self, StoreError> {
         let id = restored.descriptor.id;
-        let descriptor = Arc::new(restored.descriptor.clone());
         let (peer, apply_state, term) = (restored.peer, restored.apply_state, restored.hard_state.term);
         let (fenced, freeze) = (restored.fenced, restored.freeze);
         shared.lifecycle.claims.inherits(id, restored.range_changes.ended());
         let log = Arc::clone(&shared.engines.log);
-        let region = Region::new(Arc::new(shared.config.region.clone()), restored, log, &shared.around.logger)?;
+        let mut region = Region::new(Arc::clone(&shared.region_config), restored, log, &shared.around.logger)?;
+        region.join(Arc::clone(&shared.beats.neighbours), bond);
+        let descriptor = Arc::clone(region.descriptor());
         let applier = RegionApplier::new(Arc::clone(&descriptor), peer.id, apply_state).with_freeze(freeze);
         let peer = descriptor.peer(peer.id).copied().filter(|_| !fenced);
         let view = peer.map(|peer| RegionView { descriptor, peer, role: Role::Follower, term, leader: None });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use apply::Truncation;
 use engine::polling::mark_poller;
 use region::{
-    Decline, DeclineSnapshot, Drain, Effect, Input, Persist, Region, Role, RoleChange, SplitResponder, Yielded,
+    Decline, DeclineSnapshot, Drain, Effect, Input, Pace, Persist, Region, Role, RoleChange, SplitResponder, Yielded,
 };
 use runtime::system::{Actor, Handler};
 use slog::info;
@@ -23,10 +23,12 @@ use crate::metrics;
 use crate::panic::catch;
 use crate::peers::PeerParts;
 use crate::reads::Reads;
+use crate::reads::local::Leased;
 use crate::rebuild::{Machine, Next, RebuildResponder, Rest};
 use crate::recovery::restore_region;
 use crate::shared::{Shared, Surroundings};
 use crate::totals::Share;
+use crate::watchdog::Watched;
 
 /// Why a region's machine has ended.
 enum End {
@@ -66,11 +68,19 @@ pub(crate) struct RaftActor {
     pub(crate) campaigning: Option<Instant>,
     /// What the store's sums hold of it.
     counted: Share,
+    /// The kind of tick that the region has ordered and not got yet.
+    ordered: Pace,
 }
 
 impl RaftActor {
     pub(crate) fn new(id: RegionId, region: Region) -> Self {
-        Self { machine: Machine::Runs(Box::new(region)), id, campaigning: None, counted: Share::default() }
+        Self {
+            machine: Machine::Runs(Box::new(region)),
+            id,
+            campaigning: None,
+            counted: Share::default(),
+            ordered: Pace::Asleep,
+        }
     }
 
     /// Identifies the actor among earlier and later ones of the same region.
@@ -89,6 +99,15 @@ impl RaftActor {
         rest
     }
 
+    /// Orders the region's next tick, if the region wants one (Q1).
+    fn order_tick(&mut self, shared: &Shared) {
+        let pace = self.machine.pace();
+        if pace > self.ordered {
+            shared.ticks.order(self.id, pace);
+            self.ordered = pace;
+        }
+    }
+
     /// Brings the store's sums up to date.
     fn count(&mut self, shared: &Shared) {
         let share = self.machine.share();
@@ -101,12 +120,17 @@ impl RaftActor {
 
 impl Actor for RaftActor {
     type Message = RaftMessage;
+
+    fn is_asleep(&self) -> bool {
+        self.ordered != Pace::Awake
+    }
 }
 
 /// What one raft poller needs for its rounds.
 pub(crate) struct RaftHandler {
     shared: Arc<Shared>,
     writer: LogWriter,
+    pub(crate) watched: Watched,
     /// The writes of the round's regions, at most one for each region until it is written.
     persists: Vec<Persist>,
     /// Splits of the round. Their children start after the round is written (D7).
@@ -124,6 +148,7 @@ pub(crate) struct RaftHandler {
 impl RaftHandler {
     pub(crate) fn new(shared: Arc<Shared>, writer: LogWriter) -> Self {
         Self {
+            watched: shared.beats.watchdog.watch(),
             shared,
             writer,
             persists: Vec::new(),
@@ -149,6 +174,10 @@ impl RaftHandler {
             match message {
                 RaftMessage::Input(Input::Propose(late)) if late.deadline.is_some_and(|end| end <= self.started) => {
                     late.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
+                }
+                RaftMessage::Input(Input::Tick) => {
+                    actor.ordered = Pace::Asleep;
+                    self.take(actor, Input::Tick)?;
                 }
                 RaftMessage::Input(input) => self.take(actor, input)?,
                 RaftMessage::Rebuild(responder) => match &mut actor.machine {
@@ -256,17 +285,19 @@ impl RaftHandler {
     fn renew(&mut self, actor: &mut RaftActor) -> Result<(), StoreError> {
         let (shared, id) = (&self.shared, actor.id);
         let generation = shared.lifecycle.claims.next_generation(id);
-        let resting = Machine::Rests(Rest::over(id, generation));
+        let resting = Machine::Rests(Box::new(Rest::over(id, generation)));
         let Machine::Rests(rest) = std::mem::replace(&mut actor.machine, resting) else {
             unreachable!("only who rests is renewed");
         };
+        let bond = rest.bond.clone();
         let (take_over, waiting) = rest.end();
         // Before the next `RawNode` starts: the record of a split's child must be in L before the child's first write
         // (D7).
         if let Some(take_over) = &take_over {
             take_over.write(shared, id)?;
         }
-        let PeerParts { view, region, apply, .. } = PeerParts::new(shared, restore_region(shared, id, generation)?)?;
+        let PeerParts { view, region, apply, .. } =
+            PeerParts::new(shared, restore_region(shared, id, generation)?, bond)?;
         shared.apply.register(id.0, apply);
         if let Some(view) = view {
             shared.lifecycle.claims.lives(id, view.peer.id, view.descriptor.range.clone());
@@ -303,6 +334,13 @@ impl RaftHandler {
                 Effect::ReadLog(read) => Reads::read_log(&self.shared, read),
                 // A worker reads: here all regions would wait for it (V5).
                 Effect::Grant(responder, grant) => responder.respond(Ok(grant)),
+                Effect::Permit(permit) => {
+                    let region = permit.extent.descriptor.id;
+                    self.shared
+                        .table
+                        .set_leased(region, Leased { permit, counters: self.shared.splits.flows.open(region) });
+                }
+                Effect::Ask(store, question) => self.shared.beats.neighbours.ask(store, question),
                 Effect::RefuseRead(responder, error) => {
                     metrics::refused(&self.shared.around.metrics, &error);
                     responder.respond(Err(error));
@@ -399,6 +437,10 @@ impl RaftHandler {
             view.term = change.term;
             view.leader = change.leader;
         });
+        if before.role == Role::Leader || change.role == Role::Leader {
+            // After the table has the new role: the split checker looks the role up there.
+            self.shared.splits.flows.open(change.region).announce();
+        }
         if let Some(view) = view {
             self.shared.around.observer.region_changed(&view);
         }
@@ -439,6 +481,7 @@ impl RaftHandler {
 
 impl Handler<RaftActor> for RaftHandler {
     fn begin(&mut self) {
+        self.watched.set_busy(true);
         self.started = self.shared.around.clock.now();
     }
 
@@ -463,7 +506,11 @@ impl Handler<RaftActor> for RaftHandler {
         let _mark = mark_poller();
         match catch(|| self.write(actors)) {
             Ok(Ok(())) => {
-                actors.iter_mut().for_each(|actor| actor.count(&self.shared));
+                for actor in actors {
+                    actor.count(&self.shared);
+                    actor.order_tick(&self.shared);
+                }
+                self.watched.set_busy(false);
                 let Surroundings { metrics, clock, .. } = &self.shared.around;
                 metrics.raft_round_duration.observe(clock.now().since(self.started).as_secs_f64());
             }

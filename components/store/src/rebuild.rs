@@ -11,7 +11,7 @@
 //! dropped.
 
 use engine::ChangeKind;
-use region::{Absorbed, DeclineSnapshot, Effect, Input, MessageType, Region, Split, Yielded};
+use region::{Absorbed, Bond, DeclineSnapshot, Effect, Input, MessageType, Pace, Region, Split, Yielded};
 use types::{Generation, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
 
 use crate::lifecycle::Task;
@@ -26,7 +26,7 @@ pub(crate) enum Machine {
     /// The region's machine runs.
     Runs(Box<Region>),
     /// No machine runs, until the engines have completed the last one's writes and the next step is known.
-    Rests(Rest),
+    Rests(Box<Rest>),
 }
 
 impl Machine {
@@ -43,13 +43,21 @@ impl Machine {
     pub(crate) fn rest(&mut self, effects: &mut Vec<Effect>) -> &mut Rest {
         if let Self::Runs(region) = self {
             let rest = Rest::after(region);
-            if let Self::Runs(region) = std::mem::replace(self, Self::Rests(rest)) {
+            if let Self::Runs(region) = std::mem::replace(self, Self::Rests(Box::new(rest))) {
                 region.shut_down(effects);
             }
         }
         match self {
             Self::Rests(rest) => rest,
             Self::Runs(_) => unreachable!("it was just given up"),
+        }
+    }
+
+    /// Which ticks the peer wants. A peer that rests waits for messages only.
+    pub(crate) fn pace(&self) -> Pace {
+        match self {
+            Self::Runs(region) => region.pace(),
+            Self::Rests(_) => Pace::Asleep,
         }
     }
 
@@ -84,6 +92,8 @@ pub(crate) struct Rest {
     persist: Option<ReadyNumber>,
     /// The newest entry that the old `RawNode` gave to apply, until apply reports it.
     applying: Option<LogIndex>,
+    /// The word that the old machine has given. The next machine must keep it (P6).
+    pub(crate) bond: Option<Bond>,
     next: Next,
     /// The region for which the peer has ended, after that region was told.
     yielded: Option<Yielded>,
@@ -100,6 +110,7 @@ impl Rest {
             generation: region.generation(),
             persist: region.unfinished_persist(),
             applying: region.unfinished_apply(),
+            bond: region.bond(),
             next: Next::Wait,
             yielded: None,
             take_over: None,
@@ -115,6 +126,7 @@ impl Rest {
             generation,
             persist: None,
             applying: None,
+            bond: None,
             next: Next::Wait,
             yielded: None,
             take_over: None,
@@ -215,6 +227,11 @@ impl Rest {
             Input::Inspect(_)
             | Input::Propose(_)
             | Input::Read(_)
+            | Input::ReplicaRead(_)
+            | Input::IndexAsked { .. }
+            | Input::LeaderMissed
+            | Input::Greet
+            | Input::Denied(..)
             | Input::TransferLeader { .. }
             | Input::Split(_)
             | Input::Merge(_)

@@ -1,14 +1,10 @@
 //! Counts the requests of each kind for each region. A placement driver compares regions by these numbers.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::RwLock;
 use proto::log::{Command, command, operation};
-use types::RegionId;
 
 use crate::reads::query::Query;
-use crate::table::RegionTable;
 
 /// Requests that a store took for a region since its peer came there, by kind. One for many keys counts once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,38 +68,17 @@ impl RequestKind {
     }
 }
 
+/// The counters of one region.
 #[derive(Default)]
-struct Counters([AtomicU64; 5]);
-
-/// The counters of the store's regions.
-#[derive(Default)]
-pub(crate) struct ServedRequests(RwLock<BTreeMap<RegionId, Counters>>);
+pub(crate) struct ServedRequests([AtomicU64; 5]);
 
 impl ServedRequests {
-    /// Counts a request. The region is the client's word: one that is not here gets no counters.
-    pub(crate) fn note(&self, region: RegionId, kind: Option<RequestKind>, table: &RegionTable) {
-        let Some(kind) = kind else { return };
-        let count = |counters: &Counters| counters.0[kind as usize].fetch_add(1, Ordering::Relaxed);
-        if self.0.read().get(&region).map(count).is_some() {
-            return;
-        }
-        let mut regions = self.0.write();
-        // Under the lock: a region leaves the table before it is forgotten.
-        if table.get(region).is_some() {
-            count(regions.entry(region).or_default());
-        }
+    pub(crate) fn note(&self, kind: RequestKind) {
+        self.0[kind as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The region has left the table.
-    pub(crate) fn forget(&self, region: RegionId) {
-        self.0.write().remove(&region);
-    }
-
-    pub(crate) fn get(&self, region: RegionId) -> Served {
-        let regions = self.0.read();
-        let read = |kind: RequestKind| {
-            regions.get(&region).map_or(0, |counters| counters.0[kind as usize].load(Ordering::Relaxed))
-        };
+    pub(crate) fn get(&self) -> Served {
+        let read = |kind: RequestKind| self.0[kind as usize].load(Ordering::Relaxed);
         Served {
             gets: read(RequestKind::Get),
             scans: read(RequestKind::Scan),
@@ -116,14 +91,10 @@ impl ServedRequests {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use apply::build;
-    use region::Role;
-    use types::{ColumnFamily, KeyRange, Peer, PeerId, RegionDescriptor, RegionEpoch, StoreId, Term};
+    use types::{ColumnFamily, KeyRange};
 
     use super::*;
-    use crate::handle::RegionView;
 
     #[test]
     fn writes_are_told_apart() {
@@ -140,23 +111,12 @@ mod tests {
     }
 
     #[test]
-    fn only_regions_that_are_here_are_counted() {
-        let (table, served, region) = (RegionTable::default(), ServedRequests::default(), RegionId(1));
-        let note = |kind| served.note(region, Some(kind), &table);
-        note(RequestKind::Get);
-        assert_eq!(served.get(region), Served::default());
-        let peer = Peer::voter(PeerId(11), StoreId(1));
-        let epoch = RegionEpoch { conf_ver: 1, version: 1 };
-        let descriptor = RegionDescriptor { id: region, range: KeyRange::all(), epoch, peers: vec![peer] };
-        let (descriptor, role) = (Arc::new(descriptor), Role::Leader);
-        table.insert(RegionView { descriptor, peer, role, term: Term(6), leader: None });
+    fn requests_are_counted_by_kind() {
+        let served = ServedRequests::default();
+        let note = |kind| served.note(kind);
         [RequestKind::Get, RequestKind::Get, RequestKind::Delete].into_iter().for_each(note);
         let expected = Served { gets: 2, deletes: 1, ..Served::default() };
-        assert_eq!(served.get(region), expected);
+        assert_eq!(served.get(), expected);
         assert_eq!(expected.since(Served { gets: 1, ..expected }), Served { gets: 1, ..Served::default() });
-        table.remove(region);
-        served.forget(region);
-        note(RequestKind::Get);
-        assert_eq!(served.get(region), Served::default());
     }
 }

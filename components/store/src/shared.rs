@@ -9,7 +9,7 @@ use engine::memory::MemDisk;
 use engine::{Disk, EngineError, LogEngine, StateEngine, StoreIdent};
 use observe::StoreMetrics;
 use parking_lot::Mutex;
-use region::Role;
+use region::{RegionConfig, Role};
 use runtime::clock::Clock;
 use runtime::system::System;
 use slog::{Logger, crit, info};
@@ -17,6 +17,7 @@ use snapshot::{MemoryFiles, SharedFiles};
 use types::{LogIndex, RegionId};
 
 use crate::apply_poller::ApplyActor;
+use crate::beats::Beats;
 use crate::carrier::SnapshotCarrier;
 use crate::config::StoreConfig;
 use crate::error::StoreError;
@@ -28,10 +29,10 @@ use crate::metrics::state_label;
 use crate::raft_poller::RaftActor;
 use crate::reads::Reads;
 use crate::room::DiskWatch;
-use crate::served::ServedRequests;
 use crate::snapshots::Snapshots;
 use crate::split::Splits;
 use crate::table::RegionTable;
+use crate::ticks::Ticks;
 use crate::totals::Totals;
 use crate::upkeep::CleanUpQueue;
 
@@ -82,12 +83,15 @@ pub struct Surroundings {
 pub(crate) struct Shared {
     pub(crate) ident: StoreIdent,
     pub(crate) config: StoreConfig,
+    /// One copy of `config.region` for all machines.
+    pub(crate) region_config: Arc<RegionConfig>,
     pub(crate) engines: Engines,
     pub(crate) around: Surroundings,
     pub(crate) raft: Arc<System<RaftActor>>,
     pub(crate) apply: Arc<System<ApplyActor>>,
     pub(crate) table: RegionTable,
-    pub(crate) served: ServedRequests,
+    pub(crate) ticks: Ticks,
+    pub(crate) beats: Beats,
     pub(crate) clean_up: CleanUpQueue,
     pub(crate) status: Status,
     pub(crate) splits: Splits,
@@ -125,7 +129,7 @@ impl Shared {
     /// Tells of a region that the table shows no more.
     pub(crate) fn hidden(&self, view: &RegionView) {
         let (region, metrics) = (view.descriptor.id, &self.around.metrics);
-        self.served.forget(region);
+        self.splits.flows.forget(region);
         metrics.regions.set(self.table.len() as i64);
         metrics.leaders.sub(i64::from(view.role == Role::Leader));
         self.around.observer.region_gone(region);
@@ -133,7 +137,12 @@ impl Shared {
 
     /// Looks at the disk.
     pub(crate) fn look_at_disk(&self) {
+        let before = self.disk.room();
         self.disk.look(&self.around.metrics, &self.around.logger);
+        if self.disk.room() != before {
+            // Sleeping peers must tell their leaders, or hand their leaderships over (D18).
+            self.ticks.wake(self.table.with_member_on(self.ident.store));
+        }
     }
 
     /// Whether the store takes requests and messages.

@@ -1,13 +1,16 @@
 //! The table of the store's regions. The pollers update it; routing and status read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use types::{RegionDescriptor, RegionId};
+use region::Role;
+use types::{RegionDescriptor, RegionId, StoreId};
 
 use crate::handle::RegionView;
+use crate::reads::local::Leased;
 
 /// Regions by id and by start key. Ranges of one store's regions never overlap.
 #[derive(Default)]
@@ -19,17 +22,40 @@ pub(crate) struct RegionTable {
 struct Inner {
     by_id: BTreeMap<RegionId, RegionView>,
     by_start: BTreeMap<Bytes, RegionId>,
+    /// The newest permit of each region that is led here.
+    leased: BTreeMap<RegionId, Arc<Leased>>,
+    /// How many members the regions have on each store.
+    hosts: BTreeMap<StoreId, usize>,
+    leaders: usize,
 }
 
 impl Inner {
     fn insert(&mut self, view: RegionView) {
         self.remove(view.descriptor.id);
+        if view.role == Role::Leader {
+            self.leaders += 1;
+        } else {
+            self.leased.remove(&view.descriptor.id);
+        }
+        for peer in &view.descriptor.peers {
+            *self.hosts.entry(peer.store_id).or_default() += 1;
+        }
         self.by_start.insert(view.descriptor.range.start.clone(), view.descriptor.id);
         self.by_id.insert(view.descriptor.id, view);
     }
 
+    /// The last region that starts within a bound.
+    fn last_within(&self, bound: Bound<&[u8]>) -> Option<&RegionId> {
+        self.by_start.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|(_, id)| id)
+    }
+
+    /// Takes a view out. The permit stays, because a changed view may follow.
     fn remove(&mut self, id: RegionId) -> Option<RegionView> {
         let view = self.by_id.remove(&id)?;
+        self.leaders -= usize::from(view.role == Role::Leader);
+        for peer in &view.descriptor.peers {
+            self.hosts.entry(peer.store_id).and_modify(|members| *members -= 1);
+        }
         // Another region may begin here by now.
         if self.by_start.get(&view.descriptor.range.start) == Some(&id) {
             self.by_start.remove(&view.descriptor.range.start);
@@ -80,6 +106,7 @@ impl RegionTable {
         merged: &Arc<RegionDescriptor>,
     ) -> (Option<RegionView>, Option<RegionView>) {
         let mut inner = self.inner.write();
+        inner.leased.remove(&source);
         let gone = inner.remove(source);
         let target = inner.remove(merged.id).map(|view| RegionView { descriptor: Arc::clone(merged), ..view });
         target.iter().for_each(|view| inner.insert(view.clone()));
@@ -88,7 +115,62 @@ impl RegionTable {
 
     /// Removes a region; returns its last view.
     pub(crate) fn remove(&self, id: RegionId) -> Option<RegionView> {
-        self.inner.write().remove(id)
+        let mut inner = self.inner.write();
+        inner.leased.remove(&id);
+        inner.remove(id)
+    }
+
+    /// Shows readers a region's newest permit.
+    pub(crate) fn set_leased(&self, id: RegionId, leased: Leased) {
+        let mut inner = self.inner.write();
+        if inner.by_id.contains_key(&id) {
+            inner.leased.insert(id, Arc::new(leased));
+        }
+    }
+
+    /// A region's newest permit, which may have ended.
+    pub(crate) fn leased(&self, id: RegionId) -> Option<Arc<Leased>> {
+        self.inner.read().leased.get(&id).cloned()
+    }
+
+    /// The newest permit for a key.
+    pub(crate) fn leased_at(&self, key: &[u8]) -> Option<Arc<Leased>> {
+        let inner = self.inner.read();
+        let leased = inner.leased.get(inner.last_within(Bound::Included(key))?)?;
+        // The permit's own range counts: after a split the permit is newer than the view for a moment.
+        leased.permit.extent.descriptor.range.contains(key).then(|| Arc::clone(leased))
+    }
+
+    /// The stores on which the regions have members.
+    pub(crate) fn hosts(&self) -> BTreeSet<StoreId> {
+        self.inner.read().hosts.iter().filter(|(_, members)| **members > 0).map(|(store, _)| *store).collect()
+    }
+
+    /// The regions that have a member on a store. Walks over all regions, so it is for rare events.
+    pub(crate) fn with_member_on(&self, store: StoreId) -> Vec<RegionId> {
+        let inner = self.inner.read();
+        inner.by_id.iter().filter(|(_, view)| view.descriptor.peer_on(store).is_some()).map(|(id, _)| *id).collect()
+    }
+
+    /// At most `count` regions behind a cursor in the order of their ids, and then from the first one on. Moves the cursor.
+    pub(crate) fn next(&self, cursor: &mut RegionId, count: usize) -> Vec<RegionView> {
+        let by_id = &self.inner.read().by_id;
+        let round = by_id.range((Bound::Excluded(*cursor), Bound::Unbounded)).chain(by_id.range(..=*cursor));
+        let views: Vec<RegionView> = round.take(count).map(|(_, view)| view.clone()).collect();
+        *cursor = views.last().map_or(*cursor, |view| view.descriptor.id);
+        views
+    }
+
+    /// How many regions are led here.
+    pub(crate) fn leaders(&self) -> usize {
+        self.inner.read().leaders
+    }
+
+    /// The last region that starts before the end of a range. An empty end is the end of all keys.
+    pub(crate) fn before(&self, end: &[u8]) -> Option<RegionView> {
+        let inner = self.inner.read();
+        let bound = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
+        inner.by_id.get(inner.last_within(bound)?).cloned()
     }
 
     /// How many regions there are.
@@ -102,10 +184,7 @@ impl RegionTable {
 
     pub(crate) fn at(&self, key: &[u8]) -> Option<RegionView> {
         let inner = self.inner.read();
-        let (_, id) = inner
-            .by_start
-            .range::<[u8], _>((std::ops::Bound::Unbounded, std::ops::Bound::Included(key)))
-            .next_back()?;
+        let id = inner.last_within(Bound::Included(key))?;
         inner.by_id.get(id).filter(|view| view.descriptor.range.contains(key)).cloned()
     }
 

@@ -12,7 +12,7 @@ use slog::{info, warn};
 use types::{PeerId, RegionId, Responder, StoreId};
 
 use crate::apply_poller::ApplyActor;
-use crate::drive::{Store, apply_handler, guarded, tick};
+use crate::drive::{Store, apply_handler, guarded};
 use crate::error::StoreError;
 use crate::handle::{RegionView, StoreHandle, StoreState};
 use crate::lifecycle::LifecycleWorker;
@@ -22,6 +22,7 @@ use crate::reads::Reads;
 use crate::shared::Shared;
 use crate::snapshots::SnapshotWorker;
 use crate::split::checker::SplitChecker;
+use crate::ticks::tick;
 use crate::upkeep::Upkeep;
 
 /// How long a stopping store waits before it looks again whether everything is executed.
@@ -118,7 +119,7 @@ impl Store {
                 }
             },
         )?);
-        let mut split_checker = SplitChecker::new();
+        let mut split_checker = SplitChecker::default();
         others.push(spawn_periodic(spawner, format!("split-{store}"), shared.config.split.check_interval, stopped, {
             let shared = Arc::clone(&shared);
             move || {

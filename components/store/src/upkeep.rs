@@ -248,10 +248,8 @@ impl Upkeep {
 /// What waits in the store's queues at this moment.
 fn count_queues(shared: &Shared) {
     let queued = &shared.around.metrics.queue_length;
-    let sum = |lengths: &mut dyn Iterator<Item = usize>| lengths.sum::<usize>() as i64;
-    let (raft, apply) = (&shared.raft, &shared.apply);
-    queued[Queue::RaftMailbox].set(sum(&mut raft.ids().into_iter().filter_map(|id| raft.mailbox_len(id))));
-    queued[Queue::ApplyMailbox].set(sum(&mut apply.ids().into_iter().filter_map(|id| apply.mailbox_len(id))));
+    queued[Queue::RaftMailbox].set(shared.raft.queued_messages() as i64);
+    queued[Queue::ApplyMailbox].set(shared.apply.queued_messages() as i64);
     queued[Queue::Read].set(shared.around.metrics.read_index_pending.get());
     queued[Queue::CleanUp].set(shared.clean_up.len() as i64);
     queued[Queue::Lifecycle].set(shared.lifecycle.waiting() as i64);

@@ -170,7 +170,18 @@ fn gc(region: &RegionDescriptor) -> RegionMessage {
     let epoch = RegionEpoch { conf_ver: region.epoch.conf_ver + 1, ..region.epoch };
     let (raft, note) = (RegionMessage::parse_raft(&[]).unwrap(), Some(Note::Gc));
     let (range_changes, is_disk_full) = (Default::default(), false);
-    RegionMessage { region: region.id, from, to, epoch, raft, note, range: None, range_changes, is_disk_full }
+    RegionMessage {
+        region: region.id,
+        from,
+        to,
+        epoch,
+        raft,
+        note,
+        range: None,
+        range_changes,
+        is_disk_full,
+        word: None,
+    }
 }
 
 /// The machine ends before it hears that its split is applied: what was cut off is not its own any more.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use lease::Signal;
 use region::RegionMessage;
 use types::{ClusterId, InstanceId, StoreId};
 
@@ -25,6 +26,9 @@ pub trait Receiver: Send + Sync + 'static {
     /// A message for this store arrived. It is a raft message from the store that it names; whether it makes sense for
     /// its region is the receiver's to judge.
     fn receive(&self, message: RegionMessage);
+
+    /// A beat or an echo for this store arrived.
+    fn signal(&self, _: Signal) {}
 
     /// A request from a store whose disk was not compared. The receiver must check `from`. A receiver that cannot
     /// answer drops the responder.

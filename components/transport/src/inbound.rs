@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
+use lease::Signal;
 use proto::transport::store_transport_server::StoreTransport;
 use proto::transport::{Batch, Frame, Welcome, frame};
 use tonic::codegen::BoxStream;
@@ -14,7 +15,7 @@ use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
 use crate::session::{Session, Sessions};
 use crate::shared::Shared;
-use crate::wire;
+use crate::{signals, wire};
 
 /// Takes the streams of other stores; cheap to clone.
 #[derive(Clone)]
@@ -117,10 +118,16 @@ async fn take_batches(
     }
 }
 
-fn take_batch(shared: &Shared, from: StoreId, batch: Batch) {
+fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) {
     if shared.is_blocked(from) {
         shared.metrics.count_refused("blocked");
         return;
+    }
+    for signal in signals::take(&mut batch) {
+        match signal {
+            Some(kind) => shared.collaborators.receiver.signal(Signal { from, to: shared.identity.store, kind }),
+            None => shared.metrics.count_refused("malformed"),
+        }
     }
     for message in batch.messages {
         match wire::decode(message, from, shared.identity.store) {

@@ -48,6 +48,7 @@ mod pipe;
 mod queue;
 mod session;
 mod shared;
+mod signals;
 pub mod snapshot;
 mod snapshot_in;
 mod snapshot_out;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prost::Message as _;
 use proto::transport::store_transport_client::StoreTransportClient;
 use proto::transport::{Batch, Frame, Welcome, frame};
 use region::RegionMessage;
@@ -14,7 +15,7 @@ use tonic::Streaming;
 use types::StoreId;
 
 use crate::dial::{Dial, DialError, within};
-use crate::frames::{Frames, Outlet, Purpose};
+use crate::frames::{Frames, Outgoing, Outlet, Purpose};
 use crate::metrics::Open;
 use crate::queue::SendQueue;
 use crate::shared::Shared;
@@ -58,15 +59,26 @@ impl Link {
         let sent = outlet.with(|out| {
             // Taken while the outlet is held: the task would overtake it otherwise.
             let messages = if out.is_sending() { None } else { self.queue.take_short(SHORT_BYTES) }?;
-            if !messages.is_empty() {
-                out.put_message(|content| wire::encode_batch(&messages, content));
-                if !out.write_now() {
-                    self.unfinished.notify_one();
-                }
+            if self.put_frame(out, &messages) && !out.write_now() {
+                self.unfinished.notify_one();
             }
             Some(messages)
         });
         sent.as_deref().map(|messages| self.count(messages)).is_some()
+    }
+
+    /// Writes one frame with the waiting signals and these messages. False when there is nothing to write.
+    fn put_frame(&self, out: &mut Outgoing, messages: &[RegionMessage]) -> bool {
+        // A beat may have been queued before the store said what it understands.
+        let signals = self.queue.take_signals().filter(|_| self.shared.may_take_beats(self.store));
+        if signals.is_none() && messages.is_empty() {
+            return false;
+        }
+        out.put_message(|content| {
+            signals.iter().for_each(|signals| signals.encode_raw(content));
+            wire::encode_batch(messages, content);
+        });
+        true
     }
 
     /// Sends the queued messages, until it is cancelled. It connects only while messages wait, so it does not try for
@@ -166,9 +178,7 @@ impl Link {
                 () = self.queue.not_empty() => {
                     let messages = outlet.with(|out| {
                         let messages = self.queue.take_frame();
-                        if !messages.is_empty() {
-                            out.put_message(|content| wire::encode_batch(&messages, content));
-                        }
+                        self.put_frame(out, &messages);
                         messages
                     });
                     self.count(&messages);
@@ -234,7 +244,7 @@ async fn watch(welcomes: &mut Streaming<Welcome>) -> DialError {
 
 fn frame(messages: &[RegionMessage]) -> Frame {
     let messages = messages.iter().map(wire::encode).collect();
-    Frame { kind: Some(frame::Kind::Batch(Batch { messages })) }
+    Frame { kind: Some(frame::Kind::Batch(Batch { messages, ..Batch::default() })) }
 }
 
 /// Limits how often a store is reported as unreachable.

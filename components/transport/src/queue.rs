@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use lease::SignalKind;
 use parking_lot::Mutex;
+use proto::transport::Batch;
 use region::RegionMessage;
 use tokio::sync::Notify;
 
 use crate::config::TransportConfig;
-use crate::wire;
+use crate::{signals, wire};
 
 /// A bounded queue with many pushing threads and one task that takes whole frames.
 pub(crate) struct SendQueue {
@@ -24,6 +26,8 @@ pub(crate) struct SendQueue {
 
 #[derive(Default)]
 struct Waiting {
+    /// The newest beat and the newest echo. They leave with the next frame, however many messages wait.
+    signals: Option<Batch>,
     messages: VecDeque<(RegionMessage, usize)>,
     bytes: usize,
 }
@@ -64,6 +68,17 @@ impl SendQueue {
         Ok(())
     }
 
+    /// Adds a signal, in place of a waiting signal of the same kind.
+    pub(crate) fn push_signal(&self, signal: SignalKind) {
+        signals::put(self.waiting.lock().signals.get_or_insert_default(), signal);
+        self.unflushed.store(true, Ordering::Release);
+    }
+
+    /// The waiting signals, as a batch without messages.
+    pub(crate) fn take_signals(&self) -> Option<Batch> {
+        self.waiting.lock().signals.take()
+    }
+
     /// Whether something was pushed since this was asked last.
     pub(crate) fn has_news(&self) -> bool {
         self.unflushed.swap(false, Ordering::AcqRel)
@@ -101,9 +116,10 @@ impl SendQueue {
         }
     }
 
-    /// Waits until there is a message.
+    /// Waits until there is a message or a signal.
     pub(crate) async fn not_empty(&self) {
-        while self.waiting.lock().messages.is_empty() {
+        let is_empty = |waiting: &Waiting| waiting.messages.is_empty() && waiting.signals.is_none();
+        while is_empty(&self.waiting.lock()) {
             self.wake.notified().await;
         }
     }
@@ -147,6 +163,7 @@ mod tests {
             range: None,
             range_changes: Default::default(),
             is_disk_full: false,
+            word: None,
         }
     }
 

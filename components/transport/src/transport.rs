@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use lease::Signal;
 use net::{Connection, Port};
 use parking_lot::{Mutex, RwLock};
 use proto::transport::snapshot_transport_server::SnapshotTransportServer;
@@ -175,6 +176,19 @@ impl Transport {
             Some(link) => link.queue.push(message).map_err(|full| Box::new((full.0, "queue_full"))),
             None => Err(Box::new((message, "no_link"))),
         }
+    }
+
+    /// Sends a beat or an echo at once. Never blocks. False when the store is known to take no beats.
+    pub fn signal(&self, Signal { to, kind, .. }: Signal) -> bool {
+        let may_take = self.shared.may_take_beats(to);
+        if may_take
+            && !self.shared.is_blocked(to)
+            && let Some(link) = self.link(to)
+        {
+            link.queue.push_signal(kind);
+            link.flush();
+        }
+        may_take
     }
 
     /// Pushes out what was queued; called once a round.

@@ -1,6 +1,7 @@
 //! Messages of regions as they travel.
 
 use bytes::{BufMut, Bytes};
+use lease::PromiseNumber;
 use proto::transport as wire;
 use region::{Note, RegionMessage};
 use types::{EndedRegion, KeyRange, LogIndex, Peer, PeerRole, RangeChanges, RegionEpoch, StoreId, Term};
@@ -13,9 +14,11 @@ pub(crate) const MERGES: u64 = 1;
 
 /// A store with this bit takes connections of [frames](crate::frames) at its port.
 pub(crate) const FRAMES: u64 = 2;
+/// A store with this bit takes beats and echoes in its frames, and answers the questions of follower reads.
+pub(crate) const BEATS: u64 = 4;
 
 /// What a message needs beside its entries' data, at most: ids, terms, indexes, roles and their tags.
-const OVERHEAD_BYTES: usize = 192;
+const OVERHEAD_BYTES: usize = 208;
 /// The same for each entry.
 const ENTRY_OVERHEAD_BYTES: usize = 48;
 /// A peer, at most.
@@ -94,6 +97,7 @@ pub(crate) fn encode(message: &RegionMessage) -> wire::RegionMessage {
         range: message.range.clone().map(|KeyRange { start, end }| wire::KeyRange { start, end }),
         range_changes: encode_range_changes(&message.range_changes),
         disk_full: message.is_disk_full,
+        word: message.word.map_or(0, PromiseNumber::get),
         ended: message.range_changes.ended().iter().map(encode_ended).collect(),
     }
 }
@@ -132,6 +136,10 @@ fn decode_range_changes(
 
 fn encode_note(note: &Note) -> wire::Note {
     let kind = match note {
+        Note::AskIndex { number } => wire::note::Kind::AskIndex(*number),
+        Note::Index { number, index, term } => {
+            wire::note::Kind::Index(wire::Index { number: *number, index: index.0, term: term.0 })
+        }
         Note::Gc => wire::note::Kind::Gc(wire::Gc {}),
         Note::WhoAreMembers => wire::note::Kind::WhoAreMembers(wire::WhoAreMembers {}),
         Note::Members(members) => {
@@ -145,6 +153,10 @@ fn encode_note(note: &Note) -> wire::Note {
 
 fn decode_note(note: wire::Note) -> Result<Note, MessageError> {
     Ok(match note.kind.ok_or(MessageError::Missing("note"))? {
+        wire::note::Kind::AskIndex(number) => Note::AskIndex { number },
+        wire::note::Kind::Index(wire::Index { number, index, term }) => {
+            Note::Index { number, index: index.into(), term: term.into() }
+        }
         wire::note::Kind::Gc(_) => Note::Gc,
         wire::note::Kind::WhoAreMembers(_) => Note::WhoAreMembers,
         wire::note::Kind::Members(list) => {
@@ -185,6 +197,7 @@ pub(crate) fn decode(message: wire::RegionMessage, from: StoreId, to: StoreId) -
         range,
         range_changes,
         is_disk_full: message.disk_full,
+        word: PromiseNumber::new(message.word),
     })
 }
 
@@ -220,6 +233,7 @@ mod tests {
             range: Some(KeyRange::new(vec![1; 9], vec![2; 9])),
             range_changes: range_changes(8),
             is_disk_full: true,
+            word: None,
         }
     }
 
@@ -230,11 +244,19 @@ mod tests {
         RangeChanges::checked((1..=count).map(change).collect(), ended).expect("they ascend")
     }
 
-    fn notes() -> [Note; 5] {
+    fn notes() -> [Note; 7] {
         let member = Peer { id: u64::MAX.into(), store_id: u64::MAX.into(), role: PeerRole::DemotingVoter };
         let (index, hash) = (u64::MAX.into(), u64::MAX);
         let members = Note::Members(vec![member; 9]);
-        [Note::Gc, Note::WhoAreMembers, members, Note::Hash { index, hash }, Note::Differs { index, hash }]
+        [
+            Note::Gc,
+            Note::WhoAreMembers,
+            members,
+            Note::Hash { index, hash },
+            Note::Differs { index, hash },
+            Note::AskIndex { number: hash },
+            Note::Index { number: hash, index, term: Term(9) },
+        ]
     }
 
     fn decoded(wire: wire::RegionMessage) -> Result<RegionMessage, MessageError> {
@@ -256,7 +278,7 @@ mod tests {
         let mut content = Vec::new();
         encode_batch(&messages, &mut content);
         let batch = wire::Batch::decode(&content[..]).expect("it is one");
-        assert_eq!(batch, wire::Batch { messages: messages.iter().map(encode).collect() });
+        assert_eq!(batch, wire::Batch { messages: messages.iter().map(encode).collect(), ..Default::default() });
     }
 
     #[test]

@@ -32,7 +32,7 @@ fn message(message: &impl Message) -> Vec<u8> {
 }
 
 fn batch(messages: Vec<RegionMessage>) -> Vec<u8> {
-    message(&Batch { messages })
+    message(&Batch { messages, ..Batch::default() })
 }
 
 /// A connection for messages that says what it is told.

@@ -412,6 +412,7 @@ fn transport_message(message: &region::RegionMessage) -> RegionMessage {
         Some(proto::transport::PeerId { id: peer.id.0, store_id: peer.store_id.0, role: peer.role as u32 })
     };
     RegionMessage {
+        word: 0,
         region_id: message.region.0,
         from: peer(message.from),
         to: peer(message.to),

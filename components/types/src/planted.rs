@@ -152,6 +152,20 @@ planted_bugs! {
         "A leader serves reads without having its leadership confirmed.";
     ReadBeforeApplied = "read-before-applied", "a read sees what was acknowledged before",
         "A confirmed read does not wait until what was committed is applied.";
+    SupportByClock = "support-by-clock", "P1", "A store ends its promises by its clock, and not by its ticks.";
+    LeaseFromAnswer = "lease-from-answer", "P3", "A support counts from the arrival of the echo.";
+    OldWordCounts = "old-word-counts", "P4", "A leader counts a member's word under a later promise.";
+    WordReadLate = "word-read-late", "P4", "The number of a promise is read when a member's answer leaves.";
+    HigherTermFrees = "higher-term-frees", "P5", "Any candidate of a higher term frees a bound peer.";
+    RebuildForgetsPromise = "rebuild-forgets-promise", "P6", "A peer's next machine is not bound.";
+    LeaseAfterTimeoutNow = "lease-after-timeout-now", "P7", "A leader keeps its lease when it hands over.";
+    StuckStoreBeats = "stuck-store-beats", "P8", "A store sends beats while its log hangs.";
+    DeafStoreBeats = "deaf-store-beats", "P9", "A store says that it hears a store which it does not hear.";
+    ClockBeforeRead = "clock-before-read", "V1", "A reader makes all checks before the read, and none after it.";
+    NewLeaderReadsEarly = "new-leader-reads-early", "V3", "A lease begins before an entry of the leader's term is applied.";
+    IndexToldLate = "index-told-late", "V6", "A follower's read waits only for entries whose apply has been reported.";
+    SleepsWithMemberBehind = "sleeps-with-member-behind", "Q2", "A leader falls asleep while a member lacks entries.";
+    NoQuestion = "no-question", "Q4", "Bound peers never ask whether their leader still leads.";
 }
 
 impl fmt::Display for PlantedBug {

@@ -225,6 +225,10 @@ pub struct StoreMetrics {
     /// Flushes that a bound or a fence forced (D4, D5).
     pub forced_flushes: IntCounter,
 
+    /// Peers that want ticks.
+    pub awake_regions: IntGauge,
+    /// Reads that a leader served under its lease.
+    pub lease_reads: IntCounter,
     /// Reads that wait for their confirmation.
     pub read_index_pending: IntGauge,
 
@@ -302,6 +306,10 @@ impl StoreMetrics {
             flush_lag: scope
                 .seconds_gauge("flush_lag_seconds", "Age of the oldest apply round not known to be durable."),
             forced_flushes: scope.counter("forced_flush_total", "Flushes of the state engine that a bound forced."),
+            awake_regions: scope
+                .gauge("awake_regions", "Regions that want ticks. All other regions of the store sleep."),
+            lease_reads: scope
+                .counter("lease_read_total", "Reads that a leader served under its lease, without a message."),
             read_index_pending: scope.gauge("read_index_pending", "Reads that wait for their confirmation."),
             splits: scope.counters("check_split_total", "Splits that the store began by itself."),
             log_compactions: scope.counter("raft_log_gc_total", "Raft log compactions."),

@@ -29,7 +29,7 @@ pub struct Hello {
     /// 1.
     #[prost(uint32, tag = "5")]
     pub version: u32,
-    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames.
+    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: beats.
     #[prost(uint64, tag = "6")]
     pub features: u64,
 }
@@ -56,6 +56,69 @@ pub struct Call {
 pub struct Batch {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<RegionMessage>,
+    /// Only for a store that understands beats. The receiver takes both before the messages.
+    #[prost(message, optional, tag = "2")]
+    pub beat: ::core::option::Option<Beat>,
+    #[prost(message, optional, tag = "3")]
+    pub echo: ::core::option::Option<Echo>,
+}
+/// Says that the sender works, and asks for a promise: the receiver's followers shall not help to replace the sender's leaders.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Beat {
+    /// A random number that stands for the sender's process.
+    #[prost(fixed64, tag = "1")]
+    pub life: u64,
+    /// The sender's clock, in nanoseconds. The receiver only returns the value.
+    #[prost(uint64, tag = "2")]
+    pub sent: u64,
+    /// Whether a beat of the receiver has arrived lately.
+    #[prost(bool, tag = "3")]
+    pub hears_you: bool,
+    /// Whether a region of the sender has a member on the receiver.
+    #[prost(bool, tag = "4")]
+    pub needs_you: bool,
+    /// 2,048 at the most.
+    #[prost(message, repeated, tag = "5")]
+    pub questions: ::prost::alloc::vec::Vec<Question>,
+}
+/// The answer to a beat, with the beat's life and time.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Echo {
+    #[prost(fixed64, tag = "1")]
+    pub life: u64,
+    #[prost(uint64, tag = "2")]
+    pub sent: u64,
+    /// The number of the promise; never 0.
+    #[prost(fixed64, tag = "3")]
+    pub number: u64,
+    #[prost(uint64, tag = "4")]
+    pub lasts_nanos: u64,
+    /// 2,048 at the most.
+    #[prost(message, repeated, tag = "5")]
+    pub denials: ::prost::alloc::vec::Vec<Denial>,
+}
+/// Does the receiver's peer still lead the region in this term, and is the asker a member?
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Question {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    #[prost(uint64, tag = "3")]
+    pub asker: u64,
+    #[prost(bool, tag = "4")]
+    pub wants_heartbeat: bool,
+}
+/// The answer no to a question.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Denial {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// True: the asker is no member. False: the leadership has ended.
+    #[prost(bool, tag = "3")]
+    pub still_leads: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerId {
@@ -99,6 +162,9 @@ pub struct RegionMessage {
     /// most. Their peers on the receiver's store end with what the receiver does.
     #[prost(message, repeated, tag = "11")]
     pub ended: ::prost::alloc::vec::Vec<EndedRegion>,
+    /// With an answer to the leader: the number of the promise under which the sender follows that leader; 0 for none.
+    #[prost(fixed64, tag = "12")]
+    pub word: u64,
 }
 /// A region that has ended in its neighbour.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -132,7 +198,7 @@ pub struct KeyRange {
 /// What peers say to each other beside raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Note {
-    #[prost(oneof = "note::Kind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "note::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub kind: ::core::option::Option<note::Kind>,
 }
 /// Nested message and enum types in `Note`.
@@ -154,7 +220,22 @@ pub mod note {
         /// The data of most voters at an index has this hash, and the receiver's has not.
         #[prost(message, tag = "5")]
         Differs(super::Hash),
+        /// How far must the sender apply before it reads? The number of the question.
+        #[prost(fixed64, tag = "6")]
+        AskIndex(u64),
+        /// The leader's answer.
+        #[prost(message, tag = "7")]
+        Index(super::Index),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Index {
+    #[prost(fixed64, tag = "1")]
+    pub number: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hash {

@@ -125,6 +125,8 @@ pub fn message(message: &RegionMessage) -> String {
         }
         // The hash itself follows from every byte that the region holds, and says nothing to a reader.
         Some(Note::Hash { index, .. }) => format!("here is my hash at {index}"),
+        Some(Note::AskIndex { .. }) => "how far must I apply?".to_owned(),
+        Some(Note::Index { index, .. }) => format!("apply up to {index}"),
         Some(Note::Differs { index, .. }) => format!("most others have another hash at {index}"),
         None => raft_message(&message.raft),
     }

@@ -23,6 +23,12 @@ pub struct RaftstoreConfig {
     pub apply_pollers: usize,
     /// Whether the log is written by a thread of its own.
     pub log_writer_thread: bool,
+    /// Whether a leader serves reads under a lease.
+    pub lease_reads: bool,
+    /// Most keys that a thread of the network reads by itself under a lease.
+    pub inline_read_keys: usize,
+    /// Whether regions without work do without ticks and heartbeats.
+    pub sleep: bool,
     /// Most regions in one round.
     pub regions_per_round: usize,
     /// Most messages that wait for one region.
@@ -86,6 +92,9 @@ impl Default for RaftstoreConfig {
             raft_pollers: store.raft_pollers,
             apply_pollers: store.apply_pollers,
             log_writer_thread: store.log_writer_thread,
+            lease_reads: store.region.lease_reads,
+            inline_read_keys: store.reads.max_inline_keys,
+            sleep: store.region.sleep,
             regions_per_round: store.regions_per_round,
             mailbox_capacity: store.mailbox_capacity,
             max_entry_bytes: store.region.max_entry_bytes,
@@ -136,6 +145,8 @@ impl RaftstoreConfig {
             ..StoreConfig::default()
         };
         let region = &mut config.region;
+        (region.lease_reads, region.sleep) = (self.lease_reads, self.sleep);
+        config.reads.max_inline_keys = self.inline_read_keys;
         region.election_ticks = self.election_ticks;
         region.heartbeat_ticks = self.heartbeat_ticks;
         region.max_entry_bytes = self.max_entry_bytes;

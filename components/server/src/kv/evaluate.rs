@@ -55,6 +55,7 @@ impl Evaluator {
     ) -> Result<(), WrongCluster> {
         self.check_cluster(request.context())?;
         let left = patience(request.context()).into_iter().chain(left).min();
+        let replica_read = request.context().is_some_and(|context| context.replica_read);
         let mut asked = Asked::new(self, C::KIND);
         let (header, plan) = match self.prepare(request) {
             Ok((header, plan, ticket)) => {
@@ -91,7 +92,7 @@ impl Evaluator {
                     };
                     deliver(wrap(response), Some(place));
                 });
-                self.store.query(ReadRequest { header, query, deadline, room: Some(room) }, responder);
+                self.store.query(ReadRequest { header, query, deadline, room: Some(room), replica_read }, responder);
             }
         }
         Ok(())

@@ -81,6 +81,7 @@ impl StoreObserver for NodeObserver {
 
     fn region_gone(&self, region: RegionId) {
         self.news.differing.forget(region);
+        self.news.changed.add(region);
     }
 
     fn leader_missing(&self, region: RegionId) {

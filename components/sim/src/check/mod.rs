@@ -10,6 +10,7 @@ pub mod election;
 pub mod extents;
 pub mod fences;
 pub mod ids;
+pub mod leases;
 pub mod leftovers;
 pub mod linearizability;
 pub mod merges;
@@ -26,6 +27,7 @@ pub mod restart;
 pub mod scans;
 pub mod silence;
 pub mod splits;
+pub mod supports;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 pub(crate) mod testing;
@@ -104,6 +106,8 @@ pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
         Box::new(fences::Fences::default()),
         Box::new(silence::Silence),
         Box::new(extents::Extents),
+        Box::new(supports::Supports::default()),
+        Box::new(leases::Leases::default()),
         Box::new(removal::Removal::default()),
         Box::new(splits::Splits::default()),
         Box::new(merges::Merges),

@@ -182,9 +182,13 @@ impl Client {
                 (Moment::ORIGIN, Purpose::Write(operation))
             }
         };
-        let Target { store, header, .. } = target;
+        let replica_read = matches!(purpose, Purpose::Read) && self.rng.one_in(scene.desk.config.replica_reads_one_in);
+        let Target { mut store, mut header, .. } = target;
+        if replica_read && let Some(follower) = self.routes.other_member(&key, store, self.rng.next_u64()) {
+            (store, header.peer_id) = (follower.store_id, Some(follower.id));
+        }
         let pending = Pending { client: self.id, begin, purpose };
-        let call = scene.desk.call(pending, Call::Region { to: store, header, call }, scene.wires);
+        let call = scene.desk.call(pending, Call::Region { to: store, header, call, replica_read }, scene.wires);
         self.state = State::Asking(call, Some(Asked { store, key }), job);
         self.wait(scene.desk.config.timeout, scene);
     }

@@ -28,6 +28,8 @@ pub struct WorkloadConfig {
     pub give_up_after: Duration,
     /// One value in so many is some tens of kilobytes long; the others have up to a few hundred bytes.
     pub large_values_one_in: u64,
+    /// One in so many reads goes to a follower.
+    pub replica_reads_one_in: u64,
     /// How many operations a register may see before it is checked and another takes its place: what bounds a long run's
     /// memory.
     pub operations_per_register: usize,
@@ -49,6 +51,7 @@ impl Default for WorkloadConfig {
             forgets_one_in: 8,
             give_up_after: Duration::from_secs(15),
             large_values_one_in: 64,
+            replica_reads_one_in: 3,
             operations_per_register: 2000,
             users_per_deletable: 6,
         }

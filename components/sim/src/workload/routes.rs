@@ -63,6 +63,12 @@ impl Routes {
         Some(Target { store: peer.store_id, header, range: known.region.range.clone() })
     }
 
+    /// A member of the key's region on another store than this one. `choice` picks the member.
+    pub fn other_member(&self, key: &[u8], store: StoreId, choice: u64) -> Option<Peer> {
+        let mut others = self.find(key)?.region.peers.iter().filter(|peer| peer.store_id != store);
+        others.nth((choice as usize).checked_rem(others.clone().count())?).copied()
+    }
+
     /// The coordinator answered.
     pub fn learn(&mut self, route: Route) {
         let same = self.regions.get_mut(&route.region.range.start);

@@ -267,7 +267,7 @@ impl Fake {
                 }
                 Reply::Ids(largest)
             }
-            Call::Region { to, header, call } => {
+            Call::Region { to, header, call, .. } => {
                 if self.silent.contains(&header.region_id) {
                     return;
                 }

@@ -53,6 +53,7 @@ pub(crate) fn answer(shared: &Shared, message: &RegionMessage) -> bool {
         note: Some(Note::Gc),
         range_changes,
         is_disk_full: false,
+        word: None,
         ..message.clone()
     })
 }

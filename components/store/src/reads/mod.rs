@@ -2,10 +2,11 @@
 //!
 //! A [`ReadRequest`] names a region and what to read. It has three stages:
 //!
-//! 1. The region's machine confirms with a quorum that it leads, waits until it has applied all entries that the read
-//!    must see, and [grants](region::ReadGrant) the read. The machine does not know what will be read, and pollers read
-//!    no user data (V5).
-//! 2. A **quick worker** reads for a very short time, and then checks whether the region's extent has ended (V1, V2).
+//! 1. The read gets a [grant](region::ReadGrant). A valid lease gives the grant at once (`local`). Otherwise the region's
+//!    machine asks a quorum, or as a follower its leader, and waits until it has applied all entries that the read must
+//!    see. The machine does not know what will be read, and pollers read no user data (V5).
+//! 2. Under a lease, the calling thread does this stage for a few keys.
+//!    Otherwise a **quick worker** reads for a very short time, and then checks whether the region's extent has ended (V1, V2).
 //!    If it has, the request goes back to the machine once, which knows the region's present range. Most reads end in
 //!    this stage.
 //! 3. A **long worker** continues an unfinished read at its position, on the same snapshot. So a get waits only for
@@ -14,10 +15,11 @@
 //! Both kinds of workers have a bounded queue. When it is full, the answer is "busy". Under [`Stepper`](crate::Stepper)
 //! the driver of the store does the workers' jobs, one at a time.
 //!
-//! Reading order: [`query`], `worker`, `look` with `pairs`, `walk`.
+//! Reading order: [`query`], `local`, `worker`, `look` with `pairs`, `walk`.
 
 mod checksum;
 mod error;
+pub(crate) mod local;
 mod look;
 mod pairs;
 pub mod query;
@@ -34,6 +36,7 @@ use region::{Input, ReadLog};
 use runtime::jobs::{Jobs, PushError};
 use types::{ColumnFamily, RequestError, RequestHeader, Responder};
 
+use self::local::Detour;
 use self::look::Look;
 use self::pairs::Room;
 use self::query::{AnswerResponder, Pair, Query, ReadRequest, ReadResponder, Scan};
@@ -56,11 +59,13 @@ pub struct ReadConfig {
     pub max_quick: usize,
     /// Most reads that wait for a thread on which they go on. Each holds a snapshot of the state engine.
     pub max_long: usize,
+    /// Most keys that the calling thread reads by itself under a lease. With 0 all reads go to the workers.
+    pub max_inline_keys: usize,
 }
 
 impl Default for ReadConfig {
     fn default() -> Self {
-        Self { quick_threads: 2, long_threads: 4, max_quick: 16 << 10, max_long: 1 << 10 }
+        Self { quick_threads: 2, long_threads: 4, max_quick: 16 << 10, max_long: 1 << 10, max_inline_keys: 64 }
     }
 }
 
@@ -85,6 +90,7 @@ fn answer_log_read(shared: &Shared, read: ReadLog, has_time: bool) {
 pub(crate) struct Reads {
     quick: Jobs<Quick>,
     long: Jobs<Unfinished>,
+    detour: Detour,
 }
 
 impl Reads {
@@ -94,7 +100,7 @@ impl Reads {
             full: metrics.channel_full[queue].clone(),
         };
         let quick = Jobs::new(config.max_quick, queue(Queue::QuickRead));
-        Self { quick, long: Jobs::new(config.max_long, queue(Queue::LongRead)) }
+        Self { detour: Detour::default(), quick, long: Jobs::new(config.max_long, queue(Queue::LongRead)) }
     }
 
     /// How many reads wait.
@@ -162,11 +168,20 @@ impl StoreHandle {
     /// The answer is `RegionNotFound` when the region is not here, `ServerIsBusy` when a queue is full, the deadline has passed or
     /// the store stops, `Invalid` when the answer would be too large or the data cannot be read; otherwise the region's.
     pub fn query(&self, request: ReadRequest, responder: AnswerResponder) {
-        let ReadRequest { header, query, deadline, room } = request;
+        let ReadRequest { header, query, deadline, room, replica_read } = request;
         if let Some(error) = self.refusal() {
             return responder.respond(Err(error));
         }
-        self.ask_for_grant(Asked::new(&self.shared, header, deadline, room, responder), query);
+        let asked = Asked::new(&self.shared, header, deadline, room, replica_read, responder);
+        let Some(grant) = self.grant_by_lease(&header) else { return self.ask_for_grant(asked, query) };
+        self.shared.around.metrics.lease_reads.inc();
+        let (detour, began) = (&self.shared.reads.detour, asked.since);
+        if self.is_short(&query) && detour.is_over(began) {
+            Granted { asked, query, grant }.begin(&self.shared);
+            detour.note_read(began, self.now());
+        } else {
+            Granted { asked, query, grant }.queue(&self.shared.reads);
+        }
     }
 
     /// Gives a linearizable snapshot of a region. Answers like [`query`](Self::query).

@@ -22,6 +22,8 @@ pub struct ReadRequest {
     pub deadline: Option<Instant>,
     /// Where there is room for a large answer; `None` where the client sees to that.
     pub room: Option<Arc<dyn AnswerRoom>>,
+    /// Whether a follower or a learner may serve the read. The read is linearizable all the same.
+    pub replica_read: bool,
 }
 
 /// Room for an answer, in memory that many answers share.
@@ -36,7 +38,7 @@ pub trait AnswerRoom: std::fmt::Debug + Send + Sync {
 impl ReadRequest {
     /// A read for a client that waits as long as it takes.
     pub fn new(header: RequestHeader, query: Query) -> Self {
-        Self { header, query, deadline: None, room: None }
+        Self { header, query, deadline: None, room: None, replica_read: false }
     }
 }
 
@@ -114,7 +116,7 @@ pub enum Found {
     Snapshot(RegionSnapshot),
 }
 
-/// Gets the result of a query, or the error. Called on a read worker.
+/// Gets the result of a query, or the error. Called on a read worker, or within the call that made the query.
 pub type AnswerResponder = Responder<Result<ReadAnswer, RequestError>>;
 
 /// Gets a snapshot, or the error. Called on a read worker.

@@ -10,14 +10,14 @@ use region::{GrantResponder, Input, Read, ReadGrant};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
-use types::{Instant, RegionDescriptor, RequestError, RequestHeader};
+use types::{Instant, PlantedBug, RegionDescriptor, RequestError, RequestHeader};
 
-use super::Quick;
 use super::error::ReadError;
 use super::look::{Look, Seen, seen_key, value};
 use super::pairs::Room;
 use super::query::{AnswerResponder, AnswerRoom, Found, Query, ReadAnswer};
 use super::walk::Slice;
+use super::{Quick, Reads};
 use crate::handle::StoreHandle;
 use crate::metrics;
 use crate::served::RequestKind;
@@ -28,7 +28,10 @@ pub(super) struct Asked {
     header: RequestHeader,
     deadline: Option<Instant>,
     room: Room,
-    since: Instant,
+    replica_read: bool,
+    /// The kind under which the read is counted, once the read has begun.
+    kind: Option<RequestKind>,
+    pub(super) since: Instant,
     /// Whether an extent has ended under it.
     is_repeated: bool,
     responder: AnswerResponder,
@@ -42,13 +45,14 @@ impl Asked {
         header: RequestHeader,
         deadline: Option<Instant>,
         room: Option<Arc<dyn AnswerRoom>>,
+        replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
         let (metrics, clock) = (Arc::clone(&shared.around.metrics), Arc::clone(&shared.around.clock));
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
         let room = room.map_or(Room::Own, Room::Shared);
-        Self { header, deadline, room, since, is_repeated: false, responder, metrics, clock }
+        Self { header, deadline, room, replica_read, kind: None, since, is_repeated: false, responder, metrics, clock }
     }
 
     /// Whether the client waits no more.
@@ -75,7 +79,7 @@ impl Asked {
     }
 
     fn answer(self, shared: &Shared, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
-        shared.splits.flows.note_read(region.id, &seen.range, seen.keys, seen.bytes);
+        shared.splits.flows.open(region.id).note_read(self.kind, || seen.range.clone(), seen.keys, seen.bytes);
         self.respond(Ok(ReadAnswer { region, found }));
     }
 
@@ -98,15 +102,28 @@ impl Asked {
 
 /// A read that its region has confirmed.
 pub(super) struct Granted {
-    asked: Asked,
-    query: Query,
-    grant: ReadGrant,
+    pub(super) asked: Asked,
+    pub(super) query: Query,
+    pub(super) grant: ReadGrant,
 }
 
 impl Granted {
+    /// Hands the read to the quick workers.
+    pub(super) fn queue(self, reads: &Reads) {
+        let (reason, refused) = match reads.quick.push(Quick::Data(self)) {
+            Ok(()) => return,
+            Err(PushError::Full(read)) => ("too many reads wait", read),
+            Err(PushError::Stopped(read)) => (STOPPED, read),
+        };
+        if let Quick::Data(read) = refused {
+            read.asked.turn_away(reason);
+        }
+    }
+
     /// Reads for a blink. Most reads are over then.
     pub(super) fn begin(self, shared: &Arc<Shared>) {
-        let Self { asked, query, grant: ReadGrant { extent, applied } } = self;
+        let Self { mut asked, query, grant: ReadGrant { extent, applied } } = self;
+        asked.kind = RequestKind::of_read(&query);
         if asked.is_late() {
             return asked.turn_away(LATE);
         }
@@ -119,10 +136,9 @@ impl Granted {
                 asked.room.take_at_once(value.as_ref().map_or(0, Bytes::len))?;
                 Ok(value)
             });
-            if extent.has_ended() {
+            if extent.has_ended() && !shared.config.planted.has(PlantedBug::ClockBeforeRead) {
                 return asked.ask_again(shared, Query::Get { family, key });
             }
-            shared.served.note(region.descriptor.id, Some(RequestKind::Get), &shared.table);
             return match read {
                 Ok(value) => {
                     let seen = seen_key(&key, value.as_ref());
@@ -136,7 +152,6 @@ impl Granted {
         if extent.has_ended() {
             return asked.ask_again(shared, query);
         }
-        shared.served.note(region.descriptor.id, RequestKind::of_read(&query), &shared.table);
         let look = match query {
             Query::Get { .. } => unreachable!("it was answered"),
             Query::Snapshot => {
@@ -201,24 +216,17 @@ impl StoreHandle {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
     pub(super) fn ask_for_grant(&self, asked: Asked, query: Query) {
         let (header, metrics) = (asked.header, Arc::clone(&asked.metrics));
+        let input = if asked.replica_read { Input::ReplicaRead } else { Input::Read };
         metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.
         let reads = Arc::clone(&self.shared.reads);
         let responder = GrantResponder::new(move |granted| {
             metrics.read_index_pending.dec();
-            let grant = match granted {
-                Ok(grant) => grant,
-                Err(error) => return asked.refuse(error),
-            };
-            let (reason, refused) = match reads.quick.push(Quick::Data(Granted { asked, query, grant })) {
-                Ok(()) => return,
-                Err(PushError::Full(read)) => ("too many reads wait", read),
-                Err(PushError::Stopped(read)) => (STOPPED, read),
-            };
-            if let Quick::Data(read) = refused {
-                read.asked.turn_away(reason);
+            match granted {
+                Ok(grant) => Granted { asked, query, grant }.queue(&reads),
+                Err(error) => asked.refuse(error),
             }
         });
-        self.ask(header.region_id, Input::Read(Read { header, responder }));
+        self.ask(header.region_id, input(Read { header, responder }));
     }
 }

@@ -1,4 +1,6 @@
 //! Looks at the regions that the store leads, and starts the necessary splits.
+//!
+//! A pass comes only to regions that had traffic, and to regions for which an earlier pass has planned a look.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +12,12 @@ use slog::{debug, info};
 use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
 
 use super::config::SplitConfig;
-use super::flow::{Counters, RegionFlow};
+use super::flow::{Counters, Reader, RegionFlow};
 use super::quiet::QuietRegions;
 use super::size::RegionSize;
 use super::{ids::SplitIds, load};
 use crate::error::StoreError;
-use crate::handle::{RegionView, StoreHandle, StoreState};
+use crate::handle::{StoreHandle, StoreState};
 use crate::shared::Shared;
 
 /// Most regions that one pass measures.
@@ -25,14 +27,16 @@ const MAX_LOOKS: usize = 256;
 const MAX_CUTS: usize = 16;
 
 /// Passes after which a region is measured again while its size may still change.
-const PASSES_BETWEEN_LOOKS: u32 = 60;
+const PASSES_BETWEEN_LOOKS: u64 = 60;
 
 /// What is known of a region that the store leads.
 struct Watch {
     /// The last look at its size; `None` before the first.
     measured: Option<Look>,
-    /// When the last pass was, and what had passed by then.
-    seen: (Instant, RegionFlow),
+    /// The last pass that came to the region, and what had passed by then.
+    seen: (u64, RegionFlow),
+    /// The pass that comes to the region even without traffic.
+    due: Option<u64>,
     /// How many times one after the other it was busy.
     busy: u32,
 }
@@ -44,16 +48,18 @@ struct Look {
     flow: RegionFlow,
     /// Whether nothing was written since the look before.
     is_quiet: bool,
-    /// Passes since then.
-    passes: u32,
+    /// The pass of the look.
+    pass: u64,
 }
 
 impl Look {
-    /// Whether the region is worth another look. One to which nothing is written is looked at once more.
-    fn is_outdated(self, config: &SplitConfig, flow: RegionFlow) -> bool {
+    /// The pass from which the region is worth another look. One to which nothing is written is looked at once more.
+    fn next(self, config: &SplitConfig, flow: RegionFlow) -> Option<u64> {
         let written = flow.since(self.flow);
-        let may_have_changed = !self.is_quiet || written.written_keys > 0;
-        config.is_due(written) || may_have_changed && self.passes >= PASSES_BETWEEN_LOOKS
+        if config.is_due(written) {
+            return Some(self.pass);
+        }
+        (!self.is_quiet || written.written_keys > 0).then_some(self.pass + PASSES_BETWEEN_LOOKS)
     }
 }
 
@@ -65,18 +71,20 @@ struct Budget {
 }
 
 /// One pass after the other over the regions that the store leads.
+#[derive(Default)]
 pub(crate) struct SplitChecker {
     watches: BTreeMap<RegionId, Watch>,
     /// Where the next pass begins: behind the last region that was measured, so that each gets its turn.
     cursor: RegionId,
+    /// The number of the present pass, and the time of the previous one.
+    pass: u64,
+    previous: Instant,
+    /// The planned looks, by pass.
+    due: BTreeSet<(u64, RegionId)>,
     quiet: QuietRegions,
 }
 
 impl SplitChecker {
-    pub(crate) fn new() -> Self {
-        Self { watches: BTreeMap::new(), cursor: RegionId(0), quiet: QuietRegions::default() }
-    }
-
     /// One pass. Bounded: what it does not get to waits for the next one.
     ///
     /// # Errors
@@ -85,17 +93,43 @@ impl SplitChecker {
         if !matches!(shared.status.get(), StoreState::Starting | StoreState::Serving) {
             return Ok(());
         }
-        let views = shared.table.all();
-        shared.splits.flows.keep(&views.iter().map(|view| view.descriptor.id).collect());
-        let led: BTreeMap<RegionId, RegionView> =
-            views.into_iter().filter(|view| view.role == Role::Leader).map(|view| (view.descriptor.id, view)).collect();
-        self.watches.retain(|region, _| led.contains_key(region));
-        let turn: BTreeSet<(bool, RegionId)> = led.keys().map(|region| (*region <= self.cursor, *region)).collect();
+        self.pass += 1;
+        let due = self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(MAX_LOOKS).map(|(_, region)| *region);
+        let regions = shared.splits.flows.take_news(Reader::SplitChecker).into_iter().chain(due);
+        let turn: BTreeSet<(bool, RegionId)> = regions.map(|region| (region <= self.cursor, region)).collect();
         let mut budget = Budget { looks: MAX_LOOKS, cuts: MAX_CUTS, compactions: 1 };
         for (_, region) in turn {
-            self.check(shared, &led[&region].descriptor, now, &mut budget)?;
+            if let Some(pass) = self.watches.get(&region).and_then(|watch| watch.due) {
+                self.due.remove(&(pass, region));
+            }
+            match shared.table.get(region) {
+                Some(view) if view.role == Role::Leader => {
+                    self.check(shared, &view.descriptor, now, &mut budget)?;
+                    self.plan(shared, region, now);
+                }
+                Some(_) => _ = self.watches.remove(&region),
+                None => {
+                    self.watches.remove(&region);
+                    // A late write or read may have opened the counters again.
+                    shared.splits.flows.forget(region);
+                }
+            }
         }
+        self.previous = now;
         self.quiet.run(shared, now)
+    }
+
+    /// Plans the next pass that comes to a region without traffic.
+    fn plan(&mut self, shared: &Shared, region: RegionId, now: Instant) {
+        let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), shared.splits.flows.get(region)) else {
+            return;
+        };
+        let next = match watch.measured {
+            Some(look) if !counters.is_splitting(now) => look.next(&shared.config.split, counters.flow()),
+            _ => Some(self.pass),
+        };
+        watch.due = next.map(|pass| pass.max(self.pass + 1));
+        self.due.extend(watch.due.map(|pass| (pass, region)));
     }
 
     fn check(
@@ -107,9 +141,15 @@ impl SplitChecker {
     ) -> Result<(), StoreError> {
         let counters = shared.splits.flows.open(region.id);
         let (config, flow, samples) = (&shared.config.split, counters.flow(), counters.take_samples());
-        let watch = self.watches.entry(region.id).or_insert(Watch { measured: None, seen: (now, flow), busy: 0 });
-        let (time, passed) = (now.since(watch.seen.0), flow.since(watch.seen.1));
-        watch.seen = (now, flow);
+        let pass = self.pass;
+        let watch =
+            self.watches.entry(region.id).or_insert(Watch { measured: None, seen: (pass, flow), due: None, busy: 0 });
+        // The passes that left the region out have seen no traffic.
+        let (time, passed) = (now.since(self.previous), flow.since(watch.seen.1));
+        if watch.seen.0 + 1 < pass {
+            watch.busy = 0;
+        }
+        watch.seen = (pass, flow);
         if counters.is_splitting(now) {
             return Ok(());
         }
@@ -117,12 +157,11 @@ impl SplitChecker {
             (watch.measured, watch.busy) = (None, 0);
         }
         let ids = shared.splits.ids();
-        if let Some(look) = &mut watch.measured {
-            look.passes += 1;
-        }
-        if watch.measured.is_none_or(|look| look.is_outdated(config, flow)) && budget.looks > 0 {
+        if watch.measured.is_none_or(|look| look.next(config, flow).is_some_and(|next| next <= pass))
+            && budget.looks > 0
+        {
             // Where much is written the engine compacts by itself.
-            let is_calm = watch.measured.is_some_and(|look| look.passes >= PASSES_BETWEEN_LOOKS);
+            let is_calm = watch.measured.is_some_and(|look| pass >= look.pass + PASSES_BETWEEN_LOOKS);
             if is_calm
                 && let Some(bytes) = counters.hollow_bytes()
                 && shared.disk.takes_for_a_while(bytes)
@@ -147,7 +186,7 @@ impl SplitChecker {
                 return Ok(());
             }
             let is_quiet = watch.measured.is_some_and(|look| look.flow.written_keys == flow.written_keys);
-            watch.measured = Some(Look { flow, is_quiet, passes: 0 });
+            watch.measured = Some(Look { flow, is_quiet, pass });
             if let (Some(part_bytes), Some(ids)) = (part_bytes, &ids) {
                 budget.cuts -= 1;
                 let most = config.keys_per_split.max(1);

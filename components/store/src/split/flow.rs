@@ -1,4 +1,5 @@
-//! Counts the reads and writes of each region.
+//! Counts the reads and writes of each region, and lists the regions that had any. So no reader of the counts walks over
+//! all regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,6 +14,7 @@ use types::{Instant, KeyRange, RegionId};
 
 use super::samples::Samples;
 use super::size::RegionSize;
+use crate::served::{RequestKind, ServedRequests};
 
 /// What passed through a region on this store since the store was opened.
 ///
@@ -53,8 +55,22 @@ const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 /// How long a split may take before another one is begun: the region's epoch lets only one of them through.
 const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
 
+/// A reader of the counters. Each reader has its own list of regions with news.
+#[derive(Clone, Copy)]
+pub(crate) enum Reader {
+    SplitChecker,
+    Reports,
+}
+
+type News = [Mutex<BTreeSet<RegionId>>; 2];
+
 /// The counters of one region. Approximate values are enough for their readers, so they need no memory ordering.
 pub(crate) struct Counters {
+    region: RegionId,
+    news: Arc<News>,
+    /// Whether each reader's list has the region.
+    is_listed: [AtomicBool; 2],
+    pub(crate) served: ServedRequests,
     written_keys: AtomicU64,
     written_bytes: AtomicU64,
     read_keys: AtomicU64,
@@ -71,8 +87,12 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    fn new(seed: u64) -> Self {
+    fn new(region: RegionId, news: Arc<News>, seed: u64) -> Self {
         Self {
+            region,
+            news,
+            is_listed: Default::default(),
+            served: ServedRequests::default(),
             written_keys: AtomicU64::default(),
             written_bytes: AtomicU64::default(),
             read_keys: AtomicU64::default(),
@@ -97,8 +117,29 @@ impl Counters {
         }
     }
 
-    fn note_request(&self, keys: &KeyRange) {
+    /// Puts the region on the readers' lists. Must follow the change that the readers shall see.
+    pub(crate) fn announce(&self) {
+        for (list, is_listed) in self.news.iter().zip(&self.is_listed) {
+            if !is_listed.load(Ordering::SeqCst) {
+                is_listed.store(true, Ordering::SeqCst);
+                list.lock().insert(self.region);
+            }
+        }
+    }
+
+    /// Counts a request that read.
+    pub(crate) fn note_read(&self, kind: Option<RequestKind>, range: impl FnOnce() -> KeyRange, keys: u64, bytes: u64) {
+        self.read_keys.fetch_add(keys, Ordering::Relaxed);
+        self.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.note_request(kind, range);
+    }
+
+    fn note_request(&self, kind: Option<RequestKind>, keys: impl FnOnce() -> KeyRange) {
         self.requests.fetch_add(1, Ordering::Relaxed);
+        if let Some(kind) = kind {
+            self.served.note(kind);
+        }
+        self.announce();
         // The sample may miss a request, so no request waits for the lock.
         if let Some(mut samples) = self.samples.try_lock() {
             samples.note(keys);
@@ -147,6 +188,7 @@ impl Counters {
     pub(crate) fn end_split(&self) {
         self.ended.store(true, Ordering::Release);
         *self.splitting.lock() = None;
+        self.announce();
     }
 
     /// Whether a split has ended since this was asked last.
@@ -158,12 +200,13 @@ impl Counters {
 /// The counters of all regions that are written here or looked over.
 pub(crate) struct Flows {
     seed: Seed,
+    news: Arc<News>,
     regions: RwLock<BTreeMap<RegionId, Arc<Counters>>>,
 }
 
 impl Flows {
     pub(crate) fn new(seed: Seed) -> Self {
-        Self { seed, regions: RwLock::default() }
+        Self { seed, news: Arc::default(), regions: RwLock::default() }
     }
 
     pub(crate) fn get(&self, region: RegionId) -> Option<Arc<Counters>> {
@@ -176,15 +219,26 @@ impl Flows {
             return counters;
         }
         let mut regions = self.regions.write();
-        let fresh = || Arc::new(Counters::new(self.seed.hash(&[region.0])));
+        let fresh = || Arc::new(Counters::new(region, Arc::clone(&self.news), self.seed.hash(&[region.0])));
         Arc::clone(regions.entry(region).or_insert_with(fresh))
     }
 
-    /// Forgets the regions that are not among these.
-    pub(crate) fn keep(&self, regions: &BTreeSet<RegionId>) {
-        if self.regions.read().keys().any(|region| !regions.contains(region)) {
-            self.regions.write().retain(|region, _| regions.contains(region));
+    /// Forgets a region that has left the store, and tells the split checker.
+    pub(crate) fn forget(&self, region: RegionId) {
+        if self.regions.write().remove(&region).is_some() {
+            self.news[Reader::SplitChecker as usize].lock().insert(region);
         }
+        self.news[Reader::Reports as usize].lock().remove(&region);
+    }
+
+    /// The regions that had traffic, or a change of leader, since this reader asked last.
+    pub(crate) fn take_news(&self, reader: Reader) -> BTreeSet<RegionId> {
+        let news = std::mem::take(&mut *self.news[reader as usize].lock());
+        // Before the reader looks at the counts: a later change lists the region again.
+        for counters in news.iter().filter_map(|region| self.get(*region)) {
+            counters.is_listed[reader as usize].store(false, Ordering::SeqCst);
+        }
+        news
     }
 
     /// Counts what a round of apply wrote.
@@ -194,22 +248,21 @@ impl Flows {
             counters.written_keys.fetch_add(written.keys, Ordering::Relaxed);
             counters.written_bytes.fetch_add(written.bytes, Ordering::Relaxed);
             counters.deleted_keys.fetch_add(written.deleted_keys, Ordering::Relaxed);
+            counters.announce();
         }
     }
 
     /// Counts a request that writes. The region is the client's word: one without counters gets none.
-    pub(crate) fn note_write(&self, region: RegionId, keys: &KeyRange) {
+    pub(crate) fn note_write(&self, region: RegionId, kind: Option<RequestKind>, keys: &KeyRange) {
         if let Some(counters) = self.regions.read().get(&region) {
-            counters.note_request(keys);
+            counters.note_request(kind, || keys.clone());
         }
     }
 
     /// Counts a request that read.
     pub(crate) fn note_read(&self, region: RegionId, range: &KeyRange, keys: u64, bytes: u64) {
         if let Some(counters) = self.regions.read().get(&region) {
-            counters.note_request(range);
-            counters.read_keys.fetch_add(keys, Ordering::Relaxed);
-            counters.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+            counters.note_read(None, || range.clone(), keys, bytes);
         }
     }
 }
@@ -224,7 +277,7 @@ mod tests {
     fn what_passes_is_counted_by_region() {
         let flows = Flows::new(Seed(1));
         flows.wrote(BTreeMap::from([(RegionId(1), Written { keys: 2, bytes: 30, deleted_keys: 1 })]));
-        flows.note_write(RegionId(1), &KeyRange::new("a", "b"));
+        flows.note_write(RegionId(1), None, &KeyRange::new("a", "b"));
         flows.note_read(RegionId(1), &KeyRange::new("c", "d"), 5, 70);
         let counters = flows.get(RegionId(1)).unwrap();
         let expected = RegionFlow { written_keys: 2, written_bytes: 30, read_keys: 5, read_bytes: 70, requests: 2 };
@@ -255,14 +308,28 @@ mod tests {
     }
 
     #[test]
+    fn each_reader_hears_of_traffic_once() {
+        let flows = Flows::new(Seed(1));
+        flows.open(RegionId(1));
+        flows.open(RegionId(2));
+        for _ in 0..2 {
+            flows.note_write(RegionId(2), None, &KeyRange::all());
+            for reader in [Reader::SplitChecker, Reader::Reports] {
+                assert_eq!(flows.take_news(reader), BTreeSet::from([RegionId(2)]));
+                assert!(flows.take_news(reader).is_empty());
+            }
+        }
+    }
+
+    #[test]
     fn a_clients_word_opens_no_counters() {
         let flows = Flows::new(Seed(1));
-        flows.note_write(RegionId(9), &KeyRange::all());
+        flows.note_write(RegionId(9), None, &KeyRange::all());
         flows.note_read(RegionId(9), &KeyRange::all(), 1, 1);
         assert!(flows.get(RegionId(9)).is_none());
         flows.open(RegionId(1));
         flows.open(RegionId(2));
-        flows.keep(&BTreeSet::from([RegionId(2)]));
+        flows.forget(RegionId(1));
         assert!(flows.get(RegionId(1)).is_none() && flows.get(RegionId(2)).is_some());
     }
 }

@@ -4,7 +4,7 @@
 //! and both together are far below the size of a split. Merges go only to the left, so two regions never wait for each
 //! other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use region::Role;
@@ -12,7 +12,6 @@ use slog::{debug, info};
 use types::{Instant, RegionId, RequestError, Responder};
 
 use super::checker::measure;
-use super::flow::RegionFlow;
 use crate::error::StoreError;
 use crate::handle::{RegionView, StoreHandle};
 use crate::shared::Shared;
@@ -20,12 +19,20 @@ use crate::shared::Shared;
 /// Most merges that one pass begins.
 const MAX_MERGES: usize = 4;
 
+/// Most regions that one pass looks at.
+const MAX_LOOKS: usize = 1024;
+
 /// Since when nothing happened in each of the store's regions.
 #[derive(Default)]
-pub(crate) struct QuietRegions(BTreeMap<RegionId, (RegionFlow, Instant)>);
+pub(crate) struct QuietRegions {
+    /// A number that grows with a region's traffic, and since when the number is the same.
+    seen: BTreeMap<RegionId, (u64, Instant)>,
+    /// The region at which the last pass has stopped.
+    cursor: RegionId,
+}
 
 impl QuietRegions {
-    /// One pass over all regions of the store.
+    /// One pass over the next regions of the store.
     ///
     /// # Errors
     /// The state engine's.
@@ -34,26 +41,29 @@ impl QuietRegions {
         if wait.is_zero() {
             return Ok(());
         }
-        let views = shared.table.all();
-        let here: BTreeSet<RegionId> = views.iter().map(|view| view.descriptor.id).collect();
-        self.0.retain(|region, _| here.contains(region));
-        for region in here {
-            let flow = shared.splits.flows.open(region).flow();
-            let known = self.0.entry(region).or_insert((flow, now));
-            if known.0 != flow {
-                *known = (flow, now);
-            }
+        let mut views = shared.table.next(&mut self.cursor, MAX_LOOKS);
+        views.sort_by(|left, right| left.descriptor.range.start.cmp(&right.descriptor.range.start));
+        if self.seen.len() > 2 * shared.table.len() {
+            self.seen.retain(|region, _| shared.table.get(*region).is_some());
         }
-        let is_quiet =
-            |view: &RegionView| self.0.get(&view.descriptor.id).is_some_and(|(_, since)| now.since(*since) >= wait);
+        let mut is_quiet = |view: &RegionView| {
+            let flow = shared.splits.flows.get(view.descriptor.id).map(|counters| counters.flow()).unwrap_or_default();
+            let traffic = flow.requests + flow.written_keys;
+            let known = self.seen.entry(view.descriptor.id).or_insert((traffic, now));
+            if known.0 != traffic {
+                *known = (traffic, now);
+            }
+            now.since(known.1) >= wait
+        };
+        views.retain(&mut is_quiet);
         let mut begun = 0;
         // A region that gets a neighbour's keys now ends in no other one before the next pass.
         let mut taken = None;
-        for pair in views.windows(2) {
-            let [left, right] = pair else { continue };
+        for right in views.iter().filter(|view| !view.descriptor.range.start.is_empty()) {
+            let Some(left) = &shared.table.before(&right.descriptor.range.start) else { continue };
             let fits = left.descriptor.absorb(&right.descriptor).is_ok();
             let is_free = taken != Some(left.descriptor.id) && right.role == Role::Leader;
-            if begun == MAX_MERGES || !fits || !is_free || !is_quiet(left) || !is_quiet(right) {
+            if begun == MAX_MERGES || !fits || !is_free || !is_quiet(left) {
                 continue;
             }
             if is_small(shared, left, right)? {

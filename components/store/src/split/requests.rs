@@ -1,5 +1,6 @@
 //! The functions of a store's handle for splits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use types::{
     SplitPlan, WriteResponder,
 };
 
-use super::flow::RegionFlow;
+use super::flow::{Reader, RegionFlow};
 use super::ids::{SplitIds, SplitIdsAnswer};
 use super::size::RegionSize;
 use crate::handle::StoreHandle;
@@ -101,6 +102,11 @@ impl StoreHandle {
     /// must call this function, because the store cannot count these reads as load by itself.
     pub fn note_read(&self, region: RegionId, range: &KeyRange, keys: u64, bytes: u64) {
         self.shared.splits.flows.note_read(region, range, keys, bytes);
+    }
+
+    /// The regions that may have had traffic since the last call. For one caller, which reports the store's load.
+    pub fn take_used_regions(&self) -> BTreeSet<RegionId> {
+        self.shared.splits.flows.take_news(Reader::Reports)
     }
 
     /// What passed through a region on this store; nothing when none of it was counted yet.

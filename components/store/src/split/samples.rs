@@ -28,8 +28,8 @@ impl Samples {
         Self { rng: Rng::new(seed), stride: 1, pass: 0, taken: Vec::new() }
     }
 
-    /// A request about keys.
-    pub(crate) fn note(&mut self, keys: &KeyRange) {
+    /// Notes a request. Its keys are asked for only if the sample takes the request.
+    pub(crate) fn note(&mut self, keys: impl FnOnce() -> KeyRange) {
         if self.pass > 0 {
             self.pass -= 1;
             return;
@@ -43,6 +43,7 @@ impl Samples {
             self.stride *= 2;
         }
         self.pass = self.rng.below(2 * self.stride - 1);
+        let keys = keys();
         if keys.start.len().max(keys.end.len()) <= MAX_SAMPLED_KEY_BYTES {
             // A copy of its own: the request's bytes may be a slice of a much larger message.
             let copy = |key: &Bytes| Bytes::copy_from_slice(key);
@@ -69,7 +70,7 @@ mod tests {
     #[test]
     fn few_requests_are_all_taken() {
         let mut samples = Samples::new(1);
-        (0..MAX_SAMPLES as u64).for_each(|n| samples.note(&key(n)));
+        (0..MAX_SAMPLES as u64).for_each(|n| samples.note(|| key(n)));
         assert_eq!(samples.take(), (0..MAX_SAMPLES as u64).map(key).collect::<Vec<_>>());
         assert!(samples.take().is_empty(), "a sample is handed out once");
     }
@@ -79,7 +80,7 @@ mod tests {
         let mut samples = Samples::new(1);
         let (mut early, mut total) = (0, 0);
         for _ in 0..50 {
-            (0..100_000).for_each(|n| samples.note(&key(n)));
+            (0..100_000).for_each(|n| samples.note(|| key(n)));
             let taken = samples.take();
             assert!((MAX_SAMPLES / 2..=MAX_SAMPLES).contains(&taken.len()), "{} are taken", taken.len());
             early += taken.iter().filter(|range| range.start < key(50_000).start).count();
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn a_pattern_as_long_as_the_stride_does_not_hide() {
         let mut samples = Samples::new(1);
-        (0..1 << 16).for_each(|n| samples.note(&key(n % 64)));
+        (0..1 << 16).for_each(|n| samples.note(|| key(n % 64)));
         let taken = samples.take();
         let low = taken.iter().filter(|range| range.start < key(32).start).count();
         assert!((taken.len() / 4..taken.len() * 3 / 4).contains(&low), "{low} of {} are low", taken.len());
@@ -100,7 +101,7 @@ mod tests {
     #[test]
     fn requests_about_long_keys_are_left_out() {
         let mut samples = Samples::new(1);
-        samples.note(&KeyRange::new(vec![b'k'; MAX_SAMPLED_KEY_BYTES + 1], ""));
+        samples.note(|| KeyRange::new(vec![b'k'; MAX_SAMPLED_KEY_BYTES + 1], ""));
         assert!(samples.take().is_empty());
     }
 }

@@ -228,6 +228,7 @@ pub fn message(from: u64, to: u64, number: u64) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        word: None,
     }
 }
 
@@ -235,6 +236,7 @@ pub fn message(from: u64, to: u64, number: u64) -> RegionMessage {
 pub fn travelling(from: u64, to: u64, number: u64) -> proto::transport::RegionMessage {
     let peer = |store: u64| Some(proto::transport::PeerId { id: store * 10, store_id: store, role: 0 });
     proto::transport::RegionMessage {
+        word: 0,
         region_id: 1,
         from: peer(from),
         to: peer(to),
@@ -250,7 +252,7 @@ pub fn travelling(from: u64, to: u64, number: u64) -> proto::transport::RegionMe
 }
 
 pub fn batch(messages: Vec<proto::transport::RegionMessage>) -> Frame {
-    Frame { kind: Some(frame::Kind::Batch(Batch { messages })) }
+    Frame { kind: Some(frame::Kind::Batch(Batch { messages, ..Batch::default() })) }
 }
 
 pub fn hello(from: u64, to: u64) -> Hello {

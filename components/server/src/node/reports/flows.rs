@@ -1,6 +1,6 @@
 //! What passed through a region since it was reported last.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto::pdpb::{QueryStats, TimeInterval};
 use store::{RegionFlow, Served, StoreHandle};
@@ -64,9 +64,9 @@ impl RegionFlows {
         (passed, interval)
     }
 
-    /// Forgets regions that are not among these.
-    pub(super) fn keep(&mut self, regions: &BTreeSet<RegionId>) {
-        self.0.retain(|region, _| regions.contains(region));
+    /// Forgets a region that is no longer led here.
+    pub(super) fn forget(&mut self, region: RegionId) {
+        self.0.remove(&region);
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
     fn who_leads_again_begins_again() {
         let (mut flows, region) = (RegionFlows::default(), RegionId(1));
         flows.take(region, written(5), 10);
-        flows.keep(&BTreeSet::new());
+        flows.forget(region);
         assert_eq!(flows.take(region, written(500), 20).0, Traffic::default());
     }
 }

@@ -1,6 +1,6 @@
 //! How the members of a region do, as its leader sees it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use proto::pdpb::PeerStats;
@@ -65,9 +65,11 @@ impl Silence {
         now.duration_since(*since)
     }
 
-    /// Forgets regions that are not among these.
-    pub(super) fn keep(&mut self, regions: &BTreeSet<RegionId>) {
-        self.0.retain(|(region, _), _| regions.contains(region));
+    /// Forgets a region that is no longer led here.
+    pub(super) fn forget(&mut self, region: RegionId) {
+        while let Some((&member, _)) = self.0.range((region, PeerId(0))..=(region, PeerId(u64::MAX))).next() {
+            self.0.remove(&member);
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use region::RegionStatus;
 use store::{RegionSize, StoreHandle};
 use types::{RegionDescriptor, RegionId};
 
-/// What was measured since the last full report: a region that changes its members a few times is measured once.
+/// What was measured since each region's last regular report: a region that changes its members a few times is measured once.
 #[derive(Debug, Default)]
 pub(super) struct Sizes(BTreeMap<RegionId, Measured>);
 
@@ -20,9 +20,9 @@ struct Measured {
 }
 
 impl Sizes {
-    /// Has everything measured anew when it is asked for next.
-    pub(super) fn forget_all(&mut self) {
-        self.0.clear();
+    /// Has a region measured anew when it is asked for next.
+    pub(super) fn forget(&mut self, region: RegionId) {
+        self.0.remove(&region);
     }
 
     /// Measures the regions that were not since they changed, on a thread that may wait for the disk.

@@ -41,7 +41,7 @@ pub(in crate::node) struct StoreReports {
     pub(in crate::node) logger: Logger,
 }
 
-/// What was told last.
+/// The traffic of regions at a moment.
 struct Told {
     /// When, in seconds since the Unix epoch.
     at: u64,
@@ -53,12 +53,16 @@ impl StoreReports {
     pub(in crate::node) async fn run(self, pd: PdClient) {
         let mut beat = interval(self.config.store_interval);
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut told, mut state) = (Told { at: self.started, traffic: self.traffic() }, None);
+        let mut told = Told { at: self.started, traffic: self.traffic().collect() };
+        // Only the regions that had traffic since the last heartbeat that arrived.
+        let mut now = Told { at: self.started, traffic: BTreeMap::new() };
+        let mut state = None;
         let mut has_left = false;
         let mut slow = SlowScore::default();
         loop {
             beat.tick().await;
-            let now = Told { at: unix_seconds(), traffic: self.traffic() };
+            now.at = unix_seconds();
+            now.traffic.extend(self.traffic());
             let slow_score = slow.after(self.config.store_interval, &self.metrics.log_write_duration);
             let stats = StoreStats { slow_score, ..self.stats(&told, &now) };
             self.metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
@@ -66,7 +70,11 @@ impl StoreReports {
             self.metrics.size[StoreSize::Used].set(stats.used_size as i64);
             match pd.store_heartbeat(&stats).await {
                 Ok(answer) => {
-                    told = now;
+                    told.at = now.at;
+                    told.traffic.extend(std::mem::take(&mut now.traffic));
+                    if told.traffic.len() > 2 * self.store.counts().regions {
+                        told.traffic.retain(|region, _| self.store.region(*region).is_some());
+                    }
                     self.heed(&answer, &mut state);
                     if let Some(plan) = &answer.recovery_plan {
                         self.refuse_recovery(&pd, &stats, plan).await;
@@ -98,9 +106,8 @@ impl StoreReports {
         let _failed_by_itself = tokio::task::spawn_blocking(move || store.remember_told(told)).await;
     }
 
-    fn traffic(&self) -> BTreeMap<RegionId, Traffic> {
-        let regions = self.store.regions().into_iter().map(|view| view.descriptor.id);
-        regions.map(|region| (region, Traffic::of(&self.store, region))).collect()
+    fn traffic(&self) -> impl Iterator<Item = (RegionId, Traffic)> {
+        self.store.take_used_regions().into_iter().map(|region| (region, Traffic::of(&self.store, region)))
     }
 
     fn stats(&self, told: &Told, now: &Told) -> StoreStats {
@@ -109,7 +116,9 @@ impl StoreReports {
         let DiskStatus { capacity, available, .. } = self.store.disk();
         let state = self.store.state();
         let since = |(region, traffic): (&RegionId, &Traffic)| {
-            (*region, traffic.since(told.traffic.get(region).copied().unwrap_or_default()))
+            // The counts begin at zero again when a region has left the store and has come back.
+            let is_earlier = |earlier: &Traffic| earlier.since(*traffic) == Traffic::default();
+            (*region, traffic.since(told.traffic.get(region).copied().filter(is_earlier).unwrap_or_default()))
         };
         let passed: Vec<(RegionId, Traffic)> = now.traffic.iter().map(since).collect();
         let sum = |part: fn(&Traffic) -> u64| passed.iter().map(|(_, traffic)| part(traffic)).sum();

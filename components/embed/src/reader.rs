@@ -1,0 +1,119 @@
+//! Linearizable reads of an embedded store.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use types::{ColumnFamily, KeyRange, RegionDescriptor, successor};
+
+use crate::operation::Operation;
+use crate::request::{Pair, RegionRequest, RegionResponse};
+use crate::routing::{Place, Routing, Unknown};
+use crate::snapshot::Snapshot;
+use crate::store::{ScanOptions, unexpected};
+
+/// Most pairs that one piece of a scan brings back.
+const SCAN_PIECE: usize = 1024;
+
+/// The reads of a [`Store`](crate::Store). [`Store::replica`](crate::Store::replica) gives those that the member's own
+/// replicas serve.
+pub struct Reader {
+    routing: Arc<Routing>,
+}
+
+impl Reader {
+    pub(crate) fn new(routing: &Routing, replica_read: bool) -> Self {
+        Self { routing: Arc::new(Routing { replica_read, ..routing.clone() }) }
+    }
+
+    /// The value of a key of column family `default`.
+    pub fn get(&self, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
+        self.get_from(ColumnFamily::Default, key)
+    }
+
+    /// The value of a key.
+    pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
+        let (routing, key) = (self.routing.clone(), key.into());
+        Operation::new(async move {
+            if let Some(value) = routing.store.get_leased(family, &key) {
+                share_thread().await;
+                return Ok(value);
+            }
+            let build = |_: &RegionDescriptor| Ok(RegionRequest::Get { family, key: key.clone() });
+            // In a box of its own, so that a read under a lease does not pay for this large future.
+            match Box::pin(routing.request(Place::At(&key), routing.deadline(), Unknown::Ask, build)).await? {
+                (_, RegionResponse::Value(value)) => Ok(value),
+                (_, other) => Err(unexpected(&other)),
+            }
+        })
+    }
+
+    /// The pairs of a range in order, region by region: each region's part is linearizable by itself.
+    pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
+        let routing = self.routing.clone();
+        Operation::new(async move {
+            let (deadline, mut pairs, mut left) = (routing.deadline(), Vec::new(), range);
+            while pairs.len() < options.limit && !left.is_empty() {
+                let limit = SCAN_PIECE.min(options.limit - pairs.len());
+                let ScanOptions { family, reverse, key_only, .. } = options;
+                let build = |_: &RegionDescriptor| {
+                    Ok(RegionRequest::Scan { family, range: left.clone(), limit, reverse, key_only })
+                };
+                let place = if reverse { Place::EndOf(&left) } else { Place::At(&left.start) };
+                let (region, response) = routing.request(place, deadline, Unknown::Ask, build).await?;
+                let RegionResponse::Pairs { pairs: piece, exhausted } = response else {
+                    return Err(unexpected(&response));
+                };
+                match rest(left, &region, piece.last(), exhausted, options.reverse) {
+                    Some(rest) => left = rest,
+                    None => left = KeyRange::new("\0", "\0"),
+                }
+                pairs.extend(piece);
+            }
+            Ok(pairs)
+        })
+    }
+
+    /// A linearizable snapshot of the region that holds a key.
+    pub fn snapshot(&self, key: impl Into<Bytes>) -> Operation<Snapshot> {
+        let (routing, key) = (self.routing.clone(), key.into());
+        Operation::new(async move { Ok(Snapshot(routing.snapshot(&key, routing.deadline()).await?)) })
+    }
+}
+
+/// Lets the thread's other tasks run now and then. A read under a lease never waits, and a task that reads until another task
+/// has written would keep that task from running.
+async fn share_thread() {
+    thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
+    let mut is_due = READS.replace(READS.get().wrapping_add(1)) == u8::MAX;
+    std::future::poll_fn(|context| {
+        if !std::mem::take(&mut is_due) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// What is left of a range behind a piece; `None` when nothing is.
+fn rest(
+    left: KeyRange,
+    region: &RegionDescriptor,
+    last: Option<&Pair>,
+    exhausted: bool,
+    reverse: bool,
+) -> Option<KeyRange> {
+    let rest = match (reverse, exhausted, last) {
+        (false, false, Some((key, _))) => KeyRange { start: successor(key), ..left },
+        (true, false, Some((key, _))) => KeyRange { end: key.clone(), ..left },
+        (false, ..) if region.range.end.is_empty() => return None,
+        (false, ..) => KeyRange { start: region.range.end.clone(), ..left },
+        (true, ..) if region.range.start.is_empty() => return None,
+        (true, ..) => KeyRange { end: region.range.start.clone(), ..left },
+    };
+    // An empty end means "no upper bound": a reverse scan that has arrived at the first key is over.
+    let is_over = rest.is_empty() || (reverse && rest.end.is_empty());
+    (!is_over).then_some(rest)
+}

@@ -1,0 +1,24 @@
+//! The promises between stores, on which the leases and the sleep of all regions rest.
+//!
+//! Store X sends store Y a [`Beat`] five times in each election timeout. Y answers with a [`Promise`]: "no peer of mine
+//! that follows a leader on X helps to replace that leader". X keeps the answer as a [`Support`]. The other direction is
+//! the same. A region adds one fact, the word of each member: "I follow you, under the promise with this number".
+//!
+//! Invariants, with their rules in `ARCHITECTURE.md`:
+//! - Y measures a promise in its own ticks, and never compares readings of a clock (P1).
+//! - A promise ends once and for good. The next promise has another number (P2).
+//! - X counts a support from before the beat left, for two thirds of the promise (P3). So the support ends before the
+//!   promise does, even if both clocks are wrong by a tenth.
+//! - Y promises nothing to a store that does not hear Y (P9).
+//!
+//! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
+//!
+//! Reading order: `signal`, `promise`, `neighbours`. `tests/exhaustive.rs` tries all short schedules.
+
+mod neighbours;
+mod promise;
+mod signal;
+
+pub use neighbours::{Neighbours, Presence, Timing};
+pub use promise::{Promise, PromiseNumber, Support};
+pub use signal::{Beat, Denial, Echo, Life, MAX_QUESTIONS, Question, Signal, SignalKind};

@@ -1,0 +1,233 @@
+//! The state of the promises between a store and each of its neighbours.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use types::{Instant, PlantedBug, PlantedBugs, RegionId, StoreId};
+
+use crate::promise::{Promise, PromiseNumber, Support};
+use crate::signal::{Beat, Echo, Life, MAX_QUESTIONS, Question};
+
+/// All times of the protocol follow from two settings.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// The least time between two ticks.
+    pub tick: Duration,
+    /// The ticks of an election timeout.
+    pub election_ticks: u32,
+}
+
+impl Timing {
+    /// The ticks of a promise: 1.2 election timeouts. The promise ends one tick later, because the first tick may come at once.
+    pub fn promise_ticks(self) -> u32 {
+        self.election_ticks.saturating_mul(6).div_ceil(5)
+    }
+
+    /// The least time that a promise lasts after a beat.
+    pub fn promise(self) -> Duration {
+        self.tick * self.promise_ticks()
+    }
+
+    /// The ticks from one beat to the next.
+    pub fn beat_ticks(self) -> u32 {
+        (self.election_ticks / 5).max(1)
+    }
+}
+
+/// Whether a neighbour is there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Presence {
+    /// The neighbour is new, or takes no beats. Only raft's own messages tell whether its peers are there.
+    #[default]
+    Unknown,
+    /// Both stores hear each other.
+    Heard,
+    /// The stores have not heard each other for the length of a promise.
+    Silent,
+}
+
+#[derive(Debug, Default)]
+struct Neighbour {
+    promise: Option<Arc<Promise>>,
+    /// Ticks since a beat renewed the promise, or since the neighbour is known.
+    silent_ticks: u32,
+    /// Ticks for which the neighbour still counts as heard (P9).
+    heard_for: u32,
+    needs_us: bool,
+    takes_no_beats: bool,
+    /// The newest support, with the time of the beat that renewed it last.
+    support: Option<(Arc<Support>, Instant)>,
+    questions: BTreeMap<RegionId, Question>,
+    /// The state that the regions were woken for last.
+    told: (Presence, Option<PromiseNumber>, Option<PromiseNumber>),
+}
+
+/// A store's promises and supports. The ticker, the receiving threads and the regions share the object.
+#[derive(Debug)]
+pub struct Neighbours {
+    life: Life,
+    timing: Timing,
+    planted: PlantedBugs,
+    ticks: AtomicU64,
+    numbers: AtomicU64,
+    /// Renewing and ending a promise happen under this lock (P2).
+    stores: Mutex<BTreeMap<StoreId, Neighbour>>,
+}
+
+impl Neighbours {
+    /// The state of a process that has just started.
+    pub fn new(life: Life, timing: Timing, planted: PlantedBugs) -> Self {
+        // From a random place on, so that no earlier process has used the same numbers. The shift leaves room to count.
+        let numbers = AtomicU64::new(life.0 >> 1);
+        Self { life, timing, planted, ticks: AtomicU64::new(0), numbers, stores: Mutex::default() }
+    }
+
+    /// The times of the protocol.
+    pub fn timing(&self) -> Timing {
+        self.timing
+    }
+
+    /// A number that no process of this store has used.
+    pub fn next_number(&self) -> PromiseNumber {
+        PromiseNumber::MIN.saturating_add(self.numbers.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Whether a promise of the store's previous process may still last (P6).
+    pub fn is_young(&self) -> bool {
+        self.ticks.load(Ordering::Acquire) <= self.timing.promise_ticks().into()
+    }
+
+    /// Counts a tick, and ends the promises whose time is over (P1). Returns whether beats are due.
+    pub fn tick(&self) -> bool {
+        for neighbour in self.stores.lock().values_mut() {
+            neighbour.silent_ticks = neighbour.silent_ticks.saturating_add(1);
+            neighbour.heard_for = neighbour.heard_for.saturating_sub(1);
+            if neighbour.silent_ticks > self.timing.promise_ticks()
+                && let Some(promise) = neighbour.promise.take()
+            {
+                promise.end();
+            }
+        }
+        self.ticks.fetch_add(1, Ordering::AcqRel).is_multiple_of(self.timing.beat_ticks().into())
+    }
+
+    /// The beats to send now. `needed` are the other stores on which the regions of this store have members.
+    pub fn beats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, Beat)> {
+        let mut stores = self.stores.lock();
+        stores.retain(|store, neighbour| {
+            needed.contains(store) || neighbour.heard_for > 0 || neighbour.promise.is_some()
+        });
+        for store in needed {
+            stores.entry(*store).or_default();
+        }
+        let beat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
+            let needs_you = needed.contains(store);
+            let hears_you = neighbour.heard_for > 0 || self.planted.has(PlantedBug::DeafStoreBeats);
+            let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
+            let beat = Beat { life: self.life, sent: now, hears_you, needs_you, questions };
+            (needs_you || neighbour.needs_us).then_some((*store, beat))
+        };
+        stores.iter_mut().filter_map(beat).collect()
+    }
+
+    /// Notes whether beats can reach a store at all. An earlier release takes no beats, so its silence means nothing.
+    pub fn set_takes_beats(&self, store: StoreId, takes_beats: bool) {
+        if let Some(neighbour) = self.stores.lock().get_mut(&store) {
+            neighbour.takes_no_beats = !takes_beats;
+        }
+    }
+
+    /// Takes a beat, and gives or renews the promise if the rules allow that. The caller adds the denials.
+    pub fn on_beat(&self, from: StoreId, beat: &Beat) -> Option<Echo> {
+        let mut stores = self.stores.lock();
+        let neighbour = stores.entry(from).or_default();
+        (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, beat.needs_you);
+        if !beat.hears_you {
+            return None;
+        }
+        let promise = neighbour.promise.get_or_insert_with(|| Arc::new(Promise::new(self.next_number(), beat.life)));
+        // Either process may be the newer one. The dead one sends no more beats, so its promise ends soon, and that end
+        // wakes the followers of its leaders.
+        if promise.to != beat.life {
+            return None;
+        }
+        neighbour.silent_ticks = 0;
+        let (number, lasts) = (promise.number, self.timing.promise());
+        Some(Echo { life: beat.life, sent: beat.sent, number, lasts, denials: Vec::new() })
+    }
+
+    /// Takes the answer to a beat (P3).
+    pub fn on_echo(&self, from: StoreId, echo: &Echo, now: Instant) {
+        // The time of another process says nothing on this clock.
+        if echo.life != self.life || echo.sent > now {
+            return;
+        }
+        let mut stores = self.stores.lock();
+        let Some(neighbour) = stores.get_mut(&from) else { return };
+        let begin = if self.planted.has(PlantedBug::LeaseFromAnswer) { now } else { echo.sent };
+        let end = begin + echo.lasts.min(self.timing.promise()) / 3 * 2;
+        match &mut neighbour.support {
+            Some((_, renewed)) if echo.sent < *renewed => {}
+            Some((support, renewed)) if support.number == echo.number => {
+                support.extend(end);
+                *renewed = echo.sent;
+            }
+            other => *other = Some((Arc::new(Support::new(echo.number, end)), echo.sent)),
+        }
+    }
+
+    /// The stores whose presence, promise or support is another one than at the last call, with their presence. Their regions
+    /// must be woken (Q3).
+    pub fn take_changed(&self) -> BTreeMap<StoreId, Presence> {
+        let changed = |(store, neighbour): (&StoreId, &mut Neighbour)| {
+            let promise = neighbour.promise.as_ref().map(|promise| promise.number);
+            let support = neighbour.support.as_ref().map(|(support, _)| support.number);
+            let state = (self.presence_of(neighbour), promise, support);
+            (std::mem::replace(&mut neighbour.told, state) != state).then_some((*store, state.0))
+        };
+        self.stores.lock().iter_mut().filter_map(changed).collect()
+    }
+
+    /// Puts a question into the next beat to a store.
+    pub fn ask(&self, store: StoreId, mut question: Question) {
+        if let Some(Neighbour { questions, .. }) = self.stores.lock().get_mut(&store)
+            && questions.len() < MAX_QUESTIONS
+            && !self.planted.has(PlantedBug::NoQuestion)
+        {
+            question.wants_heartbeat |= questions.get(&question.region).is_some_and(|earlier| earlier.wants_heartbeat);
+            questions.insert(question.region, question);
+        }
+    }
+
+    /// The present promise to a store.
+    pub fn promise_to(&self, store: StoreId) -> Option<Arc<Promise>> {
+        self.stores.lock().get(&store)?.promise.clone()
+    }
+
+    /// The newest support from a store that is heard. The support may have lapsed.
+    pub fn support_from(&self, store: StoreId) -> Option<Arc<Support>> {
+        let stores = self.stores.lock();
+        let neighbour = stores.get(&store).filter(|neighbour| neighbour.promise.is_some())?;
+        neighbour.support.as_ref().map(|(support, _)| Arc::clone(support))
+    }
+
+    /// For how many ticks a store has been silent; `None` unless its presence is [`Presence::Silent`].
+    pub fn silence(&self, store: StoreId) -> Option<u32> {
+        let stores = self.stores.lock();
+        let silent = stores.get(&store).filter(|neighbour| self.presence_of(neighbour) == Presence::Silent);
+        silent.map(|neighbour| neighbour.silent_ticks)
+    }
+
+    fn presence_of(&self, neighbour: &Neighbour) -> Presence {
+        if neighbour.promise.is_some() {
+            Presence::Heard
+        } else if neighbour.takes_no_beats || neighbour.silent_ticks <= self.timing.promise_ticks() {
+            Presence::Unknown
+        } else {
+            Presence::Silent
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Messages between two stores, for all of their regions together.
+
+use std::time::Duration;
+
+use types::{Instant, PeerId, RegionId, StoreId, Term};
+
+use crate::promise::PromiseNumber;
+
+/// Most questions in one beat, and so most denials in one echo. A peer whose question finds no room asks again.
+pub const MAX_QUESTIONS: usize = 2048;
+
+/// A random number that stands for one process of a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Life(pub u64);
+
+/// A message from one store to another. It may get lost, come late, or come twice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Signal {
+    /// The sender.
+    pub from: StoreId,
+    /// The receiver.
+    pub to: StoreId,
+    /// The content.
+    pub kind: SignalKind,
+}
+
+/// The content of a [`Signal`]. A newer signal may replace a waiting signal of the same kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SignalKind {
+    /// A request for a promise.
+    Beat(Beat),
+    /// The answer.
+    Echo(Echo),
+}
+
+/// Says that the sender works, and asks for a promise.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Beat {
+    /// The sender's process.
+    pub life: Life,
+    /// The sender's clock before the beat left. The receiver only returns the value.
+    pub sent: Instant,
+    /// Whether a beat of the receiver has arrived lately (P9).
+    pub hears_you: bool,
+    /// Whether a region of the sender has a member on the receiver. If so, the receiver sends beats too.
+    pub needs_you: bool,
+    /// Questions of followers about leaders on the receiver.
+    pub questions: Vec<Question>,
+}
+
+/// The answer to a [`Beat`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Echo {
+    /// The beat's life.
+    pub life: Life,
+    /// The beat's time.
+    pub sent: Instant,
+    /// The promise.
+    pub number: PromiseNumber,
+    /// The least time that the promise lasts from now on, by the clock of the promising store.
+    pub lasts: Duration,
+    /// The questions to which the answer is no.
+    pub denials: Vec<Denial>,
+}
+
+/// "Does your peer still lead this region in this term, and am I a member?" (Q4)
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Question {
+    /// The region.
+    pub region: RegionId,
+    /// A term in which the receiver's peer has led.
+    pub term: Term,
+    /// The asking peer.
+    pub asker: PeerId,
+    /// Whether the leader shall send a heartbeat if the answer is yes.
+    pub wants_heartbeat: bool,
+}
+
+/// The answer no to a [`Question`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Denial {
+    /// The region.
+    pub region: RegionId,
+    /// The term of the question.
+    pub term: Term,
+    /// True: the peer leads, but the asker is no member. False: the leadership of this term has ended, for good.
+    pub still_leads: bool,
+}

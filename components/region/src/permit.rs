@@ -1,0 +1,208 @@
+//! The leader's side of a lease: the words of its members, and the permit that readers check (P4, P7, V2, V3).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use lease::{PromiseNumber, Support};
+use raft::eraftpb::{Message, MessageType};
+use slog::info;
+use types::{Instant, LogIndex, Peer, PeerId, PeerRole, PlantedBug, RequestHeader, Term};
+
+use crate::effect::{Effect, ReadGrant};
+use crate::extent::Extent;
+use crate::machine::Region;
+use crate::requests::is_stale_term;
+
+/// Lets readers on any thread find out whether a peer leads, without a message. A permit never changes, it only ends (V2).
+#[derive(Debug)]
+pub struct Permit {
+    /// The region. A reader checks the extent again after the read (V1).
+    pub extent: Extent,
+    /// The term of the leadership.
+    pub term: Term,
+    leader: PeerId,
+    applied: LogIndex,
+    /// The support behind each member's word, in the order of the region's members.
+    supports: Vec<Option<Arc<Support>>>,
+    ended: AtomicBool,
+}
+
+impl Permit {
+    /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds every
+    /// write that was acknowledged before the moment.
+    pub fn holds(&self, at: Instant) -> bool {
+        let counts = |place: usize, peer: &Peer| {
+            peer.id == self.leader || self.supports[place].as_ref().is_some_and(|support| support.holds(at))
+        };
+        is_quorum(&self.extent.descriptor.peers, counts) && !self.has_ended()
+    }
+
+    /// Whether the machine would accept the header. The machine names the error in all other cases.
+    pub fn admits(&self, header: &RequestHeader) -> bool {
+        header.epoch.version == self.extent.descriptor.epoch.version
+            && header.peer_id.is_none_or(|peer| peer == self.leader)
+            && !is_stale_term(header, self.term)
+    }
+
+    /// The grant for a read that began while the permit held.
+    pub fn grant(&self) -> ReadGrant {
+        ReadGrant { extent: self.extent.clone(), applied: self.applied }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::Acquire) || self.extent.has_ended()
+    }
+}
+
+/// Whether the members that count are a majority of the voters; in a joint configuration, of both halves.
+pub(crate) fn is_quorum(members: &[Peer], counts: impl Fn(usize, &Peer) -> bool) -> bool {
+    let (mut before, mut afterwards) = (0, 0);
+    for (place, member) in members.iter().enumerate() {
+        let vote = if counts(place, member) { 1 } else { -1 };
+        before += vote * i32::from(member.role.voted_before());
+        afterwards += vote * i32::from(member.role.votes_afterwards());
+    }
+    before > 0 && afterwards > 0
+}
+
+/// A member's newest word.
+#[derive(Debug)]
+struct Word {
+    member: Peer,
+    number: PromiseNumber,
+    /// The support with this number, while it is the newest one from the member's store.
+    support: Option<Arc<Support>>,
+}
+
+/// The lease of one leadership. Dropping it ends the permit, so no way out of a leadership can forget that.
+#[derive(Debug, Default)]
+pub(crate) struct Lease {
+    words: Vec<Word>,
+    permit: Option<Arc<Permit>>,
+    /// Whether a TimeoutNow has left. The message may arrive at any later time, so this term has no lease any more (P7).
+    pub(crate) is_forfeited: bool,
+}
+
+impl Lease {
+    /// The support behind a member's word.
+    pub(crate) fn support_of(&self, member: PeerId) -> Option<&Arc<Support>> {
+        self.words.iter().find(|word| word.member.id == member)?.support.as_ref()
+    }
+
+    /// Whether the lease held at a moment.
+    pub(crate) fn holds(&self, at: Instant) -> bool {
+        self.permit.as_ref().is_some_and(|permit| permit.holds(at))
+    }
+
+    /// Ends the permit. The end of the round issues the next one, if the rules allow that.
+    pub(crate) fn end_permit(&mut self) {
+        if let Some(permit) = self.permit.take() {
+            permit.ended.store(true, Ordering::Release);
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.end_permit();
+    }
+}
+
+impl Region {
+    /// Notes the word that came with a member's answer of the present term, or that no word came.
+    pub(crate) fn note_word(&mut self, member: Peer, number: Option<PromiseNumber>) {
+        let Some(lease) = self.leader_mut().map(|leader| &mut leader.lease) else { return };
+        if lease.words.iter().find(|word| word.member.id == member.id).map(|word| word.number) != number {
+            lease.words.retain(|word| word.member.id != member.id);
+            lease.words.extend(number.map(|number| Word { member, number, support: None }));
+            lease.end_permit();
+            self.review_words();
+        }
+    }
+
+    /// Finds the support behind each word. A word may come before the echo with its number, and may outlive its promise.
+    pub(crate) fn review_words(&mut self) {
+        let (Some(leader), Some(neighbours)) = (self.role.leader_mut(), &self.neighbours) else { return };
+        let takes_any = self.config.planted.has(PlantedBug::OldWordCounts);
+        let mut has_changed = false;
+        leader.lease.words.retain(|word| self.descriptor.peer(word.member.id).is_some());
+        for word in &mut leader.lease.words {
+            let newest = neighbours.support_from(word.member.store_id);
+            let support = newest.filter(|support| support.number == word.number || takes_any);
+            if support.as_ref().map(Arc::as_ptr) == word.support.as_ref().map(Arc::as_ptr) {
+                continue;
+            }
+            if let Some(progress) = self.node.raft.mut_prs().get_mut(word.member.id.0) {
+                // Without a support, raft's check for a quorum needs a new answer of the member.
+                progress.recent_active &= support.is_some();
+            }
+            (word.support, has_changed) = (support, true);
+        }
+        if has_changed {
+            leader.lease.end_permit();
+        }
+    }
+
+    /// Whether the leader and the members that gave their words are a quorum.
+    pub(crate) fn has_words(&self) -> bool {
+        let Some(leader) = self.leader() else { return false };
+        is_quorum(&self.descriptor.peers, |_, peer| {
+            peer.id == self.peer.id || leader.lease.support_of(peer.id).is_some()
+        })
+    }
+
+    /// Issues a permit, if the leader has none and may have one (V3).
+    pub(crate) fn issue_permit(&mut self, effects: &mut Vec<Effect>) {
+        let Some(lease) = self.leader().map(|leader| &leader.lease) else { return };
+        let has_one = lease.permit.as_ref().is_some_and(|permit| !permit.has_ended());
+        if has_one || lease.is_forfeited || !self.config.lease_reads || !self.has_words() {
+            return;
+        }
+        // Before that, the state engine may lack writes that an earlier leader has acknowledged.
+        if !self.node.raft.apply_to_current_term() && !self.config.planted.has(PlantedBug::NewLeaderReadsEarly) {
+            return;
+        }
+        let Some(extent) = self.wholeness.extent(&self.descriptor) else { return };
+        let permit = Arc::new(Permit {
+            extent,
+            term: self.standing.term,
+            leader: self.peer.id,
+            applied: self.node.store().apply_state().applied,
+            supports: self.descriptor.peers.iter().map(|peer| lease.support_of(peer.id).cloned()).collect(),
+            ended: AtomicBool::new(false),
+        });
+        effects.push(Effect::Permit(Arc::clone(&permit)));
+        if let Some(leader) = self.leader_mut() {
+            leader.lease.permit = Some(permit);
+        }
+    }
+
+    /// A TimeoutNow is about to leave. Its receiver may win at once, by votes that no word prevents (P7).
+    pub(crate) fn forfeit_lease(&mut self) {
+        if !self.config.planted.has(PlantedBug::LeaseAfterTimeoutNow)
+            && let Some(leader) = self.leader_mut()
+        {
+            leader.lease.is_forfeited = true;
+            leader.lease.end_permit();
+        }
+    }
+
+    /// After a failed transfer the leader hands the leadership to itself, because only a new term can have a lease. The
+    /// leader waits for a moment in which the election interrupts nothing.
+    pub(crate) fn renew_term(&mut self) {
+        let Some(leader) = self.leader().filter(|leader| leader.lease.is_forfeited) else { return };
+        let raft = &self.node.raft;
+        let is_free =
+            !leader.is_changing() && self.transfer.is_none() && !raft.has_pending_conf() && !self.has_backlog();
+        // A single voter wins in the same step, and raft asserts that its log is durable then.
+        let is_durable = self.persists.is_idle() && raft.raft_log.persisted == raft.raft_log.last_index();
+        let may_win =
+            self.has_words() && self.peer.role == PeerRole::Voter && (is_durable || !raft.prs().is_singleton());
+        if is_free && may_win && self.neighbours.is_some() {
+            info!(self.logger, "the transfer has failed: the leader begins a new term for its lease");
+            let term = raft.term;
+            self.node.raft.become_follower(term, raft::INVALID_ID);
+            self.step_raft(self.peer, Message { msg_type: MessageType::MsgTimeoutNow, term, ..Message::default() });
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The checker `sleep`: a cluster without work becomes still, and a still cluster notices the loss of a store (Q1 to Q3, P8,
+//! P9).
+
+use std::time::Duration;
+
+use region::Role;
+
+use crate::faults::Fault;
+use crate::node::{Part, Running};
+use crate::profile::Profile;
+use crate::simulation::{Simulation, Wrong};
+
+/// How long the regions may take to fall asleep. The coordinator may still merge some of them.
+const BOUND: Duration = Duration::from_secs(300);
+/// How long they must stay asleep: in the profile `idle`, and in the others.
+const LONG_SLEEP: Duration = Duration::from_secs(600);
+const SHORT_SLEEP: Duration = Duration::from_secs(3);
+/// Election timeouts in which all regions must have replaced the leaders of a lost store. Leaves room for a split vote.
+const TAKE_OVER_TIMEOUTS: u32 = 8;
+
+impl Simulation {
+    /// Runs on a settled cluster without clients, and leaves the cluster settled.
+    pub(crate) fn check_sleep(&mut self, profile: Profile) -> Result<(), Wrong> {
+        if !self.shape.store.region.sleep {
+            return Ok(());
+        }
+        self.stay_still(if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
+        if !self.is_at_rest()? {
+            return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
+        }
+        if self.shape.replicas >= 3 && self.what_is_open()?.is_none() {
+            self.lose_a_store()?;
+            self.heal();
+            self.start_again()?;
+        }
+        self.settle()
+    }
+
+    /// Waits until no region has sent a message or got a tick for a while.
+    fn stay_still(&mut self, lasts: Duration) -> Result<(), Wrong> {
+        let (deadline, mut since, mut stirs) = (self.now + BOUND, self.now, self.stirs);
+        while self.now < since + lasts {
+            self.step()?;
+            // A store that stands still, or hangs in its disk, is not asleep.
+            if self.stirs != stirs || self.nodes.iter().any(|node| node.is_paused(self.now)) {
+                (since, stirs) = (self.now, self.stirs);
+            }
+            if since > deadline {
+                return Err(format!("sleep: regions still stir after {} simulated seconds of peace", BOUND.as_secs()));
+            }
+        }
+        Ok(())
+    }
+
+    /// The leader's store of some region dies, hangs in its log, or hears no other store.
+    fn lose_a_store(&mut self) -> Result<(), Wrong> {
+        let regions = self.led_regions();
+        let region = self.dice.pick(&regions).id;
+        let leads = |at: &usize| self.nodes[*at].running().is_some_and(|running| running.leads(region));
+        let Some(node) = (0..self.shape.machines).find(leads) else { return Ok(()) };
+        let bound =
+            self.shape.election_timeout() * TAKE_OVER_TIMEOUTS + Duration::from_millis(5) * regions.len() as u32;
+        let fault = *self.dice.pick(&[
+            Fault::Kill { node, machine: true },
+            Fault::Stall { node, lasts: bound * 2 },
+            Fault::CutOff { node, from_all: false, incoming: true, outgoing: false, lasts: BOUND * 2 },
+        ]);
+        self.recorder.tell(0, "fault", format!("{fault:?}"));
+        self.nodes[node].is_away = true;
+        self.carry_out(fault)?;
+        // A write, so that the log has something to hang in.
+        self.run(node, true, |running, _| running.stepper.handle().check_consistency(region))?;
+        self.await_others(node, bound, &format!("not all regions have a leader after {fault:?}"), |others| {
+            let mut views = others.iter().flat_map(|running| running.stepper.handle().regions());
+            views
+                .all(|view| view.role == Role::Leader || others.iter().any(|running| running.leads(view.descriptor.id)))
+        })?;
+        // The patrol gives one region at a time a tick.
+        self.await_others(node, BOUND, &format!("regions stay awake after {fault:?}"), |others| {
+            others.iter().all(|running| running.metrics.awake_regions.get() <= 1)
+        })?;
+        self.nodes[node].is_away = false;
+        Ok(())
+    }
+
+    /// Steps until something is true of all stores but one.
+    fn await_others(
+        &mut self,
+        but: usize,
+        bound: Duration,
+        otherwise: &str,
+        is_so: impl Fn(&[&Running]) -> bool,
+    ) -> Result<(), Wrong> {
+        let deadline = self.now + bound;
+        while self.now < deadline {
+            let look = self.now + self.shape.store.tick * 2;
+            while self.now < look {
+                self.step()?;
+            }
+            let others = self.nodes.iter().enumerate().filter(|(at, node)| *at != but && node.part == Part::Store);
+            if is_so(&others.filter_map(|(_, node)| node.running()).collect::<Vec<_>>()) {
+                return Ok(());
+            }
+        }
+        Err(format!("sleep: {otherwise}, for {bound:?}"))
+    }
+}

@@ -1,0 +1,106 @@
+//! Ticks for the regions that want them (Q1, Q5).
+//!
+//! A region orders one tick at a time, at the end of a round. So a sleeping region costs nothing here, and ticks never pile
+//! up behind a slow poller, where a burst of them would end in a needless election.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use region::{Input, Pace};
+use types::RegionId;
+
+use crate::beats;
+use crate::shared::Shared;
+
+/// Spare ticks fill the pollers' queue up to this number of regions. So a request never waits behind a flood of elections.
+const MOST_SPARE: usize = 1024;
+/// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions affordable.
+const MOST_AWAKE: usize = 16 << 10;
+/// So many spare ticks are given even on a store that is always busy.
+const LEAST_SPARE: usize = 64;
+
+/// The regions that wait for a tick.
+#[derive(Default)]
+pub(crate) struct Ticks(Mutex<Orders>);
+
+#[derive(Default)]
+struct Orders {
+    awake: Vec<RegionId>,
+    spare: BTreeSet<RegionId>,
+    /// The region that got the last spare tick.
+    cursor: RegionId,
+}
+
+impl Ticks {
+    /// Orders one tick for a region.
+    pub(crate) fn order(&self, region: RegionId, pace: Pace) {
+        match pace {
+            Pace::Asleep => {}
+            Pace::Spare => self.wake([region]),
+            Pace::Awake => self.0.lock().awake.push(region),
+        }
+    }
+
+    /// Orders a spare tick for regions that may sleep. Each region then sees for itself what has changed.
+    pub(crate) fn wake(&self, regions: impl IntoIterator<Item = RegionId>) {
+        self.0.lock().spare.extend(regions);
+    }
+
+    /// The regions that wait for the next tick.
+    pub(crate) fn awake(&self) -> Vec<RegionId> {
+        self.0.lock().awake.clone()
+    }
+
+    /// Takes the regions that get this tick, each once, while `queued` regions wait for the pollers. Also returns how many
+    /// regions must wait longer.
+    fn take(&self, queued: usize) -> (Vec<RegionId>, usize) {
+        let mut orders = self.0.lock();
+        let mut due = std::mem::take(&mut orders.awake);
+        let room = MOST_SPARE.saturating_sub(queued).min(MOST_AWAKE.saturating_sub(due.len()));
+        for _ in 0..room.max(LEAST_SPARE) {
+            let later = orders.spare.range(RegionId(orders.cursor.0.saturating_add(1))..).next();
+            let Some(next) = later.or(orders.spare.first()).copied() else { break };
+            orders.spare.remove(&next);
+            orders.cursor = next;
+            due.push(next);
+        }
+        let left = orders.spare.len();
+        drop(orders);
+        due.sort_unstable();
+        due.dedup();
+        (due, left)
+    }
+}
+
+/// One tick of the store. Two ticks must be at least `StoreConfig::tick` apart, and a missed tick is never made up (P1).
+pub(crate) fn tick(shared: &Shared) {
+    if !shared.is_running() {
+        return;
+    }
+    // First: the regions that an ended promise wakes get this tick already.
+    if !beats::tick(shared) {
+        // Heartbeats of a stuck store would keep the other stores from taking over (P8).
+        return;
+    }
+    let (due, left) = shared.ticks.take(shared.raft.queued());
+    shared.around.metrics.awake_regions.set((due.len() + left) as i64);
+    shared.raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regions_in_use_come_first_and_the_others_take_turns() {
+        let ticks = Ticks::default();
+        ticks.wake((1..=33_000).map(RegionId));
+        ticks.order(RegionId(30_000), Pace::Awake);
+        ticks.order(RegionId(1), Pace::Awake);
+        let (due, left) = ticks.take(0);
+        assert_eq!(due, (1..=1024).chain([30_000]).map(RegionId).collect::<Vec<_>>());
+        assert_eq!(left, 33_000 - 1024);
+        ticks.order(RegionId(1), Pace::Spare);
+        assert_eq!(ticks.take(5000).0, (1025..=1088).map(RegionId).collect::<Vec<_>>());
+    }
+}

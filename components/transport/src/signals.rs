@@ -1,0 +1,98 @@
+//! Beats and echoes as they travel.
+
+use std::time::Duration;
+
+use lease::{Beat, Denial, Echo, Life, MAX_QUESTIONS, PromiseNumber, Question, SignalKind};
+use proto::transport as wire;
+use types::Instant;
+
+/// Puts a signal into a batch, in place of an older signal of the same kind.
+pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
+    match signal {
+        SignalKind::Beat(Beat { life, sent, hears_you, needs_you, questions }) => {
+            let encode = |Question { region, term, asker, wants_heartbeat }| wire::Question {
+                region_id: region.0,
+                term: term.0,
+                asker: asker.0,
+                wants_heartbeat,
+            };
+            let questions = questions.into_iter().map(encode).collect();
+            batch.beat = Some(wire::Beat { life: life.0, sent: sent.0, hears_you, needs_you, questions });
+        }
+        SignalKind::Echo(Echo { life, sent, number, lasts, denials }) => {
+            let encode =
+                |Denial { region, term, still_leads }| wire::Denial { region_id: region.0, term: term.0, still_leads };
+            let (lasts_nanos, denials) = (lasts.as_nanos() as u64, denials.into_iter().map(encode).collect());
+            batch.echo = Some(wire::Echo { life: life.0, sent: sent.0, number: number.get(), lasts_nanos, denials });
+        }
+    }
+}
+
+/// Takes the signals out of a batch. `None` stands for a signal that no correct store sends.
+pub(crate) fn take(batch: &mut wire::Batch) -> impl Iterator<Item = Option<SignalKind>> + use<> {
+    batch.beat.take().map(decode_beat).into_iter().chain(batch.echo.take().map(decode_echo))
+}
+
+fn decode_beat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire::Beat) -> Option<SignalKind> {
+    let decode = |wire::Question { region_id, term, asker, wants_heartbeat }| Question {
+        region: region_id.into(),
+        term: term.into(),
+        asker: asker.into(),
+        wants_heartbeat,
+    };
+    let questions = (questions.len() <= MAX_QUESTIONS).then(|| questions.into_iter().map(decode).collect())?;
+    Some(SignalKind::Beat(Beat { life: Life(life), sent: Instant(sent), hears_you, needs_you, questions }))
+}
+
+fn decode_echo(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Echo) -> Option<SignalKind> {
+    let decode = |wire::Denial { region_id, term, still_leads }| Denial {
+        region: region_id.into(),
+        term: term.into(),
+        still_leads,
+    };
+    let denials = (denials.len() <= MAX_QUESTIONS).then(|| denials.into_iter().map(decode).collect())?;
+    let (number, lasts) = (PromiseNumber::new(number)?, Duration::from_nanos(lasts_nanos));
+    Some(SignalKind::Echo(Echo { life: Life(life), sent: Instant(sent), number, lasts, denials }))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod tests {
+    use prost::Message;
+    use types::seed::Rng;
+
+    use super::*;
+
+    fn draw(rng: &mut Rng, count: usize) -> [SignalKind; 2] {
+        let (life, sent) = (Life(rng.next_u64()), Instant(rng.next_u64()));
+        let (region, term, asker) = (rng.next_u64().into(), rng.next_u64().into(), rng.next_u64().into());
+        let questions = vec![Question { region, term, asker, wants_heartbeat: rng.one_in(2) }; count];
+        let denials = vec![Denial { region, term, still_leads: rng.one_in(2) }; count];
+        let (number, lasts) = (PromiseNumber::MIN | rng.next_u64(), Duration::from_nanos(rng.next_u64()));
+        [
+            SignalKind::Beat(Beat { life, sent, hears_you: rng.one_in(2), needs_you: rng.one_in(2), questions }),
+            SignalKind::Echo(Echo { life, sent, number, lasts, denials }),
+        ]
+    }
+
+    fn carry(signals: impl IntoIterator<Item = SignalKind>) -> Vec<Option<SignalKind>> {
+        let mut batch = wire::Batch::default();
+        signals.into_iter().for_each(|signal| put(&mut batch, signal));
+        take(&mut wire::Batch::decode(&batch.encode_to_vec()[..]).unwrap()).collect()
+    }
+
+    #[test]
+    fn the_newest_signal_of_each_kind_arrives_unchanged() {
+        let mut rng = Rng::new(1);
+        for count in (0..200).chain([MAX_QUESTIONS]) {
+            let (older, newer) = (draw(&mut rng, 1), draw(&mut rng, count));
+            assert_eq!(carry(older.into_iter().chain(newer.clone())), newer.map(Some));
+        }
+    }
+
+    #[test]
+    fn signals_beyond_their_bounds_are_refused() {
+        assert_eq!(carry(draw(&mut Rng::new(1), MAX_QUESTIONS + 1)), [None, None]);
+        assert_eq!(decode_echo(wire::Echo::default()), None, "no promise has the number 0");
+    }
+}
