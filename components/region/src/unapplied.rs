@@ -47,8 +47,11 @@ impl Region {
         let holds = |(index, term): &(LogIndex, Term)| {
             // Outside of its log raft finds no term, and panics when it is asked for entries.
             let is_there = index.0 > log.committed && log.match_term(index.0, term.0);
+            // An entry that came in this round is still with raft alone.
+            let fresh = log.unstable_entries().iter().find(|entry| entry.index == index.0);
+            let is_stored_split = || self.node.store().entry(*index).is_ok_and(|entry| is_split(&entry));
             // Nothing but changes of range is ever listed: any other entry was hit by damage.
-            is_there && self.node.store().entry(*index).is_ok_and(|entry| is_split(&entry))
+            is_there && fresh.map_or_else(is_stored_split, is_split)
         };
         let newest = changes.iter().rev().find(holds);
         if let Some((index, _)) = newest {

@@ -45,6 +45,7 @@ fn message(cluster: &Cluster, raft: Message, note: Option<Note>, changes: &[(u64
         range: None,
         range_changes: RangeChanges::checked(changes.collect(), Vec::new()).unwrap(),
         is_disk_full: false,
+        word: None,
     }))
 }
 
@@ -189,4 +190,16 @@ fn a_leader_tells_of_what_its_state_holds() {
     (0..10).for_each(|_| cluster.tick(3));
     cluster.elect(3);
     assert_eq!(told(&mut cluster), Some((LogIndex(SPLIT), Term(6))));
+}
+
+#[test]
+fn a_split_counts_that_comes_in_the_round_of_the_order_to_go() {
+    let mut cluster = Cluster::new(RegionConfig::default(), &[1, 2, 3], &[]);
+    cluster.elect(1);
+    let split = cluster.split(&cluster.region_of(1), &[("m", 2)], true, "split");
+    cluster.round(1, vec![split]);
+    let append = cluster.network.iter().find(|message| message.to.id == PeerId(2)).unwrap().clone();
+    cluster.round(2, vec![Input::Message(Box::new(append)), gc(&cluster, &[(SPLIT, 6)])]);
+    assert!(cluster.members.contains_key(&22), "the child has begun");
+    assert!(!cluster.members.contains_key(&2), "the parent has gone afterwards");
 }
