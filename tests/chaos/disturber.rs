@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Instant, sleep_until};
 
+use crate::clocks::Clocks;
 use crate::network::Network;
 use crate::plan::{Fault, Party, Step, Turn};
 use crate::support::process::Process;
@@ -13,6 +14,7 @@ use crate::support::{Cluster, ClusterShape};
 pub struct Disturber {
     pub cluster: Cluster,
     network: Box<dyn Network>,
+    clocks: Clocks,
     /// How often each fault has begun and not ended.
     open: BTreeMap<Fault, u32>,
     /// How many of them cut what one party sends to another.
@@ -22,10 +24,13 @@ pub struct Disturber {
 impl Disturber {
     /// Starts a cluster in a network.
     pub async fn start(shape: ClusterShape, mut network: Box<dyn Network>) -> Self {
-        let place =
-            |process, store: Option<usize>| network.place(store.map_or(Party::Coordinator, Party::Store), process);
+        let clocks = Clocks::new();
+        let place = |process, store: Option<usize>| match store {
+            Some(store) => network.place(Party::Store(store), clocks.fit(store, process)),
+            None => network.place(Party::Coordinator, process),
+        };
         let cluster = Cluster::start_placed(shape, place).await;
-        Self { cluster, network, open: BTreeMap::new(), cuts: BTreeMap::new() }
+        Self { cluster, network, clocks, open: BTreeMap::new(), cuts: BTreeMap::new() }
     }
 
     /// Carries out all steps, each at its time. Nothing is wrong any more when it returns, but nobody has had time to
@@ -68,6 +73,11 @@ impl Disturber {
             Fault::Kill(_) | Fault::KillAllStores if is_on => self.kill(fault),
             Fault::Kill(_) | Fault::KillAllStores => self.start_again(fault),
             Fault::Pause(party) => self.set_paused(party, is_on),
+            Fault::PauseStores { but } => {
+                let stores = (0..self.cluster.stores.len()).filter(|store| Some(*store) != but);
+                stores.for_each(|store| self.set_paused(Party::Store(store), is_on));
+            }
+            Fault::Jump(store) => self.clocks.jump(store, is_on),
             Fault::Cut { from, to } => self.set_cut(from, to, is_on),
             Fault::Part(store) => self.set_parted(store, is_on),
             Fault::Isolate(party) => self.network.set_isolated(party, is_on),

@@ -1,4 +1,4 @@
-//! Three store processes and a coordinator with real disks, under SIGKILL, SIGSTOP and broken connections, while TiKV's
+//! Three store processes and a coordinator with real disks, under SIGKILL, SIGSTOP, clock jumps and broken connections, while TiKV's
 //! client works on them. A plan drawn from a seed disturbs them; then everything is healed, and
 //!
 //! - every process runs on, no process has panicked or given up, and all regions serve,
@@ -16,6 +16,7 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod clocks;
 #[path = "../support/contents.rs"]
 mod contents;
 #[path = "../support/counter.rs"]
@@ -134,8 +135,16 @@ async fn round(seed: u64, network: Box<dyn Network>) {
     let [acknowledged, unknown] = page.counts();
     println!("{}; errors: {}", finished.counts, finished.errors);
     println!("the ledger: {acknowledged} writes acknowledged, {unknown} of unknown outcome");
-    let (probed, answered) = probes.finish().await;
-    println!("{answered} probes answered");
+    let (probed, [answered, reads, at_followers]) = probes.finish().await;
+    println!(
+        "{answered} probes answered: {reads} reads, {at_followers} of them at a store that had just refused as a follower"
+    );
+    let mut leased = 0.0;
+    for store in 0..STORES {
+        leased += cluster.metric(store, "raftyard_lease_read_total").await;
+    }
+    println!("{leased} reads under leases since the stores started last");
+    assert!(leased > 0.0 && at_followers > 0, "the history says nothing about leases, or about reads at followers");
     println!("{} timestamps", timestamps.finish().await);
     println!("the counter: {:?}", counting.await.expect("the counter is right"));
     history::check(&finished.operations).unwrap_or_else(|found| panic!("{found}"));

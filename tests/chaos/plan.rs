@@ -41,6 +41,10 @@ pub enum Fault {
     KillAllStores,
     /// SIGSTOP; SIGCONT at the end.
     Pause(Party),
+    /// The same of all stores at once, or of all but one.
+    PauseStores { but: Option<usize> },
+    /// The clocks of a store jump, at the beginning and at the end.
+    Jump(usize),
     /// What one sends the other does not arrive. Nobody is told.
     Cut { from: Party, to: Party },
     /// The store and the others lose what they send each other. It still hears of clients and of the coordinator: a leader
@@ -60,6 +64,9 @@ impl fmt::Display for Fault {
             Self::Kill(party) => write!(f, "kill {party}"),
             Self::KillAllStores => write!(f, "kill all stores"),
             Self::Pause(party) => write!(f, "pause {party}"),
+            Self::PauseStores { but: None } => write!(f, "pause all stores"),
+            Self::PauseStores { but: Some(store) } => write!(f, "pause all stores but {}", Party::Store(*store)),
+            Self::Jump(store) => write!(f, "jump the clocks of {}", Party::Store(*store)),
             Self::Cut { from, to } => write!(f, "cut {from} -> {to}"),
             Self::Part(party) => write!(f, "part {party}"),
             Self::Isolate(party) => write!(f, "isolate {party}"),
@@ -141,9 +148,12 @@ impl Lane {
     }
 
     fn process_fault(&mut self) -> (Fault, Duration) {
-        match self.rng.below(12) {
+        let store = self.rng.below(self.stores as u64) as usize;
+        match self.rng.below(17) {
             0..6 => (Fault::Kill(self.process()), self.milliseconds(20, 2500)),
             6 => (Fault::KillAllStores, self.milliseconds(20, 800)),
+            7..9 => (Fault::PauseStores { but: self.rng.one_in(2).then_some(store) }, self.milliseconds(200, 2000)),
+            9..12 => (Fault::Jump(store), self.milliseconds(50, 1000)),
             _ => (Fault::Pause(self.process()), self.milliseconds(50, 4000)),
         }
     }

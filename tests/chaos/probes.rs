@@ -1,7 +1,8 @@
 //! Clients that each talk to one store, and ask it about every region, whether it leads or not.
 //!
 //! Other clients follow the leader that they know of. These meet a leader that has been replaced and does not know it at
-//! the same time as the new one, which is when stale reads happen.
+//! the same time as the new one, which is when stale reads happen. A store that refuses a read is sometimes asked again with
+//! `replica_read`, so that followers serve about a third of the reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -39,6 +40,8 @@ struct Shared {
     history: History,
     is_over: AtomicBool,
     answered: AtomicU64,
+    reads: AtomicU64,
+    follower_reads: AtomicU64,
 }
 
 impl Probes {
@@ -65,14 +68,17 @@ impl Probes {
         Self { running, shared }
     }
 
-    /// Ends the probes. Returns what they saw, and how many requests were answered.
-    pub async fn finish(mut self) -> (Operations, u64) {
+    /// Ends the probes. Returns what they saw, and how many requests, reads, and reads at followers were answered.
+    pub async fn finish(mut self) -> (Operations, [u64; 3]) {
         self.shared.is_over.store(true, Ordering::Relaxed);
         while let Some(ended) = self.running.join_next().await {
             ended.expect("a probe does not panic");
         }
         let shared = Arc::into_inner(self.shared).expect("the probes have ended");
-        (shared.history.into_operations(), shared.answered.into_inner())
+        (
+            shared.history.into_operations(),
+            [shared.answered, shared.reads, shared.follower_reads].map(AtomicU64::into_inner),
+        )
     }
 }
 
@@ -121,8 +127,20 @@ impl Probe {
 
     /// False when the store refuses.
     async fn get(&mut self, target: usize) -> Result<bool, Status> {
+        let at_leader = self.ask(target, false).await?;
+        let at_follower = !at_leader && self.rng.one_in(3) && self.ask(target, true).await?;
+        self.shared.follower_reads.fetch_add(at_follower.into(), Ordering::Relaxed);
+        self.shared.reads.fetch_add((at_leader || at_follower).into(), Ordering::Relaxed);
+        Ok(at_leader || at_follower)
+    }
+
+    async fn ask(&mut self, target: usize, replica_read: bool) -> Result<bool, Status> {
         let Target { key, context } = &self.targets[target];
-        let request = RawGetRequest { context: Some(context.clone()), key: key.clone().into(), ..Default::default() };
+        let request = RawGetRequest {
+            context: Some(Context { replica_read, ..context.clone() }),
+            key: key.clone().into(),
+            ..Default::default()
+        };
         let begin = self.shared.history.begin();
         let answer = self.stub.raw_get(request).await?.into_inner();
         if answer.region_error.is_some() || !answer.error.is_empty() {

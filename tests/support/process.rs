@@ -124,8 +124,13 @@ impl Process {
 
     /// Overrides a setting of its configuration by the environment.
     #[must_use]
-    pub fn setting(mut self, name: &str, value: &str) -> Self {
-        self.environment.push((format!("RAFTYARD__{name}"), value.to_owned()));
+    pub fn setting(self, name: &str, value: &str) -> Self {
+        self.variable(&format!("RAFTYARD__{name}"), value)
+    }
+
+    /// Gives it a variable of the environment.
+    pub fn variable(mut self, name: &str, value: &str) -> Self {
+        self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
