@@ -86,10 +86,14 @@ impl Probed {
     pub fn wait_for_leaders(&self) -> Result<(), String> {
         wait::until("a leader of every region", LIMIT, || {
             let handles = self.handles.read();
-            let views = |handle: &StoreHandle| handle.regions();
-            let all: Vec<RegionView> = handles.iter().flatten().flat_map(views).collect();
-            let led = |id: RegionId| all.iter().any(|view| view.descriptor.id == id && view.role == Role::Leader);
-            !all.is_empty() && all.iter().all(|view| led(view.descriptor.id))
+            // The counts first: a look at each of many regions would take the stores' processors.
+            let counts: Vec<_> = handles.iter().flatten().map(StoreHandle::counts).collect();
+            let regions = counts.iter().map(|counts| counts.regions).max().unwrap_or(0);
+            if regions == 0 || counts.iter().map(|counts| counts.leaders).sum::<usize>() < regions {
+                return false;
+            }
+            let led = handles.iter().flatten().flat_map(StoreHandle::regions).filter(|view| view.role == Role::Leader);
+            led.map(|view| view.descriptor.id).collect::<std::collections::BTreeSet<RegionId>>().len() >= regions
         })
     }
 
