@@ -228,6 +228,10 @@ impl Stage {
         if to.iter().any(|peer| region.keeps_up(peer.id)) {
             return Progress::UnderWay { order: true };
         }
+        // The first report of a term lists all members as pending, and each failed transfer begins a new term.
+        if to.iter().any(|peer| region.down_seconds(peer.id).is_none()) {
+            return Progress::UnderWay { order: false };
+        }
         Progress::Impossible("no peer that could take the leadership keeps up")
     }
 }

@@ -173,7 +173,17 @@ fn a_large_region_has_more_time_to_move() {
 }
 
 #[test]
-fn a_transfer_goes_on_until_the_target_leads_or_falls_behind() {
+fn a_transfer_waits_for_a_pending_target() {
+    let mut bench = bench(3);
+    bench.command(1, &Command::TransferLeader { to: 2.into() }).unwrap();
+    bench.region_mut(1).pending_peers = vec![Peer::voter(102.into(), 2.into())];
+    assert_eq!(bench.hear(1), None);
+    bench.region_mut(1).pending_peers.clear();
+    assert_eq!(line(&bench.hear(1).unwrap()), "transfer to 2");
+}
+
+#[test]
+fn a_transfer_goes_on_until_the_target_leads_or_is_down() {
     let mut bench = bench(3);
     bench.command(1, &Command::TransferLeader { to: 2.into() }).unwrap();
     bench.region_mut(1).leader = Peer::voter(103.into(), 3.into());
