@@ -241,8 +241,9 @@ mod tests {
             kinds.dedup();
             kinds
         };
-        // Four processes can be killed, paused, isolated, slow and reset, three stores parted, five parties cut from four.
-        assert_eq!(kinds(ABLE).len(), 5 * 4 + 1 + 3 + 5 * 4);
-        assert_eq!(kinds(Abilities { slow: false, reset: false }).len(), 3 * 4 + 1 + 3 + 5 * 4);
+        // Four processes can be killed, paused, isolated, slow and reset. All stores can be killed or paused. Each of three
+        // stores can be parted, run while the others are paused, or have its clocks jump. Five parties are cut from four.
+        assert_eq!(kinds(ABLE).len(), 5 * 4 + 2 + 3 * 3 + 5 * 4);
+        assert_eq!(kinds(Abilities { slow: false, reset: false }).len(), 3 * 4 + 2 + 3 * 3 + 5 * 4);
     }
 }

@@ -128,7 +128,7 @@ impl Probe {
     /// False when the store refuses.
     async fn get(&mut self, target: usize) -> Result<bool, Status> {
         let at_leader = self.ask(target, false).await?;
-        let at_follower = !at_leader && self.rng.one_in(3) && self.ask(target, true).await?;
+        let at_follower = !at_leader && self.rng.one_in(2) && self.ask(target, true).await?;
         self.shared.follower_reads.fetch_add(at_follower.into(), Ordering::Relaxed);
         self.shared.reads.fetch_add((at_leader || at_follower).into(), Ordering::Relaxed);
         Ok(at_leader || at_follower)

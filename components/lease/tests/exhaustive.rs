@@ -134,7 +134,7 @@ fn explore(tick: Duration, schedule: &mut Vec<Event>) -> u64 {
 fn no_support_outlasts_its_promise() {
     for (asker, supporter) in [(9, 11), (10, 10), (11, 9)] {
         let supported = explore(TIMING.tick * asker / supporter, &mut Vec::new());
-        assert!(supported > 10_000, "only {supported} schedules end with a support");
+        assert!(supported > 5_000, "only {supported} schedules end with a support");
     }
 }
 

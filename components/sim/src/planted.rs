@@ -257,7 +257,7 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(DeafStoreBeats, Calm, 2, &[("sleep", "after ")]),
     Hunt::new(ClockBeforeRead, Calm, 28, &[("extents", "")]),
     Hunt::new(NewLeaderReadsEarly, Disk, 2, &[("leases", "has applied only")]),
-    Hunt::new(IndexToldLate, Clock, 1, STALE_READ),
+    Hunt::new(IndexToldLate, Clock, 3, STALE_READ),
     Hunt::new(SleepsWithMemberBehind, Network, 62, &[("sleep", ""), ("settling", "")]),
     Hunt::new(NoQuestion, Network, 18, &[("sleep", ""), ("settling", "")]),
 ];

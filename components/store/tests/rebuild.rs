@@ -75,7 +75,10 @@ fn a_leader_that_is_rebuilt_leads_no_more() {
 
 #[test]
 fn it_waits_for_the_log_and_answers_every_request_once() {
-    let mut cluster = Cluster::with_config(1, 1, queued_log());
+    // Under a lease the read would not reach the machine.
+    let mut config = queued_log();
+    config.region.lease_reads = false;
+    let mut cluster = Cluster::with_config(1, 1, config);
     cluster.elect_all();
     let region = cluster.regions[0].id;
     let proposed = cluster.put(0, "key0001", "proposed");

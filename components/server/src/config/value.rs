@@ -132,6 +132,7 @@ mod tests {
             "raftstore.compact-entries",
             "raftstore.election-ticks",
             "raftstore.heartbeat-ticks",
+            "raftstore.inline-read-keys",
             "raftstore.mailbox-capacity",
             "raftstore.newcomer-ticks",
             "raftstore.raft-pollers",

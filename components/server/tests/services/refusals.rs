@@ -299,7 +299,7 @@ async fn a_stopped_store_sends_its_clients_away() {
 /// A read has no effect: one that nobody answered may go elsewhere too.
 #[tokio::test]
 async fn a_read_that_is_cut_off_is_no_final_error() {
-    let store = TestStore::start(&[]).await;
+    let store = TestStore::without_leases().await;
     let client = store.client().await;
     let (stall, release) = store.stall(FaultPoint::LogSync);
     store.disk.inject(FaultPoint::LogSync, 1, Fault::Io);

@@ -102,6 +102,17 @@ impl TestStore {
     }
 
     pub async fn with_config(split_keys: &[&'static str], kv: KvConfig) -> Self {
+        Self::open(split_keys, kv, StoreConfig::default()).await
+    }
+
+    /// A store whose reads all pass the raft poller.
+    pub async fn without_leases() -> Self {
+        let mut config = StoreConfig::default();
+        config.region.lease_reads = false;
+        Self::open(&[], KvConfig::default(), config).await
+    }
+
+    async fn open(split_keys: &[&'static str], kv: KvConfig, config: StoreConfig) -> Self {
         let disk = MemDisk::default();
         let engines = Engines::in_memory(&disk).unwrap();
         let split_keys: Vec<Bytes> = split_keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect();
@@ -119,7 +130,7 @@ impl TestStore {
             metrics: Arc::new(StoreMetrics::new(&registry, StoreId(STORE))),
             logger: observe::discard_logger(),
         };
-        let config = StoreConfig { tick: Duration::from_millis(2), ..StoreConfig::default() };
+        let config = StoreConfig { tick: Duration::from_millis(2), ..config };
         let running = Store::open(config, engines, around).unwrap().start(&ThreadSpawner).unwrap();
         let handle = running.handle();
         while !handle.regions().iter().all(|view| view.role == Role::Leader) {

@@ -39,6 +39,10 @@ impl StoreObserver for Nobody {
 
 /// A store of one region that does something only when it is told to, so that a test sees what is under way.
 fn store() -> (Stepper, RegionContext) {
+    store_with(StoreConfig::default())
+}
+
+fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
     let disk = MemDisk::default();
     let engines = Engines::in_memory(&disk).unwrap();
     let regions = static_regions(&[StoreId(1)], &[]).unwrap();
@@ -52,7 +56,7 @@ fn store() -> (Stepper, RegionContext) {
         metrics: Arc::new(StoreMetrics::new(&Registry::new(), StoreId(1))),
         logger: observe::discard_logger(),
     };
-    let mut stepper = Store::open(StoreConfig::default(), engines, around).unwrap().into_stepper().unwrap();
+    let mut stepper = Store::open(config, engines, around).unwrap().into_stepper().unwrap();
     while stepper.handle().regions()[0].role != Role::Leader {
         stepper.tick();
         stepper.run_until_idle();
@@ -179,15 +183,26 @@ fn a_broken_stream_lets_its_requests_go() {
     assert_eq!((test.under_way(), test.metrics.batch_streams.get()), (0, 0));
 }
 
-#[test]
-fn reads_leave_the_stream_to_others() {
-    let (stepper, context) = store();
+fn ten_gets(lease_reads: bool) -> Test {
+    let mut config = StoreConfig::default();
+    config.region.lease_reads = lease_reads;
+    let (stepper, context) = store_with(config);
     let get = |id: u64| {
         let key = Bytes::from(id.to_string());
         Command::RawGet(RawGetRequest { context: Some(context.clone()), key, ..Default::default() })
     };
     let messages = stream::iter([Ok(message(0..10, get))]).chain(stream::pending()).boxed();
-    let mut test = Test::of(stepper, 1000, messages);
+    Test::of(stepper, 1000, messages)
+}
+
+#[test]
+fn reads_under_a_lease_need_no_step_of_the_store() {
+    assert_eq!(ten_gets(true).poll().unwrap().len(), 10);
+}
+
+#[test]
+fn reads_without_a_lease_leave_the_stream_to_others() {
+    let mut test = ten_gets(false);
     assert_eq!(test.poll(), None);
     while test.stepper.waiting_reads() == 0 {
         assert!(test.stepper.step_raft(0, |_| Some(0)));
