@@ -241,10 +241,10 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(
         SplitServesParent,
         Calm,
-        71,
+        79,
         &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")],
     ),
-    Hunt::new(ReadUnconfirmed, Network, 19, STALE_READ),
+    Hunt::new(ReadUnconfirmed, Network, 39, STALE_READ),
     Hunt::new(ReadBeforeApplied, Disk, 10, STALE_READ),
     Hunt::new(SupportByClock, Clock, 1, &[BREAKS_WORD]),
     Hunt::new(LeaseFromAnswer, Network, 7, &[OUTLIVES]),
@@ -258,6 +258,6 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(ClockBeforeRead, Calm, 28, &[("extents", "")]),
     Hunt::new(NewLeaderReadsEarly, Disk, 2, &[("leases", "has applied only")]),
     Hunt::new(IndexToldLate, Clock, 3, STALE_READ),
-    Hunt::new(SleepsWithMemberBehind, Network, 62, &[("sleep", ""), ("settling", "")]),
-    Hunt::new(NoQuestion, Network, 18, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(SleepsWithMemberBehind, Network, 137, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(NoQuestion, Network, 1, &[("sleep", ""), ("settling", "")]),
 ];

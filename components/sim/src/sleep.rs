@@ -1,4 +1,4 @@
-//! The checker `sleep`: a cluster without work becomes still, and a still cluster notices the loss of a store (Q1 to Q3, P8,
+//! The checker `sleep`: a cluster without work becomes still, and a still cluster notices the loss of a store (Q1 to Q4, P8,
 //! P9).
 
 use std::time::Duration;
@@ -28,6 +28,10 @@ impl Simulation {
         if !self.is_at_rest()? {
             return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
         }
+        // A follower's new machine knows no leader, and a sleeping leader shows itself only when asked (Q4).
+        let node = self.dice.place(self.shape.stores);
+        self.carry_out(Fault::Rebuild { node, all: true, choice: 0 })?;
+        self.stay_still(SHORT_SLEEP)?;
         if self.shape.replicas >= 3 && self.what_is_open()?.is_none() {
             self.lose_a_store()?;
             self.heal();

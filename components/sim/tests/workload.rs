@@ -14,7 +14,8 @@ use types::RegionId;
 
 fn config() -> WorkloadConfig {
     let split_keys = ["d", "h", "hm", "t"].map(Bytes::from).into();
-    WorkloadConfig { split_keys, registers_per_region: 8, ..WorkloadConfig::default() }
+    // The followers of the fake cluster serve no reads.
+    WorkloadConfig { split_keys, registers_per_region: 8, replica_reads_one_in: u64::MAX, ..WorkloadConfig::default() }
 }
 
 fn run(bug: Option<Bug>, seed: u64) -> (Result<Report, Violation>, u64) {
