@@ -192,6 +192,7 @@ fn every_crate_behind_the_api_is_exported() {
         "fail",
         "fs2",
         "futures",
+        "libc",
         "parking_lot",
         "prost",
         "protobuf",

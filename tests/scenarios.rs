@@ -64,6 +64,10 @@ fn is_called(path: &Path, krate: &str, name: &str) -> bool {
 
 /// Whether a file has a test of this name: one of the attributes above the function must say so.
 fn has_test(text: &str, name: &str) -> bool {
+    // Each line of this macro becomes a test.
+    if text.split_once("\nhunts! {").is_some_and(|(_, hunts)| hunts.contains(&format!("\n    {name}: "))) {
+        return true;
+    }
     let Some((before, _)) = text.split_once(&format!("fn {name}()")) else { return false };
     let above = before.trim_end().trim_end_matches("async").trim_end().lines().rev().map(str::trim);
     let mut attributes = above.take_while(|line| line.starts_with("#[") || line.starts_with("//"));

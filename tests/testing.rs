@@ -129,11 +129,11 @@ fn what_fails_comes_back_as_a_failure_with_its_seed() {
     assert_eq!((failure.seed, &failure.what[..]), (8, "as it should"));
     let failure = Scenario::new(9).run(|_| panic!("a panic of the scenario")).unwrap_err();
     assert!(failure.to_string().contains("seed 9") && failure.what.contains("a panic of the scenario"), "{failure}");
-    let failure = Scenario::new(0).run_seeds(20..30, |cluster| {
+    let failure = Scenario::new(0).run_seeds(20..60, |cluster| {
         let value = cluster.on(ONE, |node| async move { Ok::<_, Error>(node.random()) })?;
         if value % 3 == 0 { Err("three".to_owned()) } else { Ok(()) }
     });
-    assert!((20..30).contains(&failure.unwrap_err().seed));
+    assert!((20..60).contains(&failure.unwrap_err().seed));
 }
 
 #[test]

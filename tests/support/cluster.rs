@@ -238,14 +238,19 @@ impl Cluster {
         let pd = self.pd().await;
         for route in routes(&pd).await.unwrap() {
             let path = format!("/region/{}", route.descriptor.id.0);
+            let mut goal = None;
             until("every store has applied the same", async || {
                 let mut applied = Vec::new();
                 for address in &running {
                     let status = http::json(address, &path).await?;
                     applied.push((status["applied_index"].as_u64(), status["last_index"].as_u64()));
                 }
-                let first = applied[0];
-                let same = first.0 == first.1 && applied.iter().all(|other| *other == first);
+                // Consistency checks append entries all the time, and a follower learns of a commit with the next entry. So the
+                // goal is the end of the longest log at the first look, unless a new leader has cut that log since.
+                let longest =
+                    applied.iter().map(|(_, last)| *last).max().flatten().ok_or("no store tells a last index")?;
+                let goal = *goal.insert(longest.min(goal.unwrap_or(longest)));
+                let same = applied.iter().all(|(applied, _)| *applied >= Some(goal));
                 same.then_some(()).ok_or_else(|| format!("{path}: applied and last indexes are {applied:?}"))
             })
             .await;

@@ -28,16 +28,26 @@ impl Simulation {
         if !self.is_at_rest()? {
             return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
         }
-        // A follower's new machine knows no leader, and a sleeping leader shows itself only when asked (Q4).
-        let node = self.dice.place(self.shape.stores);
-        self.carry_out(Fault::Rebuild { node, all: true, choice: 0 })?;
-        self.stay_still(SHORT_SLEEP)?;
+
         if self.shape.replicas >= 3 && self.what_is_open()?.is_none() {
             self.lose_a_store()?;
             self.heal();
             self.start_again()?;
         }
+        self.settle()?;
+        self.rebuild_a_store()?;
         self.settle()
+    }
+
+    /// A follower's new machine knows no leader, and a sleeping leader shows itself only when asked (Q4).
+    fn rebuild_a_store(&mut self) -> Result<(), Wrong> {
+        self.stay_still(SHORT_SLEEP)?;
+        let node = self.dice.place(self.shape.stores);
+        self.carry_out(Fault::Rebuild { node, all: true, choice: 0 })?;
+        let bound = self.shape.election_timeout() * TAKE_OVER_TIMEOUTS;
+        self.await_others(usize::MAX, bound, "not all peers know a leader after a rebuild", |stores| {
+            stores.iter().flat_map(|running| running.stepper.handle().regions()).all(|view| view.leader.is_some())
+        })
     }
 
     /// Waits until no region has sent a message or got a tick for a while.
