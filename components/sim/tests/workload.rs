@@ -76,7 +76,7 @@ fn a_long_run_forgets_what_it_has_checked() {
     let mut fake = Fake::new(&config.split_keys, None, 1);
     let mut workload = Workload::new(config, 1);
     workload.start(fake.now, &mut fake);
-    fake.pass(WORK, &mut workload);
+    fake.pass(WORK * 3, &mut workload);
     let remembered: usize = workload.history().live().map(|(_, register)| register.operations.len()).sum();
     let tally = workload.tally();
     assert!(tally.retired_registers > 30, "{tally:?}");
