@@ -259,5 +259,5 @@ pub const HUNTS: &[Hunt] = &[
     Hunt::new(NewLeaderReadsEarly, Disk, 2, &[("leases", "has applied only")]),
     Hunt::new(IndexToldLate, Clock, 3, STALE_READ),
     Hunt::new(SleepsWithMemberBehind, Network, 137, &[("sleep", ""), ("settling", "")]),
-    Hunt::new(NoQuestion, Network, 1, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(NoQuestion, Calm, 1, &[("sleep", ""), ("settling", "")]),
 ];

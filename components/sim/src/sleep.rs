@@ -34,8 +34,10 @@ impl Simulation {
             self.heal();
             self.start_again()?;
         }
-        self.settle()?;
-        self.rebuild_a_store()?;
+        if matches!(profile, Profile::Calm | Profile::Idle) {
+            self.settle()?;
+            self.rebuild_a_store()?;
+        }
         self.settle()
     }
 
