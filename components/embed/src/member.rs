@@ -244,7 +244,7 @@ struct Inside {
     state: State,
     /// Why the store itself has stopped.
     failure: Option<StoreFailure>,
-    /// What the program wants called when the store answers nothing any more.
+    /// The program's callback for a failure of the store.
     tell: Option<OnFailure>,
 }
 

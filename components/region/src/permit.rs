@@ -79,7 +79,7 @@ struct Word {
 pub(crate) struct Lease {
     words: Vec<Word>,
     permit: Option<Arc<Permit>>,
-    /// Whether a TimeoutNow has left. The message may arrive at any later time, so this term has no lease any more (P7).
+    /// Whether a TimeoutNow has left. The message may arrive at any later time, so the rest of this term has no lease (P7).
     pub(crate) is_forfeited: bool,
 }
 
