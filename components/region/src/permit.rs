@@ -194,10 +194,7 @@ impl Region {
         let raft = &self.node.raft;
         let is_free =
             !leader.is_changing() && self.transfer.is_none() && !raft.has_pending_conf() && !self.has_backlog();
-        // A single voter wins in the same step, and raft asserts that its log is durable then.
-        let is_durable = self.persists.is_idle() && raft.raft_log.persisted == raft.raft_log.last_index();
-        let may_win =
-            self.has_words() && self.peer.role == PeerRole::Voter && (is_durable || !raft.prs().is_singleton());
+        let may_win = self.has_words() && self.peer.role == PeerRole::Voter && self.log_allows_campaign();
         if is_free && may_win && self.neighbours.is_some() {
             info!(self.logger, "the transfer has failed: the leader begins a new term for its lease");
             let term = raft.term;
