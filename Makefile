@@ -1,5 +1,5 @@
 # What can be done here: `make help`. Every target installs what it lacks where it may, and says what to install where it
-# may not. There is one Cargo profile, so that run, test, verify and bench share one build of RocksDB.
+# may not. Run, test, verify and bench have one Cargo profile, and so share one build of RocksDB.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -9,11 +9,13 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # Extra flags for every cargo call, for example CARGO_FLAGS=--locked.
 CARGO_FLAGS ?=
+# Set by the targets for production alone.
+RELEASE :=
 
-.PHONY: help run dashboards test chaos upgrade power-cuts sim sim-soak verify fix bench protocol deb clean setup
+.PHONY: help run dashboards test chaos upgrade power-cuts sim sim-soak verify fix bench protocol release deb clean setup
 
 # Builds the program and prints its path. It needs neither the simulator nor what embedded stores have between processes.
-BUILD = cargo build $(CARGO_FLAGS) --bin raftyard --no-default-features --features cli --message-format json-render-diagnostics \
+BUILD = cargo build $(CARGO_FLAGS) $(RELEASE) --bin raftyard --no-default-features --features cli --message-format json-render-diagnostics \
   | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
 
 help: ## show this list
@@ -94,9 +96,13 @@ bench: setup ## measure; ARGS goes to the benches
 	@if ! compgen -G 'benches/*.rs' >/dev/null; then echo 'there is no bench in benches/ yet'; exit 1; fi
 	cargo bench $(CARGO_FLAGS) --profile dev --bench '*' -- $(ARGS)
 
+release deb: RELEASE := --release
+release: setup ## build the program for production, as target/release/raftyard; compiles RocksDB once more
+	@$(BUILD_SHOWN); echo "$$program"
+
 deb: DEB_DIR ?= target
-deb: setup ## make a Debian package of the program in DEB_DIR=target
-	@program=$$($(BUILD)); etc/debian/build "$$program" $(DEB_DIR)
+deb: setup ## make a Debian package of the program for production in DEB_DIR=target
+	@$(BUILD_SHOWN); etc/debian/build "$$program" $(DEB_DIR)
 
 clean: ## remove everything that was built, RocksDB included
 	cargo clean
@@ -105,7 +111,7 @@ clean: ## remove everything that was built, RocksDB included
 define PROGRESS
 total=$$(cat "$${CARGO_HOME:-$$HOME/.cargo}"/registry/src/*/librocksdb-sys-*/rocksdb_lib_sources.txt 2>/dev/null | grep -c .)
 while sleep 15 </dev/null >/dev/null 2>&1; do
-  out=$$(ls -td "$${CARGO_TARGET_DIR:-target}"/debug/build/librocksdb-sys-*/out 2>/dev/null | head -n 1)
+  out=$$(ls -td "$${CARGO_TARGET_DIR:-target}"/*/build/librocksdb-sys-*/out 2>/dev/null | head -n 1)
   compiled=$$([ -z "$$out" ] || find "$$out" -name '*.o' | wc -l)
   if [ "$$compiled" != "$${before=$$compiled}" ]; then
     [ ! -t 2 ] || printf '\r\033[K' >&2

@@ -3,8 +3,9 @@
 #
 #   tests/install.sh [path] [git] [deb] [embed]      all of them when none is named
 #
-# By hand alone: RocksDB is compiled once for the first three words and once for `deb`, unless ROCKSDB_LIB_DIR says where it lies built.
-# PROFILE=dev is quicker than the release profile, and CARGO_FLAGS goes to every cargo call. CARGO_TARGET_DIR keeps what was built.
+# By hand alone: RocksDB is compiled again, unless ROCKSDB_LIB_DIR says where it lies built.
+# PROFILE=dev is quicker than the release profile, which `deb` always uses.
+# CARGO_FLAGS goes to every cargo call. CARGO_TARGET_DIR keeps what was built.
 set -euo pipefail
 repository=$(realpath "$(dirname "$0")/..")
 profile=${PROFILE:-release}
