@@ -17,7 +17,7 @@
 //!
 //! This crate must never know what a region is, wait by sleeping, or spin.
 //!
-//! Reading order: [`system`], then `mailbox`, [`pool`], [`jobs`], and the interfaces [`spawn`] and [`clock`].
+//! Reading order: [`system`], then `mailbox`, [`wakes`], [`pool`], [`jobs`], and the interfaces [`spawn`] and [`clock`].
 
 pub mod clock;
 pub mod jobs;
@@ -25,6 +25,7 @@ mod mailbox;
 pub mod pool;
 pub mod spawn;
 pub mod system;
+pub mod wakes;
 
 pub use observe::{QueueMetrics, SystemMetrics};
 

@@ -21,6 +21,10 @@ enum State<A> {
 struct Inner<A: Actor> {
     state: State<A>,
     messages: VecDeque<A::Message>,
+    /// Whether the queue may hold a message that was not sent lazily.
+    is_urgent: bool,
+    /// Whether the actor was [patient](Actor::is_patient) at the end of its last round.
+    is_patient: bool,
 }
 
 /// An actor with the queue of messages that wait for it.
@@ -46,7 +50,12 @@ pub(crate) enum Notify {
 impl<A: Actor> Mailbox<A> {
     /// A mailbox that is idle.
     pub(crate) fn new(id: u64, actor: A, capacity: usize) -> Self {
-        let inner = Inner { state: State::Idle(Box::new(actor)), messages: VecDeque::new() };
+        let inner = Inner {
+            state: State::Idle(Box::new(actor)),
+            messages: VecDeque::new(),
+            is_urgent: false,
+            is_patient: false,
+        };
         Self { id, capacity, inner: Mutex::new(inner) }
     }
 
@@ -56,15 +65,20 @@ impl<A: Actor> Mailbox<A> {
 
     /// Queues a message unless the queue is at its bound.
     pub(crate) fn send(&self, message: A::Message) -> Result<Notify, SendError<A::Message>> {
-        self.push(message, self.capacity)
+        self.push(message, self.capacity, true)
     }
 
     /// Queues a message whatever the length of the queue.
     pub(crate) fn force_send(&self, message: A::Message) -> Result<Notify, SendError<A::Message>> {
-        self.push(message, usize::MAX)
+        self.push(message, usize::MAX, true)
     }
 
-    fn push(&self, message: A::Message, capacity: usize) -> Result<Notify, SendError<A::Message>> {
+    /// Queues a message that may wait for the next round of a patient actor.
+    pub(crate) fn send_lazily(&self, message: A::Message) -> Result<Notify, SendError<A::Message>> {
+        self.push(message, usize::MAX, false)
+    }
+
+    fn push(&self, message: A::Message, capacity: usize, is_urgent: bool) -> Result<Notify, SendError<A::Message>> {
         let mut inner = self.inner.lock();
         if matches!(inner.state, State::Closed) {
             return Err(SendError::Closed(message));
@@ -73,6 +87,7 @@ impl<A: Actor> Mailbox<A> {
             return Err(SendError::Full(message));
         }
         inner.messages.push_back(message);
+        inner.is_urgent |= is_urgent;
         Ok(inner.notify())
     }
 
@@ -94,6 +109,7 @@ impl<A: Actor> Mailbox<A> {
         let mut inner = self.inner.lock();
         let count = inner.messages.len().min(limit);
         inbox.extend(inner.messages.drain(..count));
+        inner.is_urgent = !inner.messages.is_empty();
     }
 
     /// Puts messages that a handler left back in front of the queue; drops them when the mailbox is closed.
@@ -107,6 +123,7 @@ impl<A: Actor> Mailbox<A> {
             inbox.clear();
             return;
         }
+        inner.is_urgent = true;
         for message in inbox.drain(..).rev() {
             inner.messages.push_front(message);
         }
@@ -114,14 +131,14 @@ impl<A: Actor> Mailbox<A> {
 
     /// Takes the actor back at the end of a round. It stands on the run queue again when messages wait for it.
     pub(crate) fn give_back(&self, actor: Box<A>) -> Notify {
-        let is_asleep = actor.is_asleep();
+        let (is_asleep, is_patient) = (actor.is_asleep(), actor.is_patient());
         let mut inner = self.inner.lock();
         match inner.state {
             State::Held => {
                 if is_asleep {
                     inner.messages.shrink_to_fit();
                 }
-                inner.state = State::Idle(actor);
+                (inner.state, inner.is_patient) = (State::Idle(actor), is_patient);
                 if inner.messages.is_empty() { Notify::No } else { inner.notify() }
             }
             State::Closed => {
@@ -151,6 +168,9 @@ impl<A: Actor> Mailbox<A> {
 
 impl<A: Actor> Inner<A> {
     fn notify(&mut self) -> Notify {
+        if self.is_patient && !self.is_urgent {
+            return Notify::No;
+        }
         match std::mem::replace(&mut self.state, State::Held) {
             State::Idle(actor) => {
                 self.state = State::Notified(actor);

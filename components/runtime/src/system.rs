@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use std::sync::Arc;
+use std::task::{Wake, Waker};
 
 use observe::SystemMetrics;
 use parking_lot::{Condvar, Mutex, RwLock};
+use rustc_hash::FxHashMap;
 
 use crate::mailbox::{Mailbox, Notify};
+use crate::wakes;
 
 /// Something that handles messages, one poller at a time.
 pub trait Actor: Send + 'static {
@@ -17,6 +20,12 @@ pub trait Actor: Send + 'static {
 
     /// Whether the actor expects no message soon. Its empty mailbox then frees its memory.
     fn is_asleep(&self) -> bool {
+        false
+    }
+
+    /// Whether messages of [`System::send_lazily`] may wait for the actor's next round. The actor must be sure of such a round.
+    /// Asked at the end of each round.
+    fn is_patient(&self) -> bool {
         false
     }
 }
@@ -64,6 +73,8 @@ pub trait Handler<A: Actor> {
     fn begin(&mut self) {}
 
     /// Handles messages of one actor: at most `messages_per_round`, oldest first. What it leaves in `inbox` stays in front of the actor's queue.
+    ///
+    /// Messages that the handler sends here wake their pollers [together](wakes::together), just before [`end`](Self::end).
     fn handle(&mut self, actor: &mut A, inbox: &mut Vec<A::Message>);
 
     /// Ends the round, once for all of its actors, which stand in the order in which they were handled: the place for
@@ -84,13 +95,27 @@ pub struct SystemConfig {
 }
 
 struct Mailboxes<A: Actor> {
-    by_id: BTreeMap<u64, Arc<Mailbox<A>>>,
+    by_id: FxHashMap<u64, Arc<Mailbox<A>>>,
     stopped: bool,
 }
 
 struct RunQueue<A: Actor> {
     waiting: VecDeque<Arc<Mailbox<A>>>,
     stopped: bool,
+}
+
+/// Idle pollers wait here.
+#[derive(Default)]
+struct HasWork(Condvar);
+
+impl Wake for HasWork {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.0.notify_one();
+    }
 }
 
 /// A set of actors, their mailboxes, and the run queue of those that have work. See the crate's documentation.
@@ -102,7 +127,9 @@ pub struct System<A: Actor> {
     metrics: SystemMetrics,
     mailboxes: RwLock<Mailboxes<A>>,
     run_queue: Mutex<RunQueue<A>>,
-    has_work: Condvar,
+    has_work: Arc<HasWork>,
+    /// Wakes one poller.
+    waker: Waker,
 }
 
 impl<A: Actor> System<A> {
@@ -115,13 +142,15 @@ impl<A: Actor> System<A> {
             config.mailbox_capacity > 0 && config.actors_per_round > 0 && config.messages_per_round > 0,
             "a bound of zero lets nothing through: {config:?}"
         );
+        let has_work = Arc::new(HasWork::default());
         Arc::new(Self {
             name: name.into(),
             config,
             metrics,
-            mailboxes: RwLock::new(Mailboxes { by_id: BTreeMap::new(), stopped: false }),
+            mailboxes: RwLock::new(Mailboxes { by_id: FxHashMap::default(), stopped: false }),
             run_queue: Mutex::new(RunQueue { waiting: VecDeque::new(), stopped: false }),
-            has_work: Condvar::new(),
+            waker: Arc::clone(&has_work).into(),
+            has_work,
         })
     }
 
@@ -158,6 +187,15 @@ impl<A: Actor> System<A> {
     /// The message comes back with the reason, which is never [`SendError::Full`].
     pub fn force_send(&self, id: u64, message: A::Message) -> Result<(), SendError<A::Message>> {
         self.deliver(id, message, Mailbox::force_send)
+    }
+
+    /// Like [`force_send`](Self::force_send), but the message causes no round of a [patient](Actor::is_patient) actor. The message
+    /// keeps its place in the queue.
+    ///
+    /// # Errors
+    /// As [`force_send`](Self::force_send).
+    pub fn send_lazily(&self, id: u64, message: A::Message) -> Result<(), SendError<A::Message>> {
+        self.deliver(id, message, Mailbox::send_lazily)
     }
 
     fn deliver(
@@ -199,7 +237,7 @@ impl<A: Actor> System<A> {
             run_queue.waiting.extend(notified);
             self.metrics.queued_actors.set(run_queue.waiting.len() as i64);
             drop(run_queue);
-            self.has_work.notify_all();
+            self.has_work.0.notify_all();
         }
     }
 
@@ -213,7 +251,9 @@ impl<A: Actor> System<A> {
 
     /// The ids of all actors, ascending.
     pub fn ids(&self) -> Vec<u64> {
-        self.mailboxes.read().by_id.keys().copied().collect()
+        let mut ids: Vec<u64> = self.mailboxes.read().by_id.keys().copied().collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// How many actors there are.
@@ -268,12 +308,16 @@ impl<A: Actor> System<A> {
             let mut round = Round::new(self);
             let mut run_queue = self.run_queue.lock();
             while run_queue.waiting.is_empty() && !run_queue.stopped {
-                self.has_work.wait(&mut run_queue);
+                self.has_work.0.wait(&mut run_queue);
             }
             if run_queue.stopped {
                 return;
             }
             let taken = round.take(&mut run_queue, &mut |_| Some(0));
+            if !run_queue.waiting.is_empty() {
+                // A batch of messages wakes only one poller, however large the batch is.
+                self.waker.wake_by_ref();
+            }
             drop(run_queue);
             drop(taken);
             round.drive(handler);
@@ -294,8 +338,9 @@ impl<A: Actor> System<A> {
             self.metrics.queued_actors.set(0);
             std::mem::take(&mut run_queue.waiting)
         };
-        self.has_work.notify_all();
-        for mailbox in mailboxes.values() {
+        self.has_work.0.notify_all();
+        // In the order of the ids, so that the answers of dropped requests come in the same order in every build.
+        for mailbox in BTreeMap::from_iter(mailboxes).values() {
             mailbox.close();
         }
         drop(waiting);
@@ -314,7 +359,7 @@ impl<A: Actor> System<A> {
         run_queue.waiting.push_back(mailbox);
         self.metrics.queued_actors.set(run_queue.waiting.len() as i64);
         drop(run_queue);
-        self.has_work.notify_one();
+        wakes::wake(&self.waker);
     }
 
     /// Closes a mailbox and forgets it, unless its id has a newer one.
@@ -373,11 +418,13 @@ impl<'a, A: Actor> Round<'a, A> {
         self.system.metrics.round_actors.observe(self.actors.len() as f64);
         handler.begin();
         let mut inbox = Vec::new();
-        for (mailbox, actor) in self.mailboxes.iter().zip(&mut self.actors) {
-            mailbox.fill(&mut inbox, self.system.config.messages_per_round);
-            handler.handle(actor, &mut inbox);
-            mailbox.put_back(&mut inbox);
-        }
+        wakes::together(|| {
+            for (mailbox, actor) in self.mailboxes.iter().zip(&mut self.actors) {
+                mailbox.fill(&mut inbox, self.system.config.messages_per_round);
+                handler.handle(actor, &mut inbox);
+                mailbox.put_back(&mut inbox);
+            }
+        });
         handler.end(&mut self.actors);
         for (mailbox, actor) in self.mailboxes.drain(..).zip(self.actors.drain(..)) {
             if mailbox.give_back(actor) == Notify::Yes {

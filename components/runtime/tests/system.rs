@@ -29,7 +29,13 @@ enum Message {
 
 impl Actor for Recorder {
     type Message = Message;
+
+    fn is_patient(&self) -> bool {
+        self.id == PATIENT
+    }
 }
+
+const PATIENT: u64 = 99;
 
 /// Writes down every round: the actors with their notes.
 #[derive(Default)]
@@ -96,6 +102,19 @@ fn rounds_take_actors_in_the_order_of_their_notification() {
         "at most three actors a round, in the order in which they were notified"
     );
     assert_eq!(system.ids(), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_lazy_message_waits_for_the_next_round_of_a_patient_actor() {
+    let (system, _alive) = system(&[1, PATIENT]);
+    let lazily = |number| [1, PATIENT].map(|id| system.send_lazily(id, Message::Note(number)).unwrap());
+    lazily(1);
+    assert_eq!(drain(&system), [vec![(1, vec![1]), (PATIENT, vec![1])]], "no actor is patient before its first round");
+    lazily(2);
+    lazily(3);
+    assert_eq!(drain(&system), [vec![(1, vec![2, 3])]]);
+    note(&system, PATIENT, 4);
+    assert_eq!(drain(&system), [vec![(PATIENT, vec![2, 3])], vec![(PATIENT, vec![4])]]);
 }
 
 #[test]

@@ -107,7 +107,7 @@ async fn take_batches(
             () = session.replaced() => return Err(Status::aborted("the store opened another stream")),
         };
         match next {
-            Ok(Some(batch)) => take_batch(shared, from, batch),
+            Ok(Some(batch)) => runtime::wakes::together(|| take_batch(shared, from, batch)),
             Ok(None) => return Ok(()),
             Err(status) => {
                 shared.metrics.count_refused("stream_error");

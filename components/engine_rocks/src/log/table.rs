@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use engine::{EngineError, Lifecycle};
 use engine::{RegionLog, RegionLogState, Result};
 use parking_lot::RwLock;
+use rustc_hash::FxHashMap;
 use types::{LogIndex, PeerId, RegionId};
 
 /// Everything of one region but its entries.
@@ -90,12 +91,12 @@ impl Span {
 /// after it was written. Between the two only one writer per region may run, as the trait demands.
 #[derive(Debug, Default)]
 pub(crate) struct RegionTable {
-    regions: RwLock<BTreeMap<RegionId, RegionRecord>>,
+    regions: RwLock<FxHashMap<RegionId, RegionRecord>>,
 }
 
 impl RegionTable {
     pub(crate) fn new(regions: BTreeMap<RegionId, RegionRecord>) -> Self {
-        Self { regions: RwLock::new(regions) }
+        Self { regions: RwLock::new(regions.into_iter().collect()) }
     }
 
     pub(crate) fn get(&self, region: RegionId) -> Option<RegionRecord> {
@@ -109,7 +110,9 @@ impl RegionTable {
     }
 
     pub(crate) fn all(&self) -> Vec<RegionLog> {
-        self.regions.read().iter().map(|(region, record)| record.region_log(*region)).collect()
+        let mut all: Vec<_> = self.regions.read().iter().map(|(region, record)| record.region_log(*region)).collect();
+        all.sort_unstable_by_key(|log| log.region);
+        all
     }
 
     /// Takes over what was written.

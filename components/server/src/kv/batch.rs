@@ -65,8 +65,8 @@ impl Inbox {
             answers.len() == 1
         };
         // The first one woke the stream already, which has not come yet to take them all.
-        if first {
-            self.waker.wake();
+        if first && let Some(waker) = self.waker.take() {
+            runtime::wakes::wake(&waker);
         }
     }
 }
@@ -269,7 +269,7 @@ where
         }
         // Before looking for answers: one that comes behind the look must wake the stream.
         this.inbox.waker.register(cx.waker());
-        if let Err(status) = this.begin_requests(cx) {
+        if let Err(status) = runtime::wakes::together(|| this.begin_requests(cx)) {
             this.ended = true;
             return Poll::Ready(Some(Err(status)));
         }
