@@ -59,6 +59,17 @@ pub(crate) fn column_family(mut options: Options, memtable_bytes: u64, table: &B
     options
 }
 
+/// Sets an option for which the crate has no setter.
+pub(crate) fn with(mut options: Options, setting: &str) -> Options {
+    options.get_options_from_string(setting).expect("RocksDB knows this option")
+}
+
+/// Options for keys that begin with a tag and a region's id. The memtable remembers the place of each region's last insert. The
+/// region's next key belongs beside that place, so the insert needs no search from the top of the skip list.
+pub(crate) fn keyed_by_region() -> Options {
+    with(Options::default(), "memtable_insert_with_hint_prefix_extractor=fixed:9")
+}
+
 /// Options of a table's blocks.
 pub(crate) fn table(block_bytes: u64, cache: &Cache) -> BlockBasedOptions {
     let mut options = BlockBasedOptions::default();

@@ -30,7 +30,7 @@ pub(crate) fn database(config: &LogEngineConfig, logger: &Logger) -> Options {
 pub(crate) fn entries(config: &LogEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
     let table: BlockBasedOptions = options::table(BLOCK_BYTES, &cache);
-    let mut options = options::column_family(Options::default(), config.memtable_bytes, &table);
+    let mut options = options::column_family(options::keyed_by_region(), config.memtable_bytes, &table);
     // What sinks below the second level was kept back for a member that is away; it compresses well.
     options.set_compression_per_level(&options::compression_per_level(Compression::Lz4));
     options

@@ -38,10 +38,11 @@ pub(crate) fn database(config: &StateEngineConfig, logger: &Logger) -> Options {
 /// The four column families, each with options of its own; they share one block cache.
 pub(crate) fn families(config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
-    Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(config, &cache))).into()
+    let base = |of| if of == Family::Meta { options::keyed_by_region() } else { Options::default() };
+    Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(base(of), config, &cache))).into()
 }
 
-fn family(config: &StateEngineConfig, cache: &Cache) -> Options {
+fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     let mut table = options::table(config.block_bytes, cache);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
     table.set_optimize_filters_for_memory(true);
@@ -49,9 +50,7 @@ fn family(config: &StateEngineConfig, cache: &Cache) -> Options {
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
-    // The crate has no setter for this one.
-    let bound = format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}");
-    let bounded = Options::default().get_options_from_string(bound).expect("RocksDB knows this option");
+    let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
     let mut options = options::column_family(bounded, config.memtable_bytes, &table);
     options.add_compact_on_deletion_collector_factory(CROWDED_NEIGHBOURS, CROWDED_DELETIONS, 0.0);
     options.set_compression_per_level(&options::compression_per_level(config.compression));
@@ -62,7 +61,7 @@ fn family(config: &StateEngineConfig, cache: &Cache) -> Options {
 /// Options of a file that is written to be ingested: it lands in the last level more often than not.
 pub(crate) fn file(config: &StateEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(0);
-    let mut options = family(config, &cache);
+    let mut options = family(Options::default(), config, &cache);
     options.set_compression_type(options::compression_type(config.bottommost_compression));
     options.set_compression_per_level(&[]);
     options
@@ -177,7 +176,7 @@ mod tests {
             (Arc::new(AtomicBool::default()), mpsc::channel(), mpsc::channel());
         let (is_held, released) = (Arc::clone(&holds), Mutex::new(released));
         let config = StateEngineConfig::default();
-        let mut options = family(&config, &Cache::new_lru_cache(1 << 20));
+        let mut options = family(Options::default(), &config, &Cache::new_lru_cache(1 << 20));
         options.set_compaction_filter("holds", move |_, key: &[u8], _: &[u8]| {
             if is_held.load(Ordering::Acquire) {
                 let _ = seen.send(key.to_vec());
