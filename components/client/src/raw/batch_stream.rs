@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -26,6 +27,7 @@ const FRAMES_IN_FLIGHT: usize = 2;
 #[derive(Clone)]
 pub(crate) struct BatchStream {
     submit: mpsc::Sender<Submission>,
+    is_gathering: Arc<AtomicBool>,
 }
 
 type Answer = Result<Reply, SendError>;
@@ -38,15 +40,22 @@ struct Submission {
 impl BatchStream {
     pub(crate) fn open(channel: Channel, config: &ClientConfig) -> Self {
         let (submit, submissions) = mpsc::channel(config.batch_max_requests.max(1));
+        let is_gathering = Arc::default();
         let task = Task {
             channel,
             submissions,
+            is_gathering: Arc::clone(&is_gathering),
             max_requests: config.batch_max_requests.max(1),
             max_bytes: config.batch_max_bytes,
             in_flight: Arc::new(InFlight::new(config.batch_max_in_flight.max(1))),
         };
         tokio::spawn(task.run());
-        Self { submit }
+        Self { submit, is_gathering }
+    }
+
+    /// Whether the stream is about to send a frame that has room for another command.
+    pub(crate) fn is_gathering(&self) -> bool {
+        self.is_gathering.load(Ordering::Relaxed) && self.submit.capacity() > 0
     }
 
     /// Sends one command and waits for its reply.
@@ -61,6 +70,7 @@ impl BatchStream {
 struct Task {
     channel: Channel,
     submissions: mpsc::Receiver<Submission>,
+    is_gathering: Arc<AtomicBool>,
     max_requests: usize,
     max_bytes: usize,
     in_flight: Arc<InFlight>,
@@ -88,6 +98,10 @@ impl Task {
     async fn send_frames(&mut self, first: Submission, frames: mpsc::Sender<BatchCommandsRequest>) -> SendError {
         let mut next = first;
         loop {
+            // One frame of replies wakes many callers. The callers that are ready to run get into one frame again.
+            self.is_gathering.store(true, Ordering::Relaxed);
+            tokio::task::yield_now().await;
+            self.is_gathering.store(false, Ordering::Relaxed);
             let frame = self.gather(next).await;
             if !frame.requests.is_empty() && frames.send(frame).await.is_err() {
                 return SendError::broken("the stream was closed");

@@ -71,7 +71,8 @@ impl Router {
             }
         };
         let no_answer = |_| Err(Failure::NotServed("the region was not found in time".to_owned()));
-        timeout_at(deadline, looking_up).await.unwrap_or_else(no_answer)
+        // In a box, because every request would otherwise carry this large future.
+        timeout_at(deadline, Box::pin(looking_up)).await.unwrap_or_else(no_answer)
     }
 
     async fn look_up(&self, seek: &Seek) -> Result<Route, Failure> {

@@ -112,7 +112,8 @@ impl Stores {
         if let Some(store) = self.connected.read().get(&id) {
             return Ok(Arc::clone(store));
         }
-        let address = or_last_known(self.look_up(id), || self.addresses.read().get(&id).cloned()).await?;
+        // In a box, because every request would otherwise carry this large future.
+        let address = or_last_known(Box::pin(self.look_up(id)), || self.addresses.read().get(&id).cloned()).await?;
         let store = Store::connect(id, &address, &self.config, self.pd.security()).ok_or_else(|| {
             let problem = format!("its address {address:?} is not of the form host:port");
             Failure::Fatal(ClientError::Answer { store: id.0, problem })
@@ -167,10 +168,16 @@ impl Store {
         Some(Self { id, connections, next: AtomicUsize::new(0) })
     }
 
+    /// The connections take turns frame by frame: a frame costs both sides more than a request in it.
+    fn connection(&self) -> &Connection {
+        let gathers = |connection: &&Connection| connection.batch.as_ref().is_some_and(BatchStream::is_gathering);
+        let next = || &self.connections[self.next.fetch_add(1, Ordering::Relaxed) % self.connections.len()];
+        self.connections.iter().find(gathers).unwrap_or_else(next)
+    }
+
     /// Sends a request on one of the connections and waits for its answer until the limit.
     pub(crate) async fn send<C: Call>(&self, call: C, limit: Instant) -> Result<C::Answer, SendError> {
-        let next = self.next.fetch_add(1, Ordering::Relaxed) % self.connections.len();
-        let connection = &self.connections[next];
+        let connection = self.connection();
         let answering = async {
             if let (Some(batch), Some(into_command)) = (&connection.batch, C::INTO_COMMAND) {
                 let reply = batch.call(into_command(call)).await?;
@@ -179,7 +186,7 @@ impl Store {
             let mut request = Request::new(call);
             // Told to the store too, which may then drop the request instead of doing it too late.
             request.set_timeout(limit.saturating_duration_since(Instant::now()));
-            Ok(C::send(request, connection.stub.clone()).await?.into_inner())
+            Ok(Box::pin(C::send(request, connection.stub.clone())).await?.into_inner())
         };
         let no_answer = |_| Err(SendError::Broken(Box::new(Status::deadline_exceeded("no answer in time"))));
         timeout_at(limit, answering).await.unwrap_or_else(no_answer)
