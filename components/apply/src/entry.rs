@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use engine::Entry;
 use prost::Message as _;
+use prost::encoding::{WireType, decode_key, decode_varint};
 use proto::convert::ConvertError;
 use proto::log::{Admin, ChangeMembers, Command, CompactLog, EntryBatch, VerifyHash, admin};
 use raft_proto::eraftpb::EntryType;
@@ -68,6 +69,18 @@ impl AdminKind {
             Self::Freeze(..) | Self::Thaw(_) | Self::Absorb(_) => MERGE_ENTRY_VERSION..=MERGE_ENTRY_VERSION,
         }
     }
+}
+
+/// Whether an entry holds commands of users. Reads only the numbers in front of the first command, and checks nothing.
+pub fn holds_commands(entry: &Entry) -> bool {
+    const COMMANDS: u32 = 3;
+    let mut data = &entry.data[..];
+    while let Ok((field, kind)) = decode_key(&mut data) {
+        if kind != WireType::Varint || decode_varint(&mut data).is_err() {
+            return field == COMMANDS && entry.entry_type == EntryType::EntryNormal;
+        }
+    }
+    false
 }
 
 /// Reads an entry. Keys and values are slices of the entry's own buffer.
@@ -152,4 +165,26 @@ fn read_members(context: Bytes) -> Result<Content, String> {
     let changes: Result<Vec<_>, ConvertError> = change.changes.into_iter().map(MemberChange::try_from).collect();
     let kind = AdminKind::ChangeMembers(changes.map_err(|error| error.to_string())?);
     Ok(Content::Admin(AdminCommand { epoch, kind }))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+            #[test]
+            fn commands_are_seen_behind_any_numbers(version: u32, region_version: u64, count in 0..3_usize, cut in 0..24_usize) {
+                let (commands, admin) = (vec![Command::default(); count], (count == 0).then(Admin::default));
+                let data = EntryBatch { version, region_version, commands, admin }.encode_to_vec();
+                let mut entry = Entry { data: data.into(), ..Entry::default() };
+                prop_assert_eq!(holds_commands(&entry), count > 0);
+                entry.data.truncate(cut);
+                prop_assert!(!holds_commands(&entry) || count > 0);
+            }
+    }
 }

@@ -95,9 +95,14 @@ impl Neighbours {
         PromiseNumber::MIN.saturating_add(self.numbers.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// The ticks since the start of the process.
+    pub fn age(&self) -> u64 {
+        self.ticks.load(Ordering::Acquire)
+    }
+
     /// Whether a promise of the store's previous process may still last (P6).
     pub fn is_young(&self) -> bool {
-        self.ticks.load(Ordering::Acquire) <= self.timing.promise_ticks().into()
+        self.age() <= self.timing.promise_ticks().into()
     }
 
     /// Counts a tick, and ends the promises whose time is over (P1). Returns whether beats are due.

@@ -44,7 +44,7 @@ impl Region {
             return Some(message);
         }
         // The leader waits for one election timeout, and began to wait before its word left.
-        self.summons = Some(Summons { message, ticks_left: self.config.election_ticks / 2 });
+        self.summons = Some(Box::new(Summons { message, ticks_left: self.config.election_ticks / 2 }));
         None
     }
 
@@ -53,7 +53,7 @@ impl Region {
         if self.is_behind_its_log() {
             return;
         }
-        let Some(Summons { message, .. }) = self.summons.take() else { return };
+        let Some(message) = self.summons.take().map(|summons| summons.message) else { return };
         if self.check_message(&message).is_ok() {
             self.step_raft(message.from, message.raft);
         }

@@ -27,6 +27,7 @@ impl Region {
     /// Lets the machine use its store's promises, and continue with the bond of the peer's previous machine. Without this
     /// call the peer gives no word and counts none.
     pub fn join(&mut self, neighbours: Arc<Neighbours>, bond: Option<Bond>) {
+        self.sleep.joined_at = Some(neighbours.age());
         self.neighbours = Some(neighbours);
         self.bond = bond.filter(|_| !self.config.planted.has(PlantedBug::RebuildForgetsPromise));
     }

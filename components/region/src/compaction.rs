@@ -12,6 +12,7 @@
 //! A leader decides by the length of its own log. Other members may have a longer log than a leader that began from a
 //! snapshot. Such a leader once lets them compact to the start of its own log.
 
+use engine::ApplyState;
 use proto::log::{CompactLog, admin};
 use slog::debug;
 use types::{LogIndex, PeerId, PlantedBug};
@@ -186,16 +187,18 @@ impl Region {
         (u128::from(self.log_bytes) * u128::from(entries) / u128::from(all)) as u64
     }
 
-    /// The log now begins behind `truncated`; what lay below counts no more.
-    pub(crate) fn forget_bytes(&mut self, truncated: LogIndex) -> Result<(), RegionError> {
-        let store = self.node.store();
-        let before = store.apply_state().truncated;
-        if truncated > before {
-            let gone = store.bytes_between(before.next(), truncated)?;
-            self.log_bytes = self.log_bytes.saturating_sub(gone);
-        }
-        if truncated.0 == self.node.raft.raft_log.last_index() {
-            self.log_bytes = 0;
+    /// Takes a newer apply state, and forgets the entries that the peer no longer needs in memory.
+    pub(crate) fn set_apply_state(&mut self, state: ApplyState) -> Result<(), RegionError> {
+        // A follower keeps no applied entries. If the follower comes to lead a member that lags, a worker reads them again.
+        let members = self.leader().into_iter().flat_map(|_| self.node.raft.prs().iter());
+        let needless = members.map(|(_, progress)| LogIndex(progress.matched)).fold(state.applied, Ord::min);
+        let store = self.node.mut_store();
+        let is_compacted = state.truncated > store.apply_state().truncated;
+        store.set_apply_state(state);
+        store.release(needless);
+        if is_compacted {
+            // Counted anew: cache and engine measure an entry differently, so a difference would add up.
+            self.log_bytes = store.bytes()?;
         }
         Ok(())
     }

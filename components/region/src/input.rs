@@ -265,6 +265,8 @@ pub enum Input {
     Inspect(Inspector),
     /// One tick of the store's clock passed.
     Tick,
+    /// An election timeout or more passed since the peer asked for this input by [`Pace::Dozing`](crate::Pace::Dozing).
+    SlowTick,
     /// The level of the store's free disk space has changed (D18). A machine begins with [`Room::Ample`].
     Room(Room),
     /// The approximate free space on the store's disk.

@@ -49,7 +49,8 @@ impl Permit {
         ReadGrant { extent: self.extent.clone(), applied: self.applied }
     }
 
-    fn has_ended(&self) -> bool {
+    /// Whether the permit will never hold again.
+    pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire) || self.extent.has_ended()
     }
 }
@@ -92,6 +93,11 @@ impl Lease {
     /// Whether the lease held at a moment.
     pub(crate) fn holds(&self, at: Instant) -> bool {
         self.permit.as_ref().is_some_and(|permit| permit.holds(at))
+    }
+
+    /// Whether a permit was issued and has not ended.
+    pub(crate) fn has_permit(&self) -> bool {
+        self.permit.as_ref().is_some_and(|permit| !permit.has_ended())
     }
 
     /// Ends the permit. The end of the round issues the next one, if the rules allow that.
@@ -154,8 +160,7 @@ impl Region {
     /// Issues a permit, if the leader has none and may have one (V3).
     pub(crate) fn issue_permit(&mut self, effects: &mut Vec<Effect>) {
         let Some(lease) = self.leader().map(|leader| &leader.lease) else { return };
-        let has_one = lease.permit.as_ref().is_some_and(|permit| !permit.has_ended());
-        if has_one || lease.is_forfeited || !self.config.lease_reads || !self.has_words() {
+        if lease.has_permit() || lease.is_forfeited || !self.config.lease_reads || !self.has_words() {
             return;
         }
         // Before that, the state engine may lack writes that an earlier leader has acknowledged.

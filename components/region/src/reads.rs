@@ -186,7 +186,7 @@ impl Region {
     /// Grants the confirmed reads that are applied far enough, unless the region's range has changed meanwhile. While a split
     /// is on its way through apply, or the region is frozen, they wait: the end says which region has their keys.
     pub(crate) fn grant_reads(&mut self, effects: &mut Vec<Effect>) {
-        if self.wholeness.may_return() {
+        if self.confirmed.count() == 0 || self.wholeness.may_return() {
             return;
         }
         let extent = self.wholeness.extent(&self.descriptor);

@@ -131,13 +131,8 @@ impl Region {
         for message in released {
             self.send(message, effects);
         }
-        self.trim_cache(self.config.entry_cache_bytes);
-    }
-
-    /// Drops durable entries from the cache until it holds no more than `bound` bytes.
-    pub(crate) fn trim_cache(&mut self, bound: u64) {
         let durable = LogIndex(self.node.raft.raft_log.persisted);
-        self.node.mut_store().evict(bound, durable);
+        self.node.mut_store().evict(self.config.entry_cache_bytes, durable);
     }
 
     /// Adds a ready's entries to the log in memory, from which raft reads them.
@@ -145,7 +140,7 @@ impl Region {
         if entries.is_empty() {
             return;
         }
-        self.idle_ticks = 0;
+        self.sleep.note_entry();
         self.persists.note_entries(entries);
         let replaced = self.node.mut_store().append(entries);
         let added: u64 = entries.iter().map(entry_bytes).sum();

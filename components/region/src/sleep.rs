@@ -5,8 +5,9 @@
 //! decides for itself, and a sleeping peer takes every input as usual.
 
 use engine::Room;
-use types::{Peer, PlantedBug};
+use types::{LogIndex, Peer, PlantedBug};
 
+use crate::Role;
 use crate::effect::Effect;
 use crate::machine::Region;
 use crate::permit::is_quorum;
@@ -20,6 +21,8 @@ const IN_USE_TIMEOUTS: u32 = 10;
 pub enum Pace {
     /// No ticks. The driver must send one when the presence of a member's store, or the room on the disk, changes (Q3).
     Asleep,
+    /// One [`Input::SlowTick`](crate::Input::SlowTick) after an election timeout or later: the peer only waits to see whether more writes come.
+    Dozing,
     /// Ticks as far as the store has time to spare: the peer has no leader, and no client waits for the peer (Q5).
     #[default]
     Spare,
@@ -31,6 +34,14 @@ pub enum Pace {
 #[derive(Debug, Default)]
 pub(crate) struct Sleep {
     pace: Pace,
+    /// Ticks since the log got its last entry. Of the time in which the peer dozes, only whole election timeouts count.
+    idle_ticks: u32,
+    /// Whether the log has got an entry since the last slow tick.
+    has_written: bool,
+    /// The end of the log at the last tick.
+    ticked_at: LogIndex,
+    /// The store's age when this machine started, until the machine has counted the ticks that it missed since.
+    pub(crate) joined_at: Option<u64>,
     /// Ticks for which the region still counts as in use.
     in_use_for: u32,
     /// Ticks for which another peer's campaign still keeps this peer awake.
@@ -41,10 +52,27 @@ pub(crate) struct Sleep {
     pub(crate) told_full_disk: bool,
 }
 
+impl Sleep {
+    /// The log has got an entry.
+    pub(crate) fn note_entry(&mut self) {
+        (self.idle_ticks, self.has_written) = (0, true);
+    }
+}
+
 impl Region {
     /// Which ticks the peer wants, as of the end of the last round. Further ticks do no harm.
     pub fn pace(&self) -> Pace {
         self.sleep.pace
+    }
+
+    /// Whether an [`Input::Applied`](crate::Input::Applied) without changes may wait for the peer's next input. This saves a round
+    /// for each write. True only if a tick will come, and nothing but the peer's sleep depends on the applied index.
+    pub fn is_patient(&self) -> bool {
+        let is_settled = |leader: &Leader| leader.lease.has_permit() && !leader.is_changing();
+        matches!(self.sleep.pace, Pace::Dozing | Pace::Awake)
+            && !self.is_idle()
+            && !self.has_task()
+            && self.leader().map_or_else(|| self.follows_bond(), is_settled)
     }
 
     /// A client needs the region's leader.
@@ -55,9 +83,22 @@ impl Region {
 
     /// Another peer campaigns, perhaps for a client. This peer may be the only one that can win, so it needs ticks too.
     pub(crate) fn note_candidate(&mut self) {
+        self.count_missed_ticks();
         if self.standing.leader.is_none() {
             self.sleep.courted_for = self.config.election_ticks.saturating_mul(2);
             self.wake();
+        }
+    }
+
+    /// Counts the ticks that the store has had before this machine's first one. So thousands of starting peers need no ticks for
+    /// their first election timeout (Q5).
+    pub(crate) fn count_missed_ticks(&mut self) {
+        let (Some(joined_at), Some(neighbours)) = (self.sleep.joined_at.take(), &self.neighbours) else { return };
+        // The store's newest tick may be the one that the machine gets now.
+        let missed = (neighbours.age() - joined_at).saturating_sub(1).min(self.config.election_ticks.into());
+        (0..missed).for_each(|_| self.restraint.tick());
+        if self.standing.role == Role::Follower && self.standing.leader.is_none() {
+            self.node.raft.election_elapsed = missed as usize;
         }
     }
 
@@ -87,7 +128,10 @@ impl Region {
     /// Gives raft a tick, unless the beats between the stores make the tick unnecessary.
     pub(crate) fn tick_raft(&mut self) {
         self.review_words();
-        self.sleep.is_quiet = self.leader().is_some_and(|leader| !self.needs_heartbeats(leader));
+        // Entries that are younger than a tick are probably still on their way.
+        let last = self.last_index();
+        let overdue = std::mem::replace(&mut self.sleep.ticked_at, last).min(last);
+        self.sleep.is_quiet = self.leader().is_some_and(|leader| !self.needs_heartbeats(leader, overdue));
         if self.sleep.is_quiet {
             self.trust_words();
         }
@@ -119,21 +163,21 @@ impl Region {
         }
     }
 
-    fn needs_heartbeats(&self, leader: &Leader) -> bool {
+    /// Whether a leader needs heartbeats, if all members should have its log up to `due`.
+    fn needs_heartbeats(&self, leader: &Leader, due: LogIndex) -> bool {
         let log = &self.node.raft.raft_log;
         let is_level = |member: &Peer| {
             let Some(progress) = self.node.raft.prs().get(member.id.0) else { return false };
             // While writes come, each append tells the last commit.
             let knows_commit = progress.committed_index >= log.applied || !self.is_idle();
-            progress.matched == log.last_index() && knows_commit
-                || self.config.planted.has(PlantedBug::SleepsWithMemberBehind)
+            progress.matched >= due.0 && knows_commit || self.config.planted.has(PlantedBug::SleepsWithMemberBehind)
         };
         let needs_none = |member: &Peer| match leader.lease.support_of(member.id) {
             Some(_) => is_level(member),
             None => member.id == self.peer.id || self.silence_of(member.store_id).is_some(),
         };
         !self.config.sleep
-            || log.committed < log.last_index()
+            || log.committed < due.0
             || leader.reads.count() > 0
             || leader.is_changing()
             || leader.lease.is_forfeited
@@ -149,7 +193,7 @@ impl Region {
 
     /// Whether the log has had no new entry for an election timeout.
     fn is_idle(&self) -> bool {
-        self.idle_ticks >= self.config.election_ticks
+        self.sleep.idle_ticks >= self.config.election_ticks
     }
 
     /// Whether the peer is a member that has its state.
@@ -160,7 +204,7 @@ impl Region {
     /// Whether a peer that does not lead needs a message from its leader, or needs to answer one.
     fn misses_leader(&self) -> bool {
         let log = &self.node.raft.raft_log;
-        let lacks_commit = log.committed < log.last_index() && self.idle_ticks / 2 >= self.config.election_ticks;
+        let lacks_commit = log.committed < log.last_index() && self.sleep.idle_ticks / 2 >= self.config.election_ticks;
         !self.follows_bond()
 // The store wakes and patrols a follower only for a leader that is among the known members.
 || self.known_leader().is_none() || self.is_contested
@@ -168,66 +212,93 @@ impl Region {
             || self.sleep.told_full_disk != (self.room != Room::Ample)
     }
 
-    fn needs_ticks(&self) -> bool {
-        let log = &self.node.raft.raft_log;
-        !self.is_idle()
-            || !self.config.sleep
-            || log.applied < log.last_index()
-            || self.waiting.count() + self.confirmed.count() + self.follower_reads.count() > 0
+    /// Whether the peer does more than replicate and apply writes.
+    fn has_task(&self) -> bool {
+        self.confirmed.count() + self.follower_reads.count() > 0
             || self.transfer.is_some()
             || self.summons.is_some()
             || self.freeze.is_some()
             || self.ending.is_some()
+            || !self.applies.has_room()
             || self.restraint.is_silent()
+            || self.is_replaying()
             || !self.is_sound_member()
-            || self.leader().map_or_else(|| self.misses_leader(), |leader| self.needs_heartbeats(leader))
     }
 
-    /// The last part of a tick. A peer falls asleep only here, so all other work of a tick has seen its final state.
-    pub(crate) fn tick_sleep(&mut self, effects: &mut Vec<Effect>) {
-        self.idle_ticks = self.idle_ticks.saturating_add(1);
-        self.sleep.in_use_for = self.sleep.in_use_for.saturating_sub(1);
-        self.sleep.courted_for = self.sleep.courted_for.saturating_sub(1);
-        if self.idle_ticks == self.config.election_ticks {
-            self.node.raft.maybe_free_inflight_buffers();
-            self.trim_cache(0);
+    /// The ticks that the peer needs if its store has time for them.
+    fn needed_pace(&self) -> Pace {
+        let is_applied = self.node.raft.raft_log.applied == self.last_index().0;
+        let leader_waits = |leader| !is_applied || self.needs_heartbeats(leader, self.last_index());
+        if !self.config.sleep
+            || self.waiting.count() > 0
+            || self.has_task()
+            || self.leader().map_or_else(|| self.misses_leader(), leader_waits)
+        {
+            Pace::Awake
+        } else if self.is_idle() && is_applied {
+            Pace::Asleep
+        } else {
+            Pace::Dozing
         }
+    }
+
+    /// Counts the time in which the peer has dozed. A peer that is awake by now counts its ticks instead.
+    pub(crate) fn on_slow_tick(&mut self, effects: &mut Vec<Effect>) {
+        if !std::mem::take(&mut self.sleep.has_written) && self.sleep.pace == Pace::Dozing {
+            self.pass_ticks(self.config.election_ticks, effects);
+            if self.sleep.pace == Pace::Awake {
+                // The members lack the last commit. With their answers a leader can sleep at its next tick.
+                self.greet();
+            }
+        }
+    }
+
+    /// The last part of a tick. A peer's pace gets slower only here, so all other work of a tick has seen the peer's final state.
+    pub(crate) fn pass_ticks(&mut self, ticks: u32, effects: &mut Vec<Effect>) {
+        let (was_idle, sleep) = (self.is_idle(), &mut self.sleep);
+        sleep.idle_ticks = sleep.idle_ticks.saturating_add(ticks);
+        sleep.in_use_for = sleep.in_use_for.saturating_sub(ticks);
+        sleep.courted_for = sleep.courted_for.saturating_sub(ticks);
         if self.misses_leader() {
             self.doubt(true, effects);
         } else if self.is_sound_member() {
             self.note_leader();
         }
-        if !self.needs_ticks() {
-            self.fall_asleep();
-        } else if self.sleep.in_use_for == 0 && self.waits_in_vain() {
-            self.sleep.pace = Pace::Spare;
-        } else {
-            self.sleep.pace = Pace::Awake;
+        self.sleep.pace = match self.needed_pace() {
+            Pace::Awake if self.sleep.in_use_for == 0 && self.waits_in_vain() => Pace::Spare,
+            pace => pace,
+        };
+        if self.sleep.pace <= Pace::Dozing {
+            self.sleep.is_quiet = self.leader().is_some();
+            self.trust_words();
+            self.measure_lag(self.last_index());
+        }
+        if self.sleep.pace == Pace::Asleep || self.is_idle() && !was_idle {
+            self.free_memory();
         }
     }
 
-    fn fall_asleep(&mut self) {
-        (self.sleep.pace, self.sleep.is_quiet) = (Pace::Asleep, self.leader().is_some());
-        self.trust_words();
-        self.measure_lag(self.last_index());
-        // All of these queues are empty, and may have grown in a burst.
-        (self.waiting, self.confirmed, self.follower_reads) = Default::default();
+    /// Frees the memory that a burst of work has left.
+    fn free_memory(&mut self) {
+        if self.sleep.pace == Pace::Asleep {
+            // A sleeping peer has no request in these queues.
+            (self.waiting, self.confirmed, self.follower_reads) = Default::default();
+        }
         self.persists.shrink();
         self.applies.shrink();
         self.node.raft.raft_log.unstable.entries.shrink_to_fit();
         self.node.raft.maybe_free_inflight_buffers();
-        self.trim_cache(0);
+        // A follower may still wait for the commit of its last entries, and would have to read them from the disk.
+        let handed_out = self.handed_out();
+        self.node.mut_store().evict(0, handed_out);
     }
 
     /// Wakes the peer if the inputs of a round have given it a reason.
     pub(crate) fn wake_if_needed(&mut self) {
-        let wakes = match self.sleep.pace {
-            Pace::Asleep => self.needs_ticks(),
-            Pace::Spare => self.sleep.in_use_for > 0 || self.standing.leader.is_some(),
-            Pace::Awake => false,
-        };
-        if wakes {
-            self.wake();
+        match self.sleep.pace {
+            Pace::Asleep | Pace::Dozing => self.sleep.pace = self.sleep.pace.max(self.needed_pace()),
+            Pace::Spare if self.sleep.in_use_for > 0 || self.standing.leader.is_some() => self.wake(),
+            Pace::Spare | Pace::Awake => {}
         }
     }
 }

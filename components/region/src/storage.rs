@@ -42,6 +42,8 @@ pub(crate) struct LogStore {
     initial: RaftState,
     apply_state: ApplyState,
     last_index: LogIndex,
+    /// All entries from this index on have this term. Raft asks for these terms several times for each write.
+    last_term: Option<(LogIndex, Term)>,
     committed_reads: CommittedReads,
     /// An entry that absorbs a neighbour is held back until the log is let go so far.
     free_to: LogIndex,
@@ -76,6 +78,7 @@ impl LogStore {
             initial: RaftState::new(to_raft_hard_state(hard_state), conf_state(descriptor)),
             apply_state,
             last_index,
+            last_term: None,
             committed_reads: CommittedReads::FindChanges,
             free_to: LogIndex(0),
             held: Cell::new(None),
@@ -156,6 +159,9 @@ impl LogStore {
         let replaced = self.cache.append(entries);
         if let Some(last) = entries.last() {
             self.last_index = LogIndex(last.index);
+            let first = LogIndex(entries[entries.partition_point(|entry| entry.term < last.term)].index);
+            let known = self.last_term.filter(|(since, term)| term.0 == last.term && *since <= first);
+            self.last_term = known.or(Some((first, Term(last.term))));
         }
         replaced
     }
@@ -165,12 +171,15 @@ impl LogStore {
         self.cache.evict(bound, durable);
     }
 
-    /// About how many bytes the entries from `low` to `high` (both included) take.
-    pub(crate) fn bytes_between(&self, low: LogIndex, high: LogIndex) -> Result<u64, EngineError> {
-        if self.cache.first().is_some_and(|first| first <= low) {
-            return Ok(self.cache.from(low).take_while(|entry| entry.index <= high.0).map(entry_bytes).sum());
-        }
-        self.engine.approximate_bytes(self.region, low, high.next())
+    /// Drops the entries up to an index from the cache. They must be durable.
+    pub(crate) fn release(&mut self, index: LogIndex) {
+        self.cache.drop_to(index);
+    }
+
+    /// About how many bytes the whole log takes.
+    pub(crate) fn bytes(&self) -> Result<u64, EngineError> {
+        let cached_from = self.cached_from(self.last_index.next());
+        Ok(self.engine.approximate_bytes(self.region, self.first(), cached_from)? + self.cache.bytes())
     }
 
     /// The first failure of the log engine since the last call.
@@ -308,7 +317,8 @@ impl Storage for LogStore {
         if index > self.last_index {
             return Err(StorageError::Unavailable.into());
         }
-        if let Some(term) = self.cache.term(index) {
+        let last_term = self.last_term.filter(|(since, _)| index >= *since).map(|(_, term)| term);
+        if let Some(term) = last_term.or_else(|| self.cache.term(index)) {
             return Ok(term.0);
         }
         if index == self.apply_state.applied {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use apply::{ApplyError, ApplyRound, ApplyTask, RegionApplier, RoundOutcome};
 use engine::WriterId;
 use region::Input;
-use runtime::system::{Actor, Handler};
+use runtime::system::{Actor, Handler, System};
 use types::{Instant, RegionId, Round};
 
 use crate::error::StoreError;
@@ -27,6 +27,11 @@ pub(crate) struct ApplyMessage {
 
 impl Actor for ApplyActor {
     type Message = ApplyMessage;
+
+    /// Apply does not know when its region falls asleep.
+    fn is_asleep(&self) -> bool {
+        true
+    }
 }
 
 /// What one apply poller needs for its rounds.
@@ -74,7 +79,7 @@ impl ApplyHandler {
         if self.stops_halfway {
             self.unreported = Some(outcome);
         } else {
-            self.report(outcome);
+            runtime::wakes::together(|| self.report(outcome));
         }
         Ok(())
     }
@@ -85,6 +90,9 @@ impl ApplyHandler {
         let metrics = &self.shared.around.metrics;
         metrics.apply_commands.inc_by(commands);
         metrics.apply_duration.observe(clock.now().since(self.started).as_secs_f64());
+        if commands > 0 {
+            self.shared.ticks.note_writes();
+        }
         self.shared.splits.flows.wrote(written);
         self.shared.clean_up.wrote(self.writer, round, clock.now());
         for (responder, result) in answers {
@@ -92,9 +100,9 @@ impl ApplyHandler {
         }
         for apply::Applied { region, generation, apply_state, changes } in applied {
             self.shared.status.applied(region, apply_state.applied, &self.shared.around.logger);
+            let send = if changes.is_empty() { System::send_lazily } else { System::force_send };
             // A region that is gone needs no completion.
-            let input = Input::Applied { generation, apply_state, changes };
-            let _ = self.shared.raft.force_send(region.0, input.into());
+            let _ = send(&self.shared.raft, region.0, Input::Applied { generation, apply_state, changes }.into());
         }
         for truncation in truncations {
             // After `Input::Applied`: until the region knows its new first index, it may still read the old part of its

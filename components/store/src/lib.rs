@@ -35,6 +35,7 @@ mod beats;
 pub mod bootstrap;
 pub mod carrier;
 pub mod config;
+mod deferred;
 pub mod drive;
 pub mod error;
 pub mod handle;

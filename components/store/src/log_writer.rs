@@ -120,7 +120,7 @@ impl RoundWriter {
             return;
         }
         match catch(|| write_synced(shared, round)) {
-            Ok(Ok(written)) => tell(shared, written),
+            Ok(Ok(written)) => runtime::wakes::together(|| tell(shared, written)),
             Ok(Err(error)) => shared.fail(error),
             Err(cause) => shared.fail(StoreError::Panic { region: RegionId(0), cause }),
         }

@@ -14,6 +14,7 @@ use slog::info;
 use types::{Generation, Instant, PlantedBug, RegionDescriptor, RegionId, RequestError};
 
 use crate::apply_poller::ApplyMessage;
+use crate::deferred::Deferred;
 use crate::error::StoreError;
 use crate::hashes::HashOrder;
 use crate::lifecycle::births::{Births, TakeOver};
@@ -70,6 +71,9 @@ pub(crate) struct RaftActor {
     counted: Share,
     /// The kind of tick that the region has ordered and not got yet.
     ordered: Pace,
+    /// Whether the region has ordered a slow tick and not got it yet.
+    awaits_slow_tick: bool,
+    deferred: Deferred,
 }
 
 impl RaftActor {
@@ -80,6 +84,8 @@ impl RaftActor {
             campaigning: None,
             counted: Share::default(),
             ordered: Pace::Asleep,
+            awaits_slow_tick: false,
+            deferred: Deferred::default(),
         }
     }
 
@@ -102,7 +108,11 @@ impl RaftActor {
     /// Orders the region's next tick, if the region wants one (Q1).
     fn order_tick(&mut self, shared: &Shared) {
         let pace = self.machine.pace();
-        if pace > self.ordered {
+        if pace == Pace::Dozing {
+            if !std::mem::replace(&mut self.awaits_slow_tick, true) {
+                shared.ticks.order(self.id, pace);
+            }
+        } else if pace > self.ordered {
             shared.ticks.order(self.id, pace);
             self.ordered = pace;
         }
@@ -122,7 +132,11 @@ impl Actor for RaftActor {
     type Message = RaftMessage;
 
     fn is_asleep(&self) -> bool {
-        self.ordered != Pace::Awake
+        self.ordered != Pace::Awake && !self.awaits_slow_tick
+    }
+
+    fn is_patient(&self) -> bool {
+        self.machine.is_patient()
     }
 }
 
@@ -179,6 +193,10 @@ impl RaftHandler {
                     actor.ordered = Pace::Asleep;
                     self.take(actor, Input::Tick)?;
                 }
+                RaftMessage::Input(Input::SlowTick) => {
+                    actor.awaits_slow_tick = false;
+                    self.take(actor, Input::SlowTick)?;
+                }
                 RaftMessage::Input(input) => self.take(actor, input)?,
                 RaftMessage::Rebuild(responder) => match &mut actor.machine {
                     Machine::Rests(rest) => rest.wait(responder),
@@ -207,6 +225,7 @@ impl RaftHandler {
     fn take(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
         match &mut actor.machine {
             Machine::Runs(region) => {
+                actor.deferred.note(&input);
                 region.step(input, &mut self.effects)?;
                 // At once, because the next input in the mailbox may be a completion that the resting peer waits for.
                 if region.has_ended() {
@@ -228,9 +247,14 @@ impl RaftHandler {
 
     /// Carries out the effects of a region. If its machine has ended, starts what follows.
     fn carry_out_for(&mut self, actor: &mut RaftActor) {
-        self.carry_out(&mut actor.campaigning);
+        self.carry_out(actor);
         if let Some(end) = self.ended.take() {
             self.end(actor, end);
+        }
+        // After `end`: a resting peer waits until apply has all of its entries. A dozing peer is sure of a slow tick.
+        let can_wait = || actor.machine.pace() == Pace::Dozing && actor.machine.is_patient();
+        if let Some(apply) = actor.deferred.take(can_wait) {
+            self.apply(apply);
         }
     }
 
@@ -250,7 +274,7 @@ impl RaftHandler {
             End::Task(task) => rest.hand(task),
             End::Yielded(yielded) => rest.yield_to(yielded),
         }
-        self.carry_out(&mut actor.campaigning);
+        self.carry_out(actor);
     }
 
     /// Sends an input to another region of this store. The sender repeats it at the next tick.
@@ -317,7 +341,7 @@ impl RaftHandler {
         Ok(())
     }
 
-    fn carry_out(&mut self, campaigning: &mut Option<Instant>) {
+    fn carry_out(&mut self, actor: &mut RaftActor) {
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             if let Some(kind) = metrics::ready_kind(&effect) {
@@ -326,7 +350,7 @@ impl RaftHandler {
             match effect {
                 Effect::Persist(persist) => self.persists.push(persist),
                 Effect::Send(message) => self.send(message),
-                Effect::Apply(apply) => self.apply(apply),
+                Effect::Apply(apply) => actor.deferred.add(apply),
                 Effect::Refuse(responder, error) => {
                     metrics::refused(&self.shared.around.metrics, &error);
                     responder.respond(Err(error));
@@ -347,7 +371,7 @@ impl RaftHandler {
                 }
                 Effect::Transferred(responder, result) => responder.respond(result),
                 Effect::Inspected(inspector, status) => inspector.respond(Some(*status)),
-                Effect::RoleChanged(change) => self.role_changed(&change, campaigning),
+                Effect::RoleChanged(change) => self.role_changed(&change, &mut actor.campaigning),
                 Effect::SplitEnded(responder, Ok(regions)) => self.split_ended.push((responder, Ok(regions))),
                 Effect::SplitEnded(responder, Err(error)) => {
                     metrics::refused(&self.shared.around.metrics, &error);
@@ -462,16 +486,20 @@ impl RaftHandler {
                 births: std::mem::take(&mut self.births),
                 split_ended: std::mem::take(&mut self.split_ended),
             };
-            for Written { region, generation, ready } in self.writer.write(round)? {
-                // Every write comes from an actor of this round.
-                let at = places[&(region, generation)];
-                let actor = &mut actors[at];
-                self.current = region;
-                self.take(actor, Input::Persisted { generation, ready })?;
-                self.finish(actor)?;
-                // A resting peer may have started a new `RawNode`, which may already have asked for a write.
-                places.entry(actor.key()).or_insert(at);
-            }
+            let written = self.writer.write(round)?;
+            runtime::wakes::together(|| -> Result<(), StoreError> {
+                for Written { region, generation, ready } in written {
+                    // Every write comes from an actor of this round.
+                    let at = places[&(region, generation)];
+                    let actor = &mut actors[at];
+                    self.current = region;
+                    self.take(actor, Input::Persisted { generation, ready })?;
+                    self.finish(actor)?;
+                    // A resting peer may have started a new `RawNode`, which may already have asked for a write.
+                    places.entry(actor.key()).or_insert(at);
+                }
+                Ok(())
+            })?;
             // The votes and acknowledgements that waited for this write (D1).
             self.shared.around.outbox.flush();
         }

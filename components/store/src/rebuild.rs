@@ -61,6 +61,11 @@ impl Machine {
         }
     }
 
+    /// Whether the peer is in no hurry with apply.
+    pub(crate) fn is_patient(&self) -> bool {
+        matches!(self, Self::Runs(region) if region.is_patient())
+    }
+
     /// What the store adds up over its regions. A peer that rests counts for nothing.
     pub(crate) fn share(&self) -> Share {
         match self {
@@ -242,6 +247,7 @@ impl Rest {
             | Input::ChangeMembers(_)
             | Input::Message(_)
             | Input::Tick
+            | Input::SlowTick
             | Input::Room(_)
             | Input::FreeDisk { .. }
             | Input::Measured { .. }

@@ -3,7 +3,7 @@
 //! A region orders one tick at a time, at the end of a round. So a sleeping region costs nothing here, and ticks never pile
 //! up behind a slow poller, where a burst of them would end in a needless election.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use parking_lot::Mutex;
 use region::{Input, Pace};
@@ -18,6 +18,11 @@ const MOST_SPARE: usize = 1024;
 const MOST_AWAKE: usize = 16 << 10;
 /// So many spare ticks are given even on a store that is always busy.
 const LEAST_SPARE: usize = 64;
+/// Most slow ticks in one tick of a store that writes. With more dozing regions each one dozes longer, and more likely gets its next
+/// write before it has paid for falling asleep.
+const MOST_SLOW_UNDER_LOAD: usize = 128;
+/// The same in a store that does not write.
+const MOST_SLOW: usize = 2048;
 
 /// The regions that wait for a tick.
 #[derive(Default)]
@@ -27,6 +32,12 @@ pub(crate) struct Ticks(Mutex<Orders>);
 struct Orders {
     awake: Vec<RegionId>,
     spare: BTreeSet<RegionId>,
+    /// The regions that wait for a slow tick, each with the value of `now` at its order.
+    dozing: VecDeque<(u64, RegionId)>,
+    /// The store's ticks so far.
+    now: u64,
+    /// Whether clients have written since the last tick.
+    has_writes: bool,
     /// The region that got the last spare tick.
     cursor: RegionId,
 }
@@ -36,6 +47,10 @@ impl Ticks {
     pub(crate) fn order(&self, region: RegionId, pace: Pace) {
         match pace {
             Pace::Asleep => {}
+            Pace::Dozing => {
+                let orders = &mut *self.0.lock();
+                orders.dozing.push_back((orders.now, region));
+            }
             Pace::Spare => self.wake([region]),
             Pace::Awake => self.0.lock().awake.push(region),
         }
@@ -49,6 +64,20 @@ impl Ticks {
     /// The regions that wait for the next tick.
     pub(crate) fn awake(&self) -> Vec<RegionId> {
         self.0.lock().awake.clone()
+    }
+
+    /// The store has applied writes of clients.
+    pub(crate) fn note_writes(&self) {
+        self.0.lock().has_writes = true;
+    }
+
+    /// Counts a tick, and takes the regions that have dozed for `ticks`. Also returns how many regions doze on.
+    fn take_dozing(&self, ticks: u32) -> (Vec<RegionId>, usize) {
+        let orders = &mut *self.0.lock();
+        orders.now += 1;
+        let most = if std::mem::take(&mut orders.has_writes) { MOST_SLOW_UNDER_LOAD } else { MOST_SLOW };
+        let count = orders.dozing.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
+        (orders.dozing.drain(..count).map(|(_, region)| region).collect(), orders.dozing.len())
     }
 
     /// Takes the regions that get this tick, each once, while `queued` regions wait for the pollers. Also returns how many
@@ -82,14 +111,40 @@ pub(crate) fn tick(shared: &Shared) {
         // Heartbeats of a stuck store would keep the other stores from taking over (P8).
         return;
     }
-    let (due, left) = shared.ticks.take(shared.raft.queued());
-    shared.around.metrics.awake_regions.set((due.len() + left) as i64);
+    // The peers of a young store can only wait (P6). They count the missed ticks later.
+    let queued = if shared.beats.neighbours.is_young() { MOST_SPARE } else { shared.raft.queued() };
+    let (due, left) = shared.ticks.take(queued);
+    let (slow, dozing) = shared.ticks.take_dozing(shared.config.region.election_ticks);
+    // A leader that writes may wait for both kinds of tick.
+    let awake = (due.len() + left + slow.len() + dozing).min(shared.raft.len());
+    shared.around.metrics.awake_regions.set(awake as i64);
+    shared.raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
     shared.raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slow_ticks_give_way_to_writes() {
+        let ticks = Ticks::default();
+        (1..=1000).for_each(|region| ticks.order(RegionId(region), Pace::Dozing));
+        ticks.note_writes();
+        assert_eq!(ticks.take_dozing(1), ((1..=128).map(RegionId).collect(), 872));
+        assert_eq!(ticks.take_dozing(1), ((129..=1000).map(RegionId).collect(), 0));
+    }
+
+    #[test]
+    fn a_slow_tick_comes_once_after_its_time() {
+        let ticks = Ticks::default();
+        ticks.order(RegionId(7), Pace::Dozing);
+        assert_eq!(ticks.take_dozing(2), (vec![], 1));
+        ticks.order(RegionId(3), Pace::Dozing);
+        assert_eq!(ticks.take_dozing(2), (vec![RegionId(7)], 1));
+        assert_eq!(ticks.take_dozing(2), (vec![RegionId(3)], 0));
+        assert_eq!(ticks.take(0), (vec![], 0));
+    }
 
     #[test]
     fn regions_in_use_come_first_and_the_others_take_turns() {

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::polling::is_poller;
-use region::{Permit, ReadGrant};
+use region::Permit;
 use types::reserved::is_reserved;
 use types::{ColumnFamily, Instant, KeyRange, RegionId, RequestHeader, Term, successor};
 
+use super::permits;
 use super::query::Query;
 use crate::handle::StoreHandle;
 use crate::served::RequestKind;
@@ -52,11 +53,11 @@ impl StoreHandle {
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use
     /// [`query`](Self::query), which also names all errors.
     pub fn get_leased(&self, family: ColumnFamily, key: &Bytes) -> Option<Option<Bytes>> {
-        let shared = &*self.shared;
+        let shared = &self.shared;
         if !self.may_read_here(1) || is_reserved(family, key) {
             return None;
         }
-        let leased = shared.table.leased_at(key).filter(|leased| self.holds(leased))?;
+        let leased = permits::of_key(shared, key).filter(|leased| self.holds(leased))?;
         let value = shared.engines.state.get(family.into(), key).ok()?;
         // After the read (V1): meanwhile the keys may have gone to another region, or may have been cleared.
         if leased.permit.extent.has_ended() {
@@ -69,10 +70,10 @@ impl StoreHandle {
         Some(value)
     }
 
-    /// Grants a read, if the lease holds now. The data may be read later: they only get newer while the extent lasts.
-    pub(super) fn grant_by_lease(&self, header: &RequestHeader) -> Option<ReadGrant> {
-        let leased = self.shared.table.leased(header.region_id)?;
-        (leased.permit.admits(header) && self.holds(&leased)).then(|| leased.permit.grant())
+    /// The permit for a read, if the lease holds now. The data may be read later: they only get newer while the extent lasts.
+    pub(super) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
+        permits::of_region(&self.shared, header.region_id)
+            .filter(|leased| leased.permit.admits(header) && self.holds(leased))
     }
 
     /// Whether a query is short enough for the calling thread.

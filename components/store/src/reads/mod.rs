@@ -15,13 +15,14 @@
 //! Both kinds of workers have a bounded queue. When it is full, the answer is "busy". Under [`Stepper`](crate::Stepper)
 //! the driver of the store does the workers' jobs, one at a time.
 //!
-//! Reading order: [`query`], `local`, `worker`, `look` with `pairs`, `walk`.
+//! Reading order: [`query`], `local` with `permits`, `worker`, `look` with `pairs`, `walk`.
 
 mod checksum;
 mod error;
 pub(crate) mod local;
 mod look;
 mod pairs;
+mod permits;
 pub mod query;
 mod walk;
 mod worker;
@@ -172,8 +173,10 @@ impl StoreHandle {
         if let Some(error) = self.refusal() {
             return responder.respond(Err(error));
         }
-        let asked = Asked::new(&self.shared, header, deadline, room, replica_read, responder);
-        let Some(grant) = self.grant_by_lease(&header) else { return self.ask_for_grant(asked, query) };
+        let mut asked = Asked::new(&self.shared, header, deadline, room, replica_read, responder);
+        let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(asked, query) };
+        let grant = leased.permit.grant();
+        asked.counters = Some(Arc::clone(&leased.counters));
         self.shared.around.metrics.lease_reads.inc();
         let (detour, began) = (&self.shared.reads.detour, asked.since);
         if self.is_short(&query) && detour.is_over(began) {

@@ -22,6 +22,7 @@ use crate::handle::StoreHandle;
 use crate::metrics;
 use crate::served::RequestKind;
 use crate::shared::Shared;
+use crate::split::flow::Counters;
 
 /// Who asked for a read, and what the metrics count.
 pub(super) struct Asked {
@@ -32,6 +33,8 @@ pub(super) struct Asked {
     /// The kind under which the read is counted, once the read has begun.
     kind: Option<RequestKind>,
     pub(super) since: Instant,
+    /// The region's counters, if they came with a permit.
+    pub(super) counters: Option<Arc<Counters>>,
     /// Whether an extent has ended under it.
     is_repeated: bool,
     responder: AnswerResponder,
@@ -52,7 +55,19 @@ impl Asked {
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
         let room = room.map_or(Room::Own, Room::Shared);
-        Self { header, deadline, room, replica_read, kind: None, since, is_repeated: false, responder, metrics, clock }
+        Self {
+            header,
+            deadline,
+            room,
+            replica_read,
+            kind: None,
+            since,
+            counters: None,
+            is_repeated: false,
+            responder,
+            metrics,
+            clock,
+        }
     }
 
     /// Whether the client waits no more.
@@ -78,8 +93,9 @@ impl Asked {
         self.refuse(error);
     }
 
-    fn answer(self, shared: &Shared, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
-        shared.splits.flows.open(region.id).note_read(self.kind, || seen.range.clone(), seen.keys, seen.bytes);
+    fn answer(mut self, shared: &Shared, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
+        let counters = self.counters.take().unwrap_or_else(|| shared.splits.flows.open(region.id));
+        counters.note_read(self.kind, || seen.range.clone(), seen.keys, seen.bytes);
         self.respond(Ok(ReadAnswer { region, found }));
     }
 

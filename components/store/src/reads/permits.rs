@@ -1,0 +1,80 @@
+//! Each thread remembers the permits that it has used, so a read under a lease takes no lock.
+//!
+//! A permit never changes, it only ends (V2). So no thread has to be told of a change: a thread that finds an ended permit asks
+//! the table of regions again.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use types::RegionId;
+
+use super::local::Leased;
+use crate::shared::Shared;
+
+/// A thread that remembers so many permits of one store forgets them all.
+const MOST_REMEMBERED: usize = 16 << 10;
+
+/// The permits of one store that a thread has used.
+#[derive(Default)]
+struct Remembered {
+    /// Keeps the store's address from being used for another store.
+    store: Weak<Shared>,
+    by_id: BTreeMap<RegionId, Arc<Leased>>,
+    by_start: BTreeMap<Bytes, Arc<Leased>>,
+}
+
+thread_local!(static STORES: RefCell<Vec<Remembered>> = const { RefCell::new(Vec::new()) });
+
+/// The permit of a region, if the permit has not ended.
+pub(super) fn of_region(shared: &Arc<Shared>, id: RegionId) -> Option<Arc<Leased>> {
+    find(shared, |Remembered { by_id, .. }| {
+        if let Some(leased) = by_id.get(&id).filter(|leased| lasts(leased)) {
+            return Some(Arc::clone(leased));
+        }
+        let leased = shared.table.leased(id).filter(lasts)?;
+        by_id.insert(id, Arc::clone(&leased));
+        Some(leased)
+    })
+}
+
+/// The permit for a key, if the permit has not ended.
+pub(super) fn of_key(shared: &Arc<Shared>, key: &[u8]) -> Option<Arc<Leased>> {
+    find(shared, |Remembered { by_start, .. }| {
+        match by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back() {
+            // After a merge, the ended permit would hide the permit of the merged region.
+            Some((start, leased)) if !lasts(leased) => drop(by_start.remove(&start.clone())),
+            Some((_, leased)) if leased.permit.extent.descriptor.range.contains(key) => {
+                return Some(Arc::clone(leased));
+            }
+            _ => {}
+        }
+        let leased = shared.table.leased_at(key).filter(lasts)?;
+        by_start.insert(leased.permit.extent.descriptor.range.start.clone(), Arc::clone(&leased));
+        Some(leased)
+    })
+}
+
+fn lasts(leased: &Arc<Leased>) -> bool {
+    !leased.permit.has_ended()
+}
+
+fn find(shared: &Arc<Shared>, look: impl FnOnce(&mut Remembered) -> Option<Arc<Leased>>) -> Option<Arc<Leased>> {
+    let found = STORES.try_with(|stores| {
+        let mut stores = stores.borrow_mut();
+        let place = stores.iter().position(|known| known.store.as_ptr() == Arc::as_ptr(shared)).unwrap_or_else(|| {
+            stores.retain(|known| known.store.strong_count() > 0);
+            stores.push(Remembered { store: Arc::downgrade(shared), ..Remembered::default() });
+            stores.len() - 1
+        });
+        let known = &mut stores[place];
+        if known.by_id.len() + known.by_start.len() >= MOST_REMEMBERED {
+            (known.by_id, known.by_start) = Default::default();
+        }
+        look(known)
+    });
+    // The destructors of a thread that ends read without a lease.
+    found.ok().flatten()
+}
