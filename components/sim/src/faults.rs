@@ -178,7 +178,11 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Undo {
     Weather,
-    Wire(Place, Place),
+    Wire {
+        from: Place,
+        to: Place,
+        heals: u32,
+    },
     Slow(Place, Place),
     Clog(Place, Place),
     SlowDisk(usize),
@@ -201,6 +205,8 @@ pub(crate) struct Faults {
     /// The usual time between two of them.
     interval: Duration,
     pub(crate) are_over: bool,
+    /// How often all faults were healed.
+    heals: u32,
 }
 
 /// Engine calls in which a process can die.
@@ -224,7 +230,7 @@ const ERROR_POINTS: [FaultPoint; 5] =
 impl Faults {
     pub(crate) fn new(profile: Profile, mut dice: Dice) -> Self {
         let interval = dice.millis(200, 4000);
-        Self { dice, mixture: profile.mixture(), interval, are_over: false }
+        Self { dice, mixture: profile.mixture(), interval, are_over: false, heals: 0 }
     }
 
     /// The next fault, and when the one after it comes.
@@ -447,7 +453,9 @@ impl Simulation {
     pub(crate) fn undo(&mut self, undo: Undo) -> Result<(), Wrong> {
         match undo {
             Undo::Weather => self.network.weather = Weather::default(),
-            Undo::Wire(from, to) => self.network.cut(from, to, false),
+            // That cut has been healed. Its end must not end a later cut of the same wire.
+            Undo::Wire { heals, .. } if heals != self.faults.heals => {}
+            Undo::Wire { from, to, .. } => self.network.cut(from, to, false),
             Undo::Slow(from, to) => self.network.slow(from, to, Duration::ZERO),
             Undo::Clog(from, to) => {
                 for packet in self.network.unclog(from, to) {
@@ -477,6 +485,7 @@ impl Simulation {
     /// Ends every fault that can be ended, and lets every store that can start.
     pub(crate) fn heal(&mut self) {
         self.faults.are_over = true;
+        self.faults.heals += 1;
         self.recorder.tell(0, "heal", String::new());
         for packet in self.network.heal() {
             self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
@@ -503,7 +512,7 @@ impl Simulation {
     pub(crate) fn cut(&mut self, from: usize, to: usize, lasts: Duration) {
         let (from, to) = (Place(from), Place(to));
         self.network.cut(from, to, true);
-        self.plan(lasts, Happening::Undo(Undo::Wire(from, to)));
+        self.plan(lasts, Happening::Undo(Undo::Wire { from, to, heals: self.faults.heals }));
     }
 
     /// A store applies nothing for a while.

@@ -47,7 +47,7 @@ impl Simulation {
         let node = self.dice.place(self.shape.stores);
         self.carry_out(Fault::Rebuild { node, all: true, choice: 0 })?;
         let bound = self.shape.election_timeout() * TAKE_OVER_TIMEOUTS;
-        self.await_others(usize::MAX, bound, "not all peers know a leader after a rebuild", |stores| {
+        self.await_others(None, bound, "not all peers know a leader after a rebuild", |stores| {
             stores.iter().flat_map(|running| running.stepper.handle().regions()).all(|view| view.leader.is_some())
         })
     }
@@ -86,23 +86,23 @@ impl Simulation {
         self.carry_out(fault)?;
         // A write, so that the log has something to hang in.
         self.run(node, true, |running, _| running.stepper.handle().check_consistency(region))?;
-        self.await_others(node, bound, &format!("not all regions have a leader after {fault:?}"), |others| {
+        self.await_others(Some(node), bound, &format!("not all regions have a leader after {fault:?}"), |others| {
             let mut views = others.iter().flat_map(|running| running.stepper.handle().regions());
             views
                 .all(|view| view.role == Role::Leader || others.iter().any(|running| running.leads(view.descriptor.id)))
         })?;
         // The patrol gives one region at a time a tick.
-        self.await_others(node, BOUND, &format!("regions stay awake after {fault:?}"), |others| {
+        self.await_others(Some(node), BOUND, &format!("regions stay awake after {fault:?}"), |others| {
             others.iter().all(|running| running.metrics.awake_regions.get() <= 1)
         })?;
         self.nodes[node].is_away = false;
         Ok(())
     }
 
-    /// Steps until something is true of all stores but one.
+    /// Steps until something is true of all stores, or of all but one.
     fn await_others(
         &mut self,
-        but: usize,
+        but: Option<usize>,
         bound: Duration,
         otherwise: &str,
         is_so: impl Fn(&[&Running]) -> bool,
@@ -113,7 +113,8 @@ impl Simulation {
             while self.now < look {
                 self.step()?;
             }
-            let others = self.nodes.iter().enumerate().filter(|(at, node)| *at != but && node.part == Part::Store);
+            let others =
+                self.nodes.iter().enumerate().filter(|(at, node)| Some(*at) != but && node.part == Part::Store);
             if is_so(&others.filter_map(|(_, node)| node.running()).collect::<Vec<_>>()) {
                 return Ok(());
             }

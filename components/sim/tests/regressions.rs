@@ -74,3 +74,9 @@ fn a_leader_whose_machine_ends_with_a_snapshot_on_order() {
 fn a_coordinator_whose_disk_fails_while_it_loads() {
     passes(Settings::new(3_000_821, Profile::Disk));
 }
+
+/// A fault of the simulator: the planned end of a healed cut reconnected a store that the checker `sleep` had cut off.
+#[test]
+fn a_cut_behind_a_healed_cut_of_the_same_wire() {
+    passes(Settings::new(2_000_022, Profile::Network));
+}
