@@ -9,8 +9,8 @@ use crate::harness::sample::Sample;
 
 const VALUE_BYTES: usize = 256;
 
-/// The first goal that each load is held to.
-const LOADS: [(usize, usize, f64); 4] = [(64, 16, 0.7), (256, 16, 0.7), (256, 1000, 0.5), (1024, 1000, 0.5)];
+/// Writers, regions, and the goal on two cores.
+const LOADS: [(usize, usize, f64); 4] = [(64, 16, 0.8), (256, 16, 0.8), (256, 1000, 0.5), (1024, 1000, 0.5)];
 
 /// Measures both on every load.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -33,7 +33,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         let p99 = Spread::of(figures(ours, |sample| sample.latency_ms(99.0)));
         report.add("", format!("replicated p99 in ms, {on}"), p99, Goal::None);
         let cpu = ratio(ours, raw, Sample::cpu_per_write);
-        report.add("R2", format!("CPU per write, replicated ÷ raw, {on}"), cpu, Goal::AtMost(1.5));
+        report.add("R2", format!("CPU per write, replicated ÷ raw, {on}"), cpu, Goal::AtMost(1.2));
     }
     Ok(())
 }
