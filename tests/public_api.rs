@@ -198,6 +198,7 @@ fn every_crate_behind_the_api_is_exported() {
         "protobuf",
         "raft",
         "rocksdb",
+        "rustc-hash",
         "rustix",
         "serde",
         "slog-async",

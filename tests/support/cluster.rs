@@ -236,10 +236,12 @@ impl Cluster {
         let running: Vec<_> =
             self.stores.iter().filter(|store| store.is_running()).map(|store| store.status_address.clone()).collect();
         let pd = self.pd().await;
-        for route in routes(&pd).await.unwrap() {
-            let path = format!("/region/{}", route.descriptor.id.0);
-            let mut goal = None;
-            until("every store has applied the same", async || {
+        let mut goals = BTreeMap::new();
+        until("every store has applied the same", async || {
+            let mut verdict = Ok(());
+            // Each look asks for the regions again, because a region may have merged since the last look.
+            for route in routes(&pd).await? {
+                let path = format!("/region/{}", route.descriptor.id.0);
                 let mut applied = Vec::new();
                 for address in &running {
                     let status = http::json(address, &path).await?;
@@ -249,12 +251,15 @@ impl Cluster {
                 // goal is the end of the longest log at the first look, unless a new leader has cut that log since.
                 let longest =
                     applied.iter().map(|(_, last)| *last).max().flatten().ok_or("no store tells a last index")?;
-                let goal = *goal.insert(longest.min(goal.unwrap_or(longest)));
-                let same = applied.iter().all(|(applied, _)| *applied >= Some(goal));
-                same.then_some(()).ok_or_else(|| format!("{path}: applied and last indexes are {applied:?}"))
-            })
-            .await;
-        }
+                let goal = goals.entry(route.descriptor.id).or_insert(longest);
+                *goal = longest.min(*goal);
+                if applied.iter().any(|(applied, _)| *applied < Some(*goal)) {
+                    verdict = Err(format!("{path}: applied and last indexes are {applied:?}"));
+                }
+            }
+            verdict
+        })
+        .await;
     }
 
     /// # Panics
