@@ -41,6 +41,12 @@ impl Simulation {
             if self.now >= ask_again {
                 ask_again = self.now + ASK_INTERVAL;
                 for (region, probe, asked) in &mut probes {
+                    // A split or merge that was ordered before the healing may end only now.
+                    if *probe != Probe::Done
+                        && let Some(newer) = self.newer_range(region)
+                    {
+                        (*region, *probe, *asked) = (newer, Probe::Put, 0);
+                    }
                     if let Some(call) = self.probe_call(region, *probe) {
                         *asked = FIRST_PROBE + self.recorder.number_request();
                         self.send_call(CallId(*asked), call);
@@ -59,6 +65,16 @@ impl Simulation {
             self.step()?;
         }
         Ok(())
+    }
+
+    /// The region as a store knows it, if its range has changed since.
+    fn newer_range(&self, region: &RegionDescriptor) -> Option<RegionDescriptor> {
+        let mut views = self
+            .nodes
+            .iter()
+            .filter(|node| node.part == crate::node::Part::Store)
+            .filter_map(|node| node.running()?.stepper.handle().region(region.id));
+        views.find(|view| view.descriptor.epoch.version > region.epoch.version).map(|view| (*view.descriptor).clone())
     }
 
     /// A probe's call to whoever leads the region now.
