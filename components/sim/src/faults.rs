@@ -178,11 +178,7 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Undo {
     Weather,
-    Wire {
-        from: Place,
-        to: Place,
-        heals: u32,
-    },
+    Wire(Place, Place),
     Slow(Place, Place),
     Clog(Place, Place),
     SlowDisk(usize),
@@ -205,8 +201,6 @@ pub(crate) struct Faults {
     /// The usual time between two of them.
     interval: Duration,
     pub(crate) are_over: bool,
-    /// How often all faults were healed.
-    heals: u32,
 }
 
 /// Engine calls in which a process can die.
@@ -230,7 +224,7 @@ const ERROR_POINTS: [FaultPoint; 5] =
 impl Faults {
     pub(crate) fn new(profile: Profile, mut dice: Dice) -> Self {
         let interval = dice.millis(200, 4000);
-        Self { dice, mixture: profile.mixture(), interval, are_over: false, heals: 0 }
+        Self { dice, mixture: profile.mixture(), interval, are_over: false }
     }
 
     /// The next fault, and when the one after it comes.
@@ -329,7 +323,7 @@ impl Simulation {
             Fault::StopInOrder { node } => self.stop(node)?,
             Fault::Weather { weather, lasts } => {
                 self.network.weather = weather;
-                self.plan(lasts, Happening::Undo(Undo::Weather));
+                self.plan_end(lasts, Undo::Weather);
             }
             Fault::Cut { left, right, both, lasts } => {
                 self.cut(left, right, lasts);
@@ -363,12 +357,12 @@ impl Simulation {
             Fault::SlowWire { from, to, by, lasts } => {
                 let (from, to) = (Place(from), Place(to));
                 self.network.slow(from, to, by);
-                self.plan(lasts, Happening::Undo(Undo::Slow(from, to)));
+                self.plan_end(lasts, Undo::Slow(from, to));
             }
             Fault::Clog { from, to, lasts } => {
                 let (from, to) = (Place(from), Place(to));
                 self.network.clog(from, to);
-                self.plan(lasts, Happening::Undo(Undo::Clog(from, to)));
+                self.plan_end(lasts, Undo::Clog(from, to));
             }
             Fault::Kill { node, machine } => self.kill(node, machine),
             Fault::KillMany { nodes, machine } => {
@@ -405,7 +399,7 @@ impl Simulation {
                 self.nodes[node].cell.set_pace(|pace| pace.slowness = slowness);
                 // What rewrites files in the background falls behind.
                 self.nodes[node].disk.set_crowded(true);
-                self.plan(lasts, Happening::Undo(Undo::SlowDisk(node)));
+                self.plan_end(lasts, Undo::SlowDisk(node));
             }
             Fault::DiskError { node, point, nth, full } => {
                 let node = &self.nodes[node];
@@ -417,13 +411,13 @@ impl Simulation {
                 let disk = &self.nodes[node].disk;
                 disk.set_capacity(disk.used_bytes() + disk.reserved() + room);
                 self.nodes[node].cell.expect_faults();
-                self.plan(lasts, Happening::Undo(Undo::FullDisk(node)));
+                self.plan_end(lasts, Undo::FullDisk(node));
             }
             Fault::FlipBit { node } => self.begin_loss(node, Loss::Damaged),
             Fault::Wipe { node } => self.begin_loss(node, Loss::Wiped),
             Fault::Drift { node, speed, lasts } => {
                 self.nodes[node].time.drift(self.now, speed);
-                self.plan(lasts, Happening::Undo(Undo::Clock(node)));
+                self.plan_end(lasts, Undo::Clock(node));
             }
             Fault::Jump { node, by } => self.nodes[node].time.jump(self.now, by),
             Fault::WallJump { by_ms } => {
@@ -450,12 +444,15 @@ impl Simulation {
         Ok(())
     }
 
+    /// Plans the end of a fault that [`heal`](Self::heal) may end sooner.
+    fn plan_end(&mut self, lasts: Duration, undo: Undo) {
+        self.plan(lasts, Happening::End { undo, heals: self.heals });
+    }
+
     pub(crate) fn undo(&mut self, undo: Undo) -> Result<(), Wrong> {
         match undo {
             Undo::Weather => self.network.weather = Weather::default(),
-            // That cut has been healed. Its end must not end a later cut of the same wire.
-            Undo::Wire { heals, .. } if heals != self.faults.heals => {}
-            Undo::Wire { from, to, .. } => self.network.cut(from, to, false),
+            Undo::Wire(from, to) => self.network.cut(from, to, false),
             Undo::Slow(from, to) => self.network.slow(from, to, Duration::ZERO),
             Undo::Clog(from, to) => {
                 for packet in self.network.unclog(from, to) {
@@ -485,7 +482,7 @@ impl Simulation {
     /// Ends every fault that can be ended, and lets every store that can start.
     pub(crate) fn heal(&mut self) {
         self.faults.are_over = true;
-        self.faults.heals += 1;
+        self.heals += 1;
         self.recorder.tell(0, "heal", String::new());
         for packet in self.network.heal() {
             self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
@@ -512,7 +509,7 @@ impl Simulation {
     pub(crate) fn cut(&mut self, from: usize, to: usize, lasts: Duration) {
         let (from, to) = (Place(from), Place(to));
         self.network.cut(from, to, true);
-        self.plan(lasts, Happening::Undo(Undo::Wire { from, to, heals: self.faults.heals }));
+        self.plan_end(lasts, Undo::Wire(from, to));
     }
 
     /// A store applies nothing for a while.

@@ -21,12 +21,14 @@ enum Probe {
     Done,
 }
 
+/// A region, its probe, and the id of the probe's last call.
+type Probed = (RegionDescriptor, Probe, u64);
+
 impl Simulation {
     /// Every region must serve a write and a read, and is left as it was.
     pub(crate) fn serve_again(&mut self) -> Result<(), Wrong> {
-        let regions = self.start_again()?;
-        let mut probes: Vec<(RegionDescriptor, Probe, u64)> =
-            regions.into_iter().map(|region| (region, Probe::Put, 0)).collect();
+        self.start_again()?;
+        let mut probes = self.probes_for_regions(&[])?;
         let mut ask_again = self.now;
         let deadline = self.now + LIVENESS_BOUND;
         while probes.iter().any(|(_, probe, _)| *probe != Probe::Done) {
@@ -40,13 +42,9 @@ impl Simulation {
             }
             if self.now >= ask_again {
                 ask_again = self.now + ASK_INTERVAL;
+                // A split or merge that was ordered before the healing may end only now.
+                probes = self.probes_for_regions(&probes)?;
                 for (region, probe, asked) in &mut probes {
-                    // A split or merge that was ordered before the healing may end only now.
-                    if *probe != Probe::Done
-                        && let Some(newer) = self.newer_range(region)
-                    {
-                        (*region, *probe, *asked) = (newer, Probe::Put, 0);
-                    }
                     if let Some(call) = self.probe_call(region, *probe) {
                         *asked = FIRST_PROBE + self.recorder.number_request();
                         self.send_call(CallId(*asked), call);
@@ -67,14 +65,20 @@ impl Simulation {
         Ok(())
     }
 
-    /// The region as a store knows it, if its range has changed since.
-    fn newer_range(&self, region: &RegionDescriptor) -> Option<RegionDescriptor> {
-        let mut views = self
-            .nodes
-            .iter()
-            .filter(|node| node.part == crate::node::Part::Store)
-            .filter_map(|node| node.running()?.stepper.handle().region(region.id));
-        views.find(|view| view.descriptor.epoch.version > region.epoch.version).map(|view| (*view.descriptor).clone())
+    /// One probe for each region that exists now. An earlier probe continues if its region still has the same range.
+    fn probes_for_regions(&self, earlier: &[Probed]) -> Result<Vec<Probed>, Wrong> {
+        let regions = self.living_regions()?;
+        let has_merged = |region: &RegionDescriptor| {
+            regions
+                .iter()
+                .any(|other| other.epoch.version > region.epoch.version && other.range.overlaps(&region.range))
+        };
+        let probe = |region: &RegionDescriptor| {
+            let same =
+                earlier.iter().find(|(old, ..)| (old.id, old.epoch.version) == (region.id, region.epoch.version));
+            same.cloned().unwrap_or_else(|| (region.clone(), Probe::Put, 0))
+        };
+        Ok(regions.iter().filter(|region| !has_merged(region)).map(probe).collect())
     }
 
     /// A probe's call to whoever leads the region now.

@@ -252,7 +252,7 @@ impl Simulation {
     }
 
     /// The regions of the cluster, each of which must still have a majority.
-    fn living_regions(&self) -> Result<Vec<RegionDescriptor>, Wrong> {
+    pub(crate) fn living_regions(&self) -> Result<Vec<RegionDescriptor>, Wrong> {
         let ledger = self.stores_watch.ledger();
         let regions: Vec<_> = ledger.regions().map(|(_, truth)| (*truth.replay().descriptor).clone()).collect();
         if regions.len() < self.shape.regions {
@@ -266,11 +266,11 @@ impl Simulation {
     }
 
     /// Every store that is not lost must start, and every region keep a majority of its voters.
-    pub(crate) fn start_again(&mut self) -> Result<Vec<RegionDescriptor>, Wrong> {
+    pub(crate) fn start_again(&mut self) -> Result<(), Wrong> {
         let all_joined =
             |simulation: &mut Self| simulation.nodes.iter().all(|node| !node.is_expected() || node.running().is_some());
         self.until(LIVENESS_BOUND, "every store that is not lost has started", all_joined)?;
-        self.living_regions()
+        self.living_regions().map(drop)
     }
 
     /// Clients must be able to write to every region, and to read from it.

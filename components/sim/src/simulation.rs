@@ -107,6 +107,11 @@ pub(crate) enum Happening {
     /// What another fault has led to.
     Inflict(Fault),
     Undo(Undo),
+    /// The end of a fault that began after so many heals.
+    End {
+        undo: Undo,
+        heals: u32,
+    },
     WakeClient(ClientId),
     /// How far are a region and the snapshot that waits for its children?
     LookAtHeld(Box<HeldSnapshot>),
@@ -143,8 +148,10 @@ pub(crate) struct Simulation {
     /// Snapshots that wait for the children of their regions, by the stores that they are for.
     pub(crate) held: BTreeSet<(RegionId, StoreId)>,
     pub(crate) steps: u64,
-    /// Messages that the stores' regions have sent, and ticks that they have got.
+    /// Messages that the stores' regions have sent, and ticks that they have wanted or got.
     pub(crate) stirs: u64,
+    /// How often all faults were healed.
+    pub(crate) heals: u32,
     /// Pairs of nodes that know each other's lives.
     pub(crate) met: BTreeSet<(usize, usize)>,
     pub(crate) stores_watch: Watch,
@@ -237,6 +244,7 @@ impl Simulation {
             held: BTreeSet::new(),
             steps: 0,
             stirs: 0,
+            heals: 0,
             met: BTreeSet::new(),
             stores_watch: Watch::new(checkers()),
             home_watch: Watch::new(checkers()),
@@ -290,7 +298,9 @@ impl Simulation {
             Happening::Move => self.move_on()?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}
-            Happening::Undo(undo) => self.undo(undo)?,
+            // This fault has been healed. Its end must not end a later fault of the same kind.
+            Happening::End { heals, .. } if heals != self.heals => {}
+            Happening::Undo(undo) | Happening::End { undo, .. } => self.undo(undo)?,
             Happening::LookAtHeld(held) => self.look_at_held(*held)?,
             Happening::LookAtFallen(fallen) => self.look_at_fallen(fallen)?,
             Happening::LookAtOvertaken(overtaken) => self.look_at_overtaken(overtaken)?,
@@ -358,9 +368,11 @@ impl Simulation {
                     for (poller, turn) in running.raft.iter().enumerate() {
                         running.stepper.set_raft_busy(poller, turn.free_at > now);
                     }
+                    let had_work = running.stepper.has_raft_work();
                     running.stepper.tick();
+                    let has_woken = !had_work && running.stepper.has_raft_work();
                     running.life.observe(|| Event::Ticked);
-                    awake = running.metrics.awake_regions.get().unsigned_abs();
+                    awake = running.metrics.awake_regions.get().unsigned_abs() + u64::from(has_woken);
                 })?;
                 self.stirs += if at == self.home() { 0 } else { awake };
                 Ok(())

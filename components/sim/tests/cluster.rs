@@ -93,3 +93,24 @@ fn regions_stay_as_they_are_unless_they_are_let_move() {
     let (regions, configurations) = seen(true);
     assert!(regions > 2 && configurations > 1, "{regions} regions, {configurations} configurations");
 }
+
+#[test]
+fn a_cut_lasts_as_long_as_planned_whatever_is_healed_or_disturbed_around_it() {
+    let (writers, seconds) = (Writers::default(), Duration::from_secs);
+    let has_leader = || {
+        let seen = writers.0.borrow();
+        let stores = seen.hosts.values().filter_map(|host| host.store().upgrade());
+        stores.flat_map(|store| store.regions()).any(|view| view.role == Role::Leader)
+    };
+    let played = scenario(&Settings::new(1, Profile::Calm), Vec::new(), Box::new(writers.clone()), |cluster| {
+        let stores = cluster.stores();
+        stores.iter().try_for_each(|store| cluster.cut_off(*store, seconds(5)))?;
+        cluster.heal();
+        stores.iter().try_for_each(|store| cluster.cut_off(*store, seconds(40)))?;
+        cluster.disturb(Profile::Calm, 1)?;
+        cluster.run_for(seconds(35))?;
+        assert!(!has_leader(), "the end of the healed cut has ended the later cut");
+        cluster.run_until("a leader after the end of the cut", seconds(60), has_leader)
+    });
+    played.map_err(|failure| failure.what).unwrap();
+}
