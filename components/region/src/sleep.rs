@@ -185,8 +185,8 @@ impl Region {
             || self.freeze.is_some()
             || self.descriptor.is_joint()
             || self.should_make_way()
-// The news of a member's free space may have got lost.
-|| self.is_room_short() && self.sleep.in_use_for > 0
+            // The news of a member's free space may have got lost.
+            || self.is_room_short() && self.sleep.in_use_for > 0
             || !self.has_words()
             || !self.descriptor.peers.iter().all(needs_none)
     }
@@ -206,8 +206,9 @@ impl Region {
         let log = &self.node.raft.raft_log;
         let lacks_commit = log.committed < log.last_index() && self.sleep.idle_ticks / 2 >= self.config.election_ticks;
         !self.follows_bond()
-// The store wakes and patrols a follower only for a leader that is among the known members.
-|| self.known_leader().is_none() || self.is_contested
+            // The store wakes and patrols a follower only for a leader that is among the known members.
+            || self.known_leader().is_none()
+            || self.is_contested
             || lacks_commit
             || self.sleep.told_full_disk != (self.room != Room::Ample)
     }
@@ -253,7 +254,8 @@ impl Region {
         }
     }
 
-    /// The last part of a tick. A peer's pace gets slower only here, so all other work of a tick has seen the peer's final state.
+    /// Counts time, and chooses the peer's pace anew. The pace gets slower only here. So a tick calls this function last, after
+    /// its other work has seen the peer's final state.
     pub(crate) fn pass_ticks(&mut self, ticks: u32, effects: &mut Vec<Effect>) {
         let (was_idle, sleep) = (self.is_idle(), &mut self.sleep);
         sleep.idle_ticks = sleep.idle_ticks.saturating_add(ticks);

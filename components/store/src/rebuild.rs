@@ -69,7 +69,11 @@ impl Machine {
     /// What the store adds up over its regions. A peer that rests counts for nothing.
     pub(crate) fn share(&self) -> Share {
         match self {
-            Self::Runs(region) => Share { cached_bytes: region.cached_bytes(), condition: region.condition() },
+            Self::Runs(region) => Share {
+                cached_bytes: region.cached_bytes(),
+                is_awake: region.pace() != Pace::Asleep,
+                condition: region.condition(),
+            },
             Self::Rests(_) => Share::default(),
         }
     }

@@ -71,21 +71,20 @@ impl Ticks {
         self.0.lock().has_writes = true;
     }
 
-    /// Counts a tick, and takes the regions that have dozed for `ticks`. Also returns how many regions doze on.
-    fn take_dozing(&self, ticks: u32) -> (Vec<RegionId>, usize) {
+    /// Counts a tick, and takes the regions that have dozed for `ticks`.
+    fn take_dozing(&self, ticks: u32) -> Vec<RegionId> {
         let orders = &mut *self.0.lock();
         orders.now += 1;
         let most = if std::mem::take(&mut orders.has_writes) { MOST_SLOW_UNDER_LOAD } else { MOST_SLOW };
         let count = orders.dozing.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
-        (orders.dozing.drain(..count).map(|(_, region)| region).collect(), orders.dozing.len())
+        orders.dozing.drain(..count).map(|(_, region)| region).collect()
     }
 
-    /// Takes the regions that get this tick, each once, while `queued` regions wait for the pollers. Also returns how many
-    /// regions must wait longer.
-    fn take(&self, queued: usize) -> (Vec<RegionId>, usize) {
+    /// Takes the regions that get this tick, each once. The pollers have `room` for so many spare ticks.
+    fn take(&self, room: usize) -> Vec<RegionId> {
         let mut orders = self.0.lock();
         let mut due = std::mem::take(&mut orders.awake);
-        let room = MOST_SPARE.saturating_sub(queued).min(MOST_AWAKE.saturating_sub(due.len()));
+        let room = room.min(MOST_AWAKE.saturating_sub(due.len()));
         for _ in 0..room.max(LEAST_SPARE) {
             let later = orders.spare.range(RegionId(orders.cursor.0.saturating_add(1))..).next();
             let Some(next) = later.or(orders.spare.first()).copied() else { break };
@@ -93,11 +92,10 @@ impl Ticks {
             orders.cursor = next;
             due.push(next);
         }
-        let left = orders.spare.len();
         drop(orders);
         due.sort_unstable();
         due.dedup();
-        (due, left)
+        due
     }
 }
 
@@ -112,12 +110,9 @@ pub(crate) fn tick(shared: &Shared) {
         return;
     }
     // The peers of a young store can only wait (P6). They count the missed ticks later.
-    let queued = if shared.beats.neighbours.is_young() { MOST_SPARE } else { shared.raft.queued() };
-    let (due, left) = shared.ticks.take(queued);
-    let (slow, dozing) = shared.ticks.take_dozing(shared.config.region.election_ticks);
-    // A leader that writes may wait for both kinds of tick.
-    let awake = (due.len() + left + slow.len() + dozing).min(shared.raft.len());
-    shared.around.metrics.awake_regions.set(awake as i64);
+    let room = if shared.beats.neighbours.is_young() { 0 } else { MOST_SPARE.saturating_sub(shared.raft.queued()) };
+    let due = shared.ticks.take(room);
+    let slow = shared.ticks.take_dozing(shared.config.region.election_ticks);
     shared.raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
     shared.raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
 }
@@ -131,19 +126,19 @@ mod tests {
         let ticks = Ticks::default();
         (1..=1000).for_each(|region| ticks.order(RegionId(region), Pace::Dozing));
         ticks.note_writes();
-        assert_eq!(ticks.take_dozing(1), ((1..=128).map(RegionId).collect(), 872));
-        assert_eq!(ticks.take_dozing(1), ((129..=1000).map(RegionId).collect(), 0));
+        assert_eq!(ticks.take_dozing(1), Vec::from_iter((1..=128).map(RegionId)));
+        assert_eq!(ticks.take_dozing(1), Vec::from_iter((129..=1000).map(RegionId)));
     }
 
     #[test]
     fn a_slow_tick_comes_once_after_its_time() {
         let ticks = Ticks::default();
         ticks.order(RegionId(7), Pace::Dozing);
-        assert_eq!(ticks.take_dozing(2), (vec![], 1));
+        assert_eq!(ticks.take_dozing(2), []);
         ticks.order(RegionId(3), Pace::Dozing);
-        assert_eq!(ticks.take_dozing(2), (vec![RegionId(7)], 1));
-        assert_eq!(ticks.take_dozing(2), (vec![RegionId(3)], 0));
-        assert_eq!(ticks.take(0), (vec![], 0));
+        assert_eq!(ticks.take_dozing(2), [RegionId(7)]);
+        assert_eq!(ticks.take_dozing(2), [RegionId(3)]);
+        assert_eq!(ticks.take(MOST_SPARE), []);
     }
 
     #[test]
@@ -152,10 +147,9 @@ mod tests {
         ticks.wake((1..=33_000).map(RegionId));
         ticks.order(RegionId(30_000), Pace::Awake);
         ticks.order(RegionId(1), Pace::Awake);
-        let (due, left) = ticks.take(0);
+        let due = ticks.take(MOST_SPARE);
         assert_eq!(due, (1..=1024).chain([30_000]).map(RegionId).collect::<Vec<_>>());
-        assert_eq!(left, 33_000 - 1024);
         ticks.order(RegionId(1), Pace::Spare);
-        assert_eq!(ticks.take(5000).0, (1025..=1088).map(RegionId).collect::<Vec<_>>());
+        assert_eq!(ticks.take(0), (1025..=1088).map(RegionId).collect::<Vec<_>>());
     }
 }

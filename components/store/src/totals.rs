@@ -13,6 +13,8 @@ use types::RegionId;
 pub(crate) struct Share {
     /// Bytes of raft entries in memory.
     pub(crate) cached_bytes: u64,
+    /// Whether the region wants ticks of any kind.
+    pub(crate) is_awake: bool,
     /// How the region does.
     pub(crate) condition: Condition,
 }
@@ -28,6 +30,7 @@ impl Totals {
     pub(crate) fn change(&self, region: RegionId, old: Share, new: Share, metrics: &StoreMetrics) {
         let difference = |old: u64, new: u64| new.cast_signed() - old.cast_signed();
         metrics.entry_cache_bytes.add(difference(old.cached_bytes, new.cached_bytes));
+        metrics.awake_regions.add(difference(old.is_awake.into(), new.is_awake.into()));
         let (old, new) = (old.condition, new.condition);
         metrics.lagging_members.add(difference(old.lagging_members.into(), new.lagging_members.into()));
         metrics.missing_entries.add(difference(old.missing_entries, new.missing_entries));
