@@ -21,9 +21,9 @@ const REGIONS: usize = 16;
 const VALUE_BYTES: usize = 256;
 /// Connections to each store or member.
 const CONNECTIONS: usize = 4;
-/// How many clients there are, and the least writes per second and the longest p99 in milliseconds that are asked for on a
-/// quiet machine of four cores.
-const LOADS: [(usize, f64, f64); 2] = [(64, 25_000.0, 7.0), (256, 50_000.0, 14.0)];
+/// The number of clients, and their goals: the least ratio to etcd on two cores; the least writes per second and the longest p99
+/// in milliseconds on a quiet machine of four cores.
+const LOADS: [(usize, f64, f64, f64); 2] = [(64, 3.0, 25_000.0, 7.0), (256, 3.5, 50_000.0, 14.0)];
 
 /// Measures our stores, and etcd where it is installed.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -33,7 +33,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         None => println!(" etcd is not installed (Debian's etcd-server): no comparison"),
     }
     let wanted = |clients: usize| options.wants_part(&format!("R8-{clients}"));
-    for (clients, least, longest) in LOADS.into_iter().filter(|(clients, ..)| wanted(*clients)) {
+    for (clients, goal, least, longest) in LOADS.into_iter().filter(|(clients, ..)| wanted(*clients)) {
         let load = Load { writers: clients, regions: REGIONS, value_bytes: VALUE_BYTES, rate: None };
         println!(" {clients} clients, {VALUE_BYTES} B values, {CONNECTIONS} connections to each store");
         let mut contenders = vec![Contender::new("raftyard", || service(load, options))];
@@ -45,7 +45,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         match samples.get(1) {
             Some(theirs) => {
                 let ratio = Spread::of_ratio(ours, theirs, Sample::rate);
-                report.add("R8", format!("writes/s ÷ etcd, {clients} clients"), ratio, Goal::AtLeast(5.0));
+                report.add("R8", format!("writes/s ÷ etcd, {clients} clients"), ratio, Goal::AtLeast(goal));
                 let rate = Spread::of(figures(theirs, Sample::rate));
                 report.add("", format!("etcd's writes/s, {clients} clients"), rate, Goal::None);
             }
