@@ -160,6 +160,12 @@ impl<A: Actor> Mailbox<A> {
         !matches!(state, State::Closed)
     }
 
+    /// Whether a message waits that was not sent lazily.
+    pub(crate) fn is_urgent(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.is_urgent && !inner.messages.is_empty()
+    }
+
     /// How many messages wait.
     pub(crate) fn len(&self) -> usize {
         self.inner.lock().messages.len()

@@ -7,11 +7,14 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use observe::SystemMetrics;
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use rustc_hash::FxHashMap;
 
 use crate::mailbox::{Mailbox, Notify};
 use crate::wakes;
+
+/// Most passes over the actors of one round. The round's first message waits for all of them.
+const MOST_PASSES: usize = 4;
 
 /// Something that handles messages, one poller at a time.
 pub trait Actor: Send + 'static {
@@ -72,10 +75,16 @@ pub trait Handler<A: Actor> {
     /// A round begins.
     fn begin(&mut self) {}
 
-    /// Handles messages of one actor: at most `messages_per_round`, oldest first. What it leaves in `inbox` stays in front of the actor's queue.
+    /// Handles messages of one actor, oldest first. Messages that stay in `inbox` return to the front of the actor's queue.
     ///
-    /// Messages that the handler sends here wake their pollers [together](wakes::together), just before [`end`](Self::end).
+    /// Messages that the handler sends here wake their pollers [together](wakes::together), at the end of the pass over the actors.
     fn handle(&mut self, actor: &mut A, inbox: &mut Vec<A::Message>);
+
+    /// A pass over the actors has ended. Returns whether the messages that came meanwhile shall join the round, to share an
+    /// expensive [`end`](Self::end). An actor may then be handled again. The round's bounds hold for all passes together.
+    fn wants_more(&mut self) -> bool {
+        false
+    }
 
     /// Ends the round, once for all of its actors, which stand in the order in which they were handled: the place for
     /// IO. May step the actors again; must not change their places. An actor and the one that replaced it under the same
@@ -294,11 +303,8 @@ impl<A: Actor> System<A> {
     /// When `pick` names a place that is not there.
     pub fn poll_picking(&self, handler: &mut impl Handler<A>, mut pick: impl FnMut(usize) -> Option<usize>) -> bool {
         let mut round = Round::new(self);
-        let mut run_queue = self.run_queue.lock();
-        let taken = round.take(&mut run_queue, &mut pick);
-        drop(run_queue);
-        drop(taken);
-        round.drive(handler)
+        round.take(self.run_queue.lock(), &mut pick);
+        round.drive(handler, &mut pick)
     }
 
     /// Does rounds until [`System::stop`], waiting where there is no work. Any number of threads may do so.
@@ -313,14 +319,8 @@ impl<A: Actor> System<A> {
             if run_queue.stopped {
                 return;
             }
-            let taken = round.take(&mut run_queue, &mut |_| Some(0));
-            if !run_queue.waiting.is_empty() {
-                // A batch of messages wakes only one poller, however large the batch is.
-                self.waker.wake_by_ref();
-            }
-            drop(run_queue);
-            drop(taken);
-            round.drive(handler);
+            round.take(run_queue, &mut |_| Some(0));
+            round.drive(handler, &mut |_| Some(0));
         }
     }
 
@@ -378,7 +378,8 @@ impl<A: Actor> System<A> {
 /// panic.
 struct Round<'a, A: Actor> {
     system: &'a System<A>,
-    mailboxes: Vec<Arc<Mailbox<A>>>,
+    /// Each with the number of messages that its actor may still handle.
+    mailboxes: Vec<(Arc<Mailbox<A>>, usize)>,
     actors: Vec<Box<A>>,
 }
 
@@ -387,46 +388,63 @@ impl<'a, A: Actor> Round<'a, A> {
         Self { system, mailboxes: Vec::new(), actors: Vec::new() }
     }
 
-    /// Takes actors off the run queue up to the bound. Returns the mailboxes that were closed while they waited, to be
-    /// dropped when the lock is released.
-    fn take(
-        &mut self,
-        run_queue: &mut RunQueue<A>,
-        pick: &mut impl FnMut(usize) -> Option<usize>,
-    ) -> Vec<Arc<Mailbox<A>>> {
+    /// Takes actors off the run queue up to the bound.
+    fn take(&mut self, mut run_queue: MutexGuard<'_, RunQueue<A>>, pick: &mut impl FnMut(usize) -> Option<usize>) {
         let mut closed = Vec::new();
         while self.actors.len() < self.system.config.actors_per_round && !run_queue.waiting.is_empty() {
             let Some(place) = pick(run_queue.waiting.len()) else { break };
             let mailbox = run_queue.waiting.remove(place).expect("pick names a place that is there");
             match mailbox.take() {
                 Some(actor) => {
-                    self.mailboxes.push(mailbox);
+                    self.mailboxes.push((mailbox, self.system.config.messages_per_round));
                     self.actors.push(actor);
                 }
                 None => closed.push(mailbox),
             }
         }
         self.system.metrics.queued_actors.set(run_queue.waiting.len() as i64);
-        closed
+        if !run_queue.waiting.is_empty() {
+            // A batch of messages wakes only one poller, however large the batch is.
+            self.system.waker.wake_by_ref();
+        }
+        // First the lock: nothing is dropped under it.
+        drop(run_queue);
+        drop(closed);
+    }
+
+    /// Gives the actors their messages. The first `known` actors have had a pass already. False if no actor had work.
+    fn pass(&mut self, handler: &mut impl Handler<A>, inbox: &mut Vec<A::Message>, known: usize) -> bool {
+        let mut has_worked = false;
+        wakes::together(|| {
+            for (place, ((mailbox, budget), actor)) in self.mailboxes.iter_mut().zip(&mut self.actors).enumerate() {
+                if place < known && (*budget == 0 || !mailbox.is_urgent()) {
+                    continue;
+                }
+                mailbox.fill(inbox, *budget);
+                *budget -= inbox.len();
+                handler.handle(actor, inbox);
+                *budget += inbox.len();
+                mailbox.put_back(inbox);
+                has_worked = true;
+            }
+        });
+        has_worked
     }
 
     /// Does the round. False if it has no actors.
-    fn drive(mut self, handler: &mut impl Handler<A>) -> bool {
+    fn drive(mut self, handler: &mut impl Handler<A>, pick: &mut impl FnMut(usize) -> Option<usize>) -> bool {
         if self.actors.is_empty() {
             return false;
         }
-        self.system.metrics.round_actors.observe(self.actors.len() as f64);
         handler.begin();
-        let mut inbox = Vec::new();
-        wakes::together(|| {
-            for (mailbox, actor) in self.mailboxes.iter().zip(&mut self.actors) {
-                mailbox.fill(&mut inbox, self.system.config.messages_per_round);
-                handler.handle(actor, &mut inbox);
-                mailbox.put_back(&mut inbox);
-            }
-        });
+        let (mut inbox, mut known, mut passes) = (Vec::new(), 0, 1);
+        while self.pass(handler, &mut inbox, known) && passes < MOST_PASSES && handler.wants_more() {
+            (known, passes) = (self.actors.len(), passes + 1);
+            self.take(self.system.run_queue.lock(), pick);
+        }
+        self.system.metrics.round_actors.observe(self.actors.len() as f64);
         handler.end(&mut self.actors);
-        for (mailbox, actor) in self.mailboxes.drain(..).zip(self.actors.drain(..)) {
+        for ((mailbox, _), actor) in self.mailboxes.drain(..).zip(self.actors.drain(..)) {
             if mailbox.give_back(actor) == Notify::Yes {
                 self.system.enqueue(mailbox);
             }
@@ -437,7 +455,7 @@ impl<'a, A: Actor> Round<'a, A> {
 
 impl<A: Actor> Drop for Round<'_, A> {
     fn drop(&mut self) {
-        for mailbox in &self.mailboxes {
+        for (mailbox, _) in &self.mailboxes {
             self.system.remove(mailbox);
         }
     }

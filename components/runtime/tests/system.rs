@@ -469,3 +469,51 @@ fn nothing_is_kept_when_actors_come_and_go() {
     assert!(pool.stop());
     assert_eq!(alive.count(), 0);
 }
+
+/// Wants more in every pass, and lets messages arrive meanwhile.
+struct Greedy<F> {
+    journal: Journal,
+    meanwhile: F,
+}
+
+impl<F: FnMut()> Handler<Recorder> for Greedy<F> {
+    fn handle(&mut self, actor: &mut Recorder, inbox: &mut Vec<Message>) {
+        self.journal.handle(actor, inbox);
+    }
+
+    fn wants_more(&mut self) -> bool {
+        (self.meanwhile)();
+        true
+    }
+
+    fn end(&mut self, _: &mut [Box<Recorder>]) {}
+}
+
+fn greedy_round(system: &System<Recorder>, meanwhile: impl FnMut()) -> Vec<(u64, Vec<u32>)> {
+    let mut greedy = Greedy { journal: Journal::default(), meanwhile };
+    greedy.journal.begin();
+    assert!(system.poll_once(&mut greedy));
+    greedy.journal.rounds.remove(0)
+}
+
+#[test]
+fn late_messages_join_a_round_within_its_bounds() {
+    let (system, _alive) = system(&[1, 2, 3, PATIENT]);
+    note(&system, 1, 10);
+    note(&system, PATIENT, 90);
+    let mut late = vec![(1, 11), (1, 12), (2, 20), (3, 30)];
+    let round = greedy_round(&system, || {
+        late.drain(..).for_each(|(id, number)| note(&system, id, number));
+        system.send_lazily(PATIENT, Message::Note(91)).unwrap();
+    });
+    assert_eq!(round, [(1, vec![10]), (PATIENT, vec![90]), (1, vec![11]), (2, vec![20])]);
+    assert_eq!(drain(&system), [vec![(3, vec![30]), (1, vec![12])]]);
+}
+
+#[test]
+fn a_round_ends_although_messages_keep_coming() {
+    let (system, _alive) = system(&[1, 2, 3]);
+    note(&system, 1, 0);
+    let mut ids = [2, 3, 1].into_iter().cycle();
+    assert_eq!(greedy_round(&system, || note(&system, ids.next().unwrap(), 0)).len(), 4);
+}

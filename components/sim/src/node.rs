@@ -232,6 +232,9 @@ impl Node {
         if self.dice.one_in(2) {
             stepper.halve_apply_rounds();
         }
+        if self.dice.one_in(4) {
+            stepper.halve_raft_inboxes();
+        }
         Ok(Running {
             life: life.clone(),
             ident,

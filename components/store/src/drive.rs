@@ -308,6 +308,12 @@ impl Stepper {
         true
     }
 
+    /// Lets a region take only half of its messages at a time. The others come in a later pass or round, as if another thread had
+    /// sent them meanwhile.
+    pub fn halve_raft_inboxes(&mut self) {
+        self.raft.iter_mut().for_each(|poller| poller.halves_inboxes = true);
+    }
+
     /// Makes two steps of each round of apply: the write, and then the answers and reports. Readers see the data between the
     /// two, as they do beside a thread. Has no effect with several apply pollers, whose reports could overtake each other.
     pub fn halve_apply_rounds(&mut self) {

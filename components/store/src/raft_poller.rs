@@ -145,7 +145,9 @@ pub(crate) struct RaftHandler {
     shared: Arc<Shared>,
     writer: LogWriter,
     pub(crate) watched: Watched,
-    /// The writes of the round's regions, at most one for each region until it is written.
+    /// Whether a step takes only half of the region's messages. For a driver without threads, in which no message comes during a round.
+    pub(crate) halves_inboxes: bool,
+    /// The writes of the round's regions, in ready order for each region.
     persists: Vec<Persist>,
     /// Splits of the round. Their children start after the round is written (D7).
     births: Vec<Births>,
@@ -165,7 +167,7 @@ impl RaftHandler {
             watched: shared.beats.watchdog.watch(),
             shared,
             writer,
-            persists: Vec::new(),
+            halves_inboxes: false, persists: Vec::new(),
             births: Vec::new(),
             split_ended: Vec::new(),
             ended: None,
@@ -184,7 +186,8 @@ impl RaftHandler {
         if matches!(&actor.machine, Machine::Runs(region) if region.free_disk() != bytes) {
             self.take(actor, Input::FreeDisk { bytes })?;
         }
-        for message in inbox.drain(..) {
+        let count = if self.halves_inboxes { inbox.len().div_ceil(2) } else { inbox.len() };
+        for message in inbox.drain(..count) {
             match message {
                 RaftMessage::Input(Input::Propose(late)) if late.deadline.is_some_and(|end| end <= self.started) => {
                     late.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
@@ -525,6 +528,17 @@ impl Handler<RaftActor> for RaftHandler {
             Ok(Err(error)) => self.shared.fail(error),
             Err(cause) => self.shared.fail(StoreError::Panic { region: self.current, cause }),
         }
+    }
+
+    /// A message that misses this round waits for the fsync, and may then need another one. A log writer's thread merges rounds by
+    /// itself.
+    fn wants_more(&mut self) -> bool {
+        let syncs = self.shared.is_running() && !self.persists.is_empty() && matches!(self.writer, LogWriter::Inline(_));
+        if syncs {
+            // Before the next pass: the followers can begin meanwhile.
+            self.shared.around.outbox.flush();
+        }
+        syncs
     }
 
     fn end(&mut self, actors: &mut [Box<RaftActor>]) {
