@@ -395,7 +395,7 @@ impl RaftHandler {
                     }
                     responder.respond(result);
                 }
-                Effect::Split(split) => self.births.push(split.into()),
+                Effect::Split(split) => self.births.push(Births::new(split, &self.shared)),
                 Effect::MembersChanged(descriptor) => self.members_changed(descriptor),
                 Effect::BuildSnapshot(order) => self.shared.snapshots.outgoing.order(order),
                 Effect::SendSnapshot(send) => self.shared.snapshots.outgoing.send(&self.shared, send),
@@ -531,14 +531,15 @@ impl Handler<RaftActor> for RaftHandler {
     }
 
     /// A message that misses this round waits for the fsync, and may then need another one. A log writer's thread merges rounds by
-    /// itself.
+    /// itself. The children of a split must not wait.
     fn wants_more(&mut self) -> bool {
-        let syncs = self.shared.is_running() && !self.persists.is_empty() && matches!(self.writer, LogWriter::Inline(_));
-        if syncs {
+        let syncs = !self.persists.is_empty() && matches!(self.writer, LogWriter::Inline(_));
+        let wants_more = syncs && self.births.is_empty() && self.shared.is_running();
+        if wants_more {
             // Before the next pass: the followers can begin meanwhile.
             self.shared.around.outbox.flush();
         }
-        syncs
+        wants_more
     }
 
     fn end(&mut self, actors: &mut [Box<RaftActor>]) {

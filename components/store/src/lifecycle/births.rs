@@ -48,18 +48,19 @@ pub(crate) struct Births {
     parent_peer: PeerId,
     index: LogIndex,
     derived: Arc<RegionDescriptor>,
+    /// Of the parent's claim.
+    revision: u32,
     children: Vec<Child>,
     campaign: bool,
 }
 
-impl From<Split> for Births {
-    fn from(split: Split) -> Self {
-        let Split { region, peer, index, derived, children, campaign } = split;
-        Self { parent: region, parent_peer: peer, index, derived, children, campaign }
-    }
-}
-
 impl Births {
+    pub(crate) fn new(split: Split, shared: &Shared) -> Self {
+        let Split { region, peer, index, derived, children, campaign } = split;
+        let revision = shared.lifecycle.claims.revision(region);
+        Self { parent: region, parent_peer: peer, index, derived, revision, children, campaign }
+    }
+
     fn lifecycle(&self, child: &Child) -> Lifecycle {
         let birth = Birth::Split { parent: self.parent, parent_peer: self.parent_peer, index: self.index };
         Lifecycle { peer: Some(child.peer.id), next_peer: PeerId(child.peer.id.0 + 1), birth }
@@ -93,7 +94,7 @@ impl Births {
         // First, because the lifecycle's thread clears keys by the claims. If the parent kept its old range, a later
         // removal of the parent would delete the children's data, and the range of a child without a place here would
         // never be cleared.
-        shared.lifecycle.claims.shrinks(self.parent, self.derived.range.clone());
+        shared.lifecycle.claims.shrinks(self.parent, self.revision, self.derived.range.clone());
         let mut born = Vec::new();
         for child in &self.children {
             let (region, range) = (child.descriptor.id, child.descriptor.range.clone());

@@ -85,13 +85,15 @@ pub(crate) struct Claim {
     pub(crate) next_peer: PeerId,
     /// The keys that the region owns, or that are reserved for it.
     pub(crate) ranges: Vec<KeyRange>,
+    /// How often the ranges were replaced by anything but a split.
+    revision: u32,
     /// The generation of the newest `RawNode`.
     pub(crate) generation: Generation,
 }
 
 impl Claim {
     pub(crate) fn new(standing: Standing, peer: Option<PeerId>, next_peer: PeerId, range: Option<KeyRange>) -> Self {
-        Self { standing, peer, next_peer, ranges: range.into_iter().collect(), generation: Generation(1) }
+        Self { standing, peer, next_peer, ranges: range.into_iter().collect(), revision: 0, generation: Generation(1) }
     }
 
     /// The claim of a region that never had a peer here.
@@ -139,8 +141,15 @@ impl Inner {
         self.regions.entry(region).or_insert_with(Claim::absent)
     }
 
-    /// Replaces a region's ranges.
+    /// Replaces a region's ranges, as a new revision.
     fn set_ranges(&mut self, region: RegionId, ranges: Vec<KeyRange>) {
+        let claim = self.claim(region);
+        claim.revision = claim.revision.wrapping_add(1);
+        self.index_ranges(region, ranges);
+    }
+
+    /// Replaces a region's ranges in its claim and in the index.
+    fn index_ranges(&mut self, region: RegionId, ranges: Vec<KeyRange>) {
         let Self { regions, starts, .. } = self;
         let claim = regions.entry(region).or_insert_with(Claim::absent);
         for range in &claim.ranges {
@@ -264,11 +273,19 @@ impl Claims {
         inner.set_ranges(region, vec![range]);
     }
 
+    /// The revision of a region's ranges, for [`shrinks`](Self::shrinks).
+    pub(crate) fn revision(&self, region: RegionId) -> u32 {
+        self.inner.lock().regions.get(&region).map_or(0, |claim| claim.revision)
+    }
+
     /// Gives a parent its smaller range after a split, if the parent still has keys. The children own the rest.
-    pub(crate) fn shrinks(&self, parent: RegionId, range: KeyRange) {
+    ///
+    /// The parent learnt of the split at `revision`. While the split's round was written, a merge, a snapshot or a new `RawNode` may
+    /// have given the parent newer ranges. These ranges stay.
+    pub(crate) fn shrinks(&self, parent: RegionId, revision: u32, range: KeyRange) {
         let mut inner = self.inner.lock();
-        if inner.regions.get(&parent).is_some_and(|claim| !claim.ranges.is_empty()) {
-            inner.set_ranges(parent, vec![range]);
+        if inner.regions.get(&parent).is_some_and(|claim| claim.revision == revision && !claim.ranges.is_empty()) {
+            inner.index_ranges(parent, vec![range]);
         }
     }
 

@@ -86,15 +86,42 @@ fn a_split_makes_its_child_once_and_says_so_again() {
 fn a_message_waits_for_the_range() {
     let claims = claims();
     assert!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]).is_some(), "the parent has not split yet");
-    claims.shrinks(PARENT, range("m", ""));
+    claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
     assert!(claims.invite(CHILD, PeerId(21), &range("a", "m"), &[]).is_some(), "one incarnation at a time");
 }
 
 #[test]
+fn a_split_that_is_written_late_leaves_a_newer_range_alone() {
+    let ended = EndedRegion { region: RegionId(3), last: LogIndex(9), last_term: types::Term(6), version: 4 };
+    let changes: [&dyn Fn(&Claims); 3] = [
+        &|claims| claims.absorbs(PARENT, range("m", ""), ended),
+        &|claims| assert!(claims.reserve(PARENT, PeerId(10), Generation(1), &[range("m", "")], &[])),
+        &|claims| claims.lives(PARENT, PeerId(10), range("m", "")),
+    ];
+    for change in changes {
+        let claims = claims();
+        claims.lives(PARENT, PeerId(10), range("", "t"));
+        let revision = claims.revision(PARENT);
+        change(&claims);
+        claims.shrinks(PARENT, revision, range("m", "t"));
+        assert_eq!(claims.ranges(PARENT), [range("m", "")]);
+    }
+}
+
+#[test]
+fn two_splits_of_one_round_both_shrink_the_parent() {
+    let claims = claims();
+    let revision = claims.revision(PARENT);
+    claims.shrinks(PARENT, revision, range("m", ""));
+    claims.shrinks(PARENT, revision, range("t", ""));
+    assert_eq!(claims.ranges(PARENT), [range("t", "")]);
+}
+
+#[test]
 fn a_split_takes_over_what_a_message_made() {
     let claims = claims();
-    claims.shrinks(PARENT, range("m", ""));
+    claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
     assert!(!is_claimed(&claims, 19) && !is_claimed(&claims, 21));
     assert!(is_claimed(&claims, 20));
@@ -107,7 +134,7 @@ fn a_split_takes_over_what_a_message_made() {
 #[test]
 fn who_is_gone_does_not_come_back() {
     let claims = claims();
-    claims.shrinks(PARENT, range("m", ""));
+    claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
     assert!(claims.leaves(CHILD) && !claims.leaves(CHILD));
     assert!(!is_claimed(&claims, 20), "not while it goes");
@@ -121,7 +148,7 @@ fn who_is_gone_does_not_come_back() {
 #[test]
 fn a_snapshot_keeps_its_ranges_to_itself() {
     let claims = claims();
-    claims.shrinks(PARENT, range("m", ""));
+    claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
     let generation = claims.next_generation(CHILD);
     let reserve = |generation, ranges: &[KeyRange]| claims.reserve(CHILD, PeerId(20), generation, ranges, &[]);
@@ -201,7 +228,7 @@ fn whose_keys_they_are_is_found_as_by_looking_at_everyone() {
             let child = RegionDescriptor { id: RegionId(id), range: range.clone(), epoch, peers };
             claims.claim(Birth { child: &child, peer, parent, parent_peer: PeerId(10), index: LogIndex(9) });
             (0..8).for_each(|_| look(&claims));
-            claims.shrinks(parent, KeyRange { start: key(middle), end: key(end) });
+            claims.shrinks(parent, claims.revision(parent), KeyRange { start: key(middle), end: key(end) });
             (0..8).for_each(|_| look(&claims));
             claims.lives(child.id, peer.id, range);
             (0..8).for_each(|_| look(&claims));
