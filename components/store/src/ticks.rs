@@ -149,6 +149,7 @@ mod tests {
         ticks.order(RegionId(1), Pace::Awake);
         let due = ticks.take(MOST_SPARE);
         assert_eq!(due, (1..=1024).chain([30_000]).map(RegionId).collect::<Vec<_>>());
+        assert_eq!(ticks.0.lock().spare.len(), 33_000 - 1024);
         ticks.order(RegionId(1), Pace::Spare);
         assert_eq!(ticks.take(0), (1025..=1088).map(RegionId).collect::<Vec<_>>());
     }
