@@ -355,7 +355,7 @@ pub enum Effect {
     Transferred(TransferResponder, Result<(), RequestError>),
     /// Report the region's status.
     Inspected(Inspector, Box<RegionStatus>),
-    /// The role, leader or term changed.
+    /// The role, leader or term changed, or the leader has become a known member.
     RoleChanged(RoleChange),
     /// The region was split.
     Split(Split),

@@ -243,6 +243,7 @@ impl Region {
                 format!("entry {index} made {state:?} of raft's configuration, but {expected:?} of the region's");
             return Err(RegionError::Raft { region: self.descriptor.id.0, cause });
         }
+        let knew_leader = self.known_leader().is_some();
         let before = std::mem::replace(&mut self.descriptor, descriptor);
         let gone: Vec<Peer> =
             before.peers.iter().filter(|peer| self.descriptor.peer(peer.id).is_none()).copied().collect();
@@ -257,6 +258,10 @@ impl Region {
             }
         }
         effects.push(Effect::MembersChanged(Arc::clone(&self.descriptor)));
+        if !knew_leader && self.known_leader().is_some() {
+            // The peer has followed this leader before it knew the leader as a member. No change of role may come for days.
+            self.tell_standing(effects);
+        }
         self.settle_in_flight(index);
         let next = self.last_index().next();
         if let Some(leader) = self.leader_mut() {

@@ -167,12 +167,13 @@ impl Region {
         }
         self.log_standing(before, now);
         self.settle_transfer(effects);
-        effects.push(Effect::RoleChanged(RoleChange {
-            region: self.descriptor.id,
-            role: now.role,
-            term: now.term,
-            leader: self.known_leader(),
-        }));
+        self.tell_standing(effects);
+    }
+
+    /// Tells the driver the peer's role, term and leader.
+    pub(crate) fn tell_standing(&self, effects: &mut Vec<Effect>) {
+        let (region, Standing { role, term, .. }) = (self.descriptor.id, self.standing);
+        effects.push(Effect::RoleChanged(RoleChange { region, role, term, leader: self.known_leader() }));
     }
 
     /// The leader of the current term, where it is known for sure.

@@ -28,6 +28,12 @@ impl Simulation {
         if !self.is_at_rest()? {
             return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
         }
+        // A store routes its clients, and asks for its followers (Q4), by the leader that its table shows.
+        let stores = self.nodes.iter().filter(|node| node.part == Part::Store).filter_map(|node| node.running());
+        let mut views = stores.flat_map(|running| running.stepper.handle().regions());
+        if let Some(view) = views.find(|view| view.leader.is_none()) {
+            return Err(format!("sleep: peer {} sleeps, and its store shows no leader", view.peer.id));
+        }
 
         if self.shape.replicas >= 3 && self.what_is_open()?.is_none() {
             self.lose_a_store()?;

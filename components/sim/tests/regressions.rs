@@ -80,3 +80,10 @@ fn a_coordinator_whose_disk_fails_while_it_loads() {
 fn a_cut_behind_a_healed_cut_of_the_same_wire() {
     passes(Settings::new(2_000_022, Profile::Network));
 }
+
+/// A follower met its leader before it knew the leader as a member. The follower fell asleep, and its store showed no leader.
+/// `region/tests/transcripts/leader_known_late.txt`.
+#[test]
+fn a_follower_that_learns_late_of_its_leaders_membership() {
+    passes(Settings::new(5_100_181, Profile::Calm));
+}
