@@ -97,9 +97,8 @@ impl Simulation {
             views
                 .all(|view| view.role == Role::Leader || others.iter().any(|running| running.leads(view.descriptor.id)))
         })?;
-        // The patrol gives one region at a time a tick.
         self.await_others(Some(node), BOUND, &format!("regions stay awake after {fault:?}"), |others| {
-            others.iter().all(|running| running.metrics.awake_regions.get() <= 1)
+            others.iter().all(|running| running.metrics.awake_regions.get() == 0)
         })?;
         self.nodes[node].is_away = false;
         Ok(())
