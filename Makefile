@@ -9,14 +9,23 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # Extra flags for every cargo call, for example CARGO_FLAGS=--locked.
 CARGO_FLAGS ?=
+# The program's allocator: jemalloc or system. jemalloc cannot be compiled in a directory with a space in its path.
+ALLOCATOR ?= $(if $(word 2,$(abspath $(or $(CARGO_TARGET_DIR),target))),system,jemalloc)
+ifeq ($(ALLOCATOR),jemalloc)
+FEATURES := --features jemalloc
+else ifeq ($(ALLOCATOR),system)
+FEATURES :=
+else
+$(error ALLOCATOR=$(ALLOCATOR) is unknown: choose jemalloc or system)
+endif
 # Set by the targets for production alone.
 RELEASE :=
 
 .PHONY: help run dashboards test chaos upgrade power-cuts sim sim-soak verify fix bench protocol release deb clean setup
 
 # Builds the program and prints its path. It needs neither the simulator nor what embedded stores have between processes.
-BUILD = cargo build $(CARGO_FLAGS) $(RELEASE) --bin raftyard --no-default-features --features cli --message-format json-render-diagnostics \
-  | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
+BUILD = cargo build $(CARGO_FLAGS) $(RELEASE) --bin raftyard --no-default-features --features cli $(FEATURES) \
+  --message-format json-render-diagnostics | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
 
 help: ## show this list
 	@echo 'usage: make TARGET [ARGS="…"]'
@@ -35,15 +44,15 @@ dashboards: setup ## start a playground under load and a Prometheus that watches
 	@$(BUILD_SHOWN); exec etc/prometheus/playground.sh "$$program" playground $(ARGS)
 
 test: setup ## run every test; ARGS goes to cargo test
-	cargo test $(CARGO_FLAGS) --workspace $(ARGS)
+	cargo test $(CARGO_FLAGS) $(FEATURES) --workspace $(ARGS)
 
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10; CHAOS_SEED and CHAOS_NETWORK choose what exactly
 	CHAOS_MINUTES=$(if $(CHAOS_NETWORK),$(MINUTES),$$(( $(MINUTES) - $(MINUTES) / 3 ))) \
-	  cargo test $(CARGO_FLAGS) -p raftyard --test chaos -- --nocapture --test-threads 1 $(ARGS)
+	  cargo test $(CARGO_FLAGS) $(FEATURES) -p raftyard --test chaos -- --nocapture --test-threads 1 $(ARGS)
 	@# Stores come and go for the rest of the time; a network is a wish for the test above.
 	$(if $(CHAOS_NETWORK),,CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) \
-	  cargo test $(CARGO_FLAGS) -p raftyard --test moves -- --nocapture --test-threads 1 $(ARGS))
+	  cargo test $(CARGO_FLAGS) $(FEATURES) -p raftyard --test moves -- --nocapture --test-threads 1 $(ARGS))
 
 upgrade: FROM ?= c60df34
 upgrade: setup ## upgrade a cluster of the released version FROM=c60df34 process by process, under load; builds that version first
@@ -51,14 +60,14 @@ upgrade: setup ## upgrade a cluster of the released version FROM=c60df34 process
 	test -d target/released/$(FROM) || git worktree add --detach target/released/$(FROM) $(FROM)
 	cd target/released/$(FROM) && cargo build --locked --bin raftyard
 	RAFTYARD_RELEASED=$(CURDIR)/target/released/$(FROM)/target/debug/raftyard \
-	  cargo test $(CARGO_FLAGS) -p raftyard --test moves -- --nocapture a_released_version $(ARGS)
+	  cargo test $(CARGO_FLAGS) $(FEATURES) -p raftyard --test moves -- --nocapture a_released_version $(ARGS)
 
 power-cuts: CUTS ?= 100
 power-cuts: setup ## cut the power of a cluster's disk CUTS=100 times, and see that all stores start with all data; as root
 	@[ "$$(id -u)" = 0 ] || { echo 'make power-cuts mounts file systems: run it as root'; exit 1; }
 	@command -v mkfs.xfs >/dev/null || apt-get -o DPkg::Lock::Timeout=120 -qq install -y --no-install-recommends xfsprogs
 	@# In a mount namespace of its own: however the test ends, the kernel takes the mounts and their devices back.
-	unshare --mount env POWER_CUTS=$(CUTS) cargo test $(CARGO_FLAGS) -p raftyard --test power_cuts -- --nocapture $(ARGS)
+	unshare --mount env POWER_CUTS=$(CUTS) cargo test $(CARGO_FLAGS) $(FEATURES) -p raftyard --test power_cuts -- --nocapture $(ARGS)
 
 protocol: setup ## generate the code of proto/*.proto anew, after a change there
 	UPDATE_PROTOCOL=1 cargo test $(CARGO_FLAGS) -p raftyard-proto-generator
@@ -76,10 +85,10 @@ sim-soak: setup ## run simulated clusters under every profile for MINUTES=10, JO
 
 verify: setup ## check formatting, lints, documentation, layers and dependencies; changes nothing
 	cargo fmt --all --check
-	cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
+	cargo clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc $(CARGO_FLAGS) --workspace --no-deps --document-private-items
 	@# The whole workspace, so that `make test` builds nothing again.
-	cargo test $(CARGO_FLAGS) --workspace --test layers
+	cargo test $(CARGO_FLAGS) $(FEATURES) --workspace --test layers
 	@if ! command -v cargo-deny >/dev/null; then \
 	  echo 'skipped: cargo-deny is not installed (cargo install --locked cargo-deny)'; \
 	else \
@@ -89,12 +98,12 @@ verify: setup ## check formatting, lints, documentation, layers and dependencies
 	fi
 
 fix: setup ## format, and mend what clippy can mend
-	cargo clippy $(CARGO_FLAGS) --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 bench: setup ## measure; ARGS goes to the benches
 	@if ! compgen -G 'benches/*.rs' >/dev/null; then echo 'there is no bench in benches/ yet'; exit 1; fi
-	cargo bench $(CARGO_FLAGS) --profile dev --bench '*' -- $(ARGS)
+	cargo bench $(CARGO_FLAGS) $(FEATURES) --profile dev --bench '*' -- $(ARGS)
 
 release deb: RELEASE := --release
 release: setup ## build the program for production, as target/release/raftyard; compiles RocksDB once more

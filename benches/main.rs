@@ -12,6 +12,9 @@
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 
+#[cfg(feature = "jemalloc")]
+#[path = "../src/allocator.rs"]
+mod allocator;
 mod harness;
 mod sides;
 mod targets;

@@ -19,7 +19,7 @@ impl Machine {
     /// Looks at this machine, and at the file system of `directory`.
     pub fn look(directory: &Path) -> Self {
         Self {
-            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            cores: cores(),
             processor: field("/proc/cpuinfo", "model name"),
             kernel: read("/proc/sys/kernel/osrelease"),
             memory_mib: field("/proc/meminfo", "MemTotal").trim_end_matches(" kB").parse().unwrap_or(0) / 1024,
@@ -32,8 +32,14 @@ impl Machine {
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} cores ({}), {} MiB, Linux {}", self.cores, self.processor, self.memory_mib, self.kernel)?;
-        write!(f, "load before the start {}, data on {}", self.load, self.disk)
+        let allocator = if cfg!(feature = "jemalloc") { "jemalloc" } else { "system" };
+        write!(f, "load before the start {}, allocator {allocator}, data on {}", self.load, self.disk)
     }
+}
+
+/// The cores that this process may use.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 fn read(path: &str) -> String {

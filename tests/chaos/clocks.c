@@ -5,7 +5,9 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 static int (*real)(clockid_t, struct timespec *);
 static const volatile int8_t *seconds;
@@ -17,8 +19,8 @@ __attribute__((constructor)) static void begin(void) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    /* The constructor of another library may come first. */
-    if (!real) begin();
+    /* The allocator reads the clock while it starts, before the constructor. `dlsym` might call the allocator again. */
+    if (!seconds) return syscall(SYS_clock_gettime, clock, time);
     int status = real(clock, time);
     if (clock == CLOCK_REALTIME) time->tv_sec += seconds[0];
     if (clock == CLOCK_BOOTTIME) time->tv_sec += seconds[1];
