@@ -10,6 +10,7 @@ use std::path::Path;
 use super::turns::{directory, figures};
 use crate::harness::clients;
 use crate::harness::load::Load;
+use crate::harness::machine::cores;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
@@ -24,6 +25,8 @@ const CONNECTIONS: usize = 4;
 /// The number of clients, and their goals: the least ratio to etcd on two cores; the least writes per second and the longest p99
 /// in milliseconds on a quiet machine of four cores.
 const LOADS: [(usize, f64, f64, f64); 2] = [(64, 3.0, 25_000.0, 7.0), (256, 3.5, 50_000.0, 14.0)];
+/// The least ratio to etcd on more than two cores.
+const GOAL_WITH_CORES: f64 = 5.0;
 
 /// Measures our stores, and etcd where it is installed.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -44,6 +47,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         let ours = &samples[0];
         match samples.get(1) {
             Some(theirs) => {
+                let goal = if cores() > 2 { GOAL_WITH_CORES } else { goal };
                 let ratio = Spread::of_ratio(ours, theirs, Sample::rate);
                 report.add("R8", format!("writes/s ÷ etcd, {clients} clients"), ratio, Goal::AtLeast(goal));
                 let rate = Spread::of(figures(theirs, Sample::rate));
