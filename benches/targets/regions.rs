@@ -1,17 +1,17 @@
 //! R4 and R6: what more active regions cost.
 
-use super::turns::{figures, replicated};
+use super::turns::{figures, raw, replicated};
 use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
-use crate::harness::rounds::{Spread, take_turns};
+use crate::harness::rounds::{Contender, Spread, take_turns};
 use crate::harness::sample::Sample;
 
 const VALUE_BYTES: usize = 256;
 
 /// R4: fsyncs of a store with 64 writers, and how they grow with regions.
 pub fn fsyncs(options: &Options, report: &mut Report) -> Result<(), String> {
-    let samples = on_regions(options, 64, &[1, 16, 1000])?;
+    let samples = take_turns(options, &mut [1, 16, 1000].map(|regions| on_regions(options, 64, regions)))?;
     let syncs = |samples: &[Sample]| Spread::of(figures(samples, Sample::syncs_per_thousand));
     let what = "fsyncs per 1,000 writes and store, 64 writers";
     report.add("R4", format!("{what}, 16 regions"), syncs(&samples[1]), Goal::AtMost(50.0));
@@ -28,12 +28,15 @@ pub fn throughput(options: &Options, report: &mut Report) -> Result<(), String> 
     if options.large {
         goals.push((10_000, 0.5));
     }
-    let regions: Vec<usize> = goals.iter().map(|(regions, _)| *regions).collect();
-    let samples = on_regions(options, 256, &regions)?;
-    for ((regions, goal), samples_of) in goals.iter().zip(&samples).skip(1) {
-        let ratio = Spread::of_ratio(samples_of, &samples[0], Sample::rate);
+    let ours = goals.iter().map(|(regions, _)| on_regions(options, 256, *regions));
+    let raws = goals[1..].iter().map(|(regions, _)| raw(load(256, *regions), options));
+    let samples = take_turns(options, &mut ours.chain(raws).collect::<Vec<_>>())?;
+    let (ours, raws) = samples.split_at(goals.len());
+    let by_one_region = |samples| Spread::of_ratio(samples, &ours[0], Sample::rate);
+    for (((regions, goal), ours), raw) in goals.iter().zip(ours).skip(1).zip(raws) {
         let what = format!("writes/s with {regions} regions ÷ 1 region, 256 writers");
-        report.add("R6", what, ratio, Goal::AtLeast(*goal));
+        report.add("R6", what, by_one_region(ours), Goal::AtLeast(*goal));
+        report.add("", "the same if raft cost nothing: raw ÷ our 1 region", by_one_region(raw), Goal::None);
     }
     if !options.large {
         report.skipped("R6", "writes/s with 10,000 regions ÷ 1 region", "takes minutes; ask with --large");
@@ -41,11 +44,10 @@ pub fn throughput(options: &Options, report: &mut Report) -> Result<(), String> 
     Ok(())
 }
 
-fn on_regions(options: &Options, writers: usize, regions: &[usize]) -> Result<Vec<Vec<Sample>>, String> {
-    let contender = |regions: &usize| {
-        let load = Load { writers, regions: *regions, value_bytes: VALUE_BYTES, rate: None };
-        replicated(format!("{regions} regions"), load, options)
-    };
-    let mut contenders: Vec<_> = regions.iter().map(contender).collect();
-    take_turns(options, &mut contenders)
+fn load(writers: usize, regions: usize) -> Load {
+    Load { writers, regions, value_bytes: VALUE_BYTES, rate: None }
+}
+
+fn on_regions(options: &Options, writers: usize, regions: usize) -> Contender<'_> {
+    replicated(format!("{regions} regions"), load(writers, regions), options)
 }
