@@ -22,8 +22,10 @@ use crate::harness::wait;
 
 /// How long a probe waits before it looks for a leader again.
 const LOOK: Duration = Duration::from_micros(300);
+/// The time between two looks at the stores' metrics.
+const METRICS_LOOK: Duration = Duration::from_millis(200);
 /// Longest that anything here may take; only a hang meets it.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(180);
 
 type Handles = Arc<RwLock<Vec<Option<StoreHandle>>>>;
 
@@ -94,6 +96,19 @@ impl Probed {
             }
             let led = handles.iter().flatten().flat_map(StoreHandle::regions).filter(|view| view.role == Role::Leader);
             led.map(|view| view.descriptor.id).collect::<std::collections::BTreeSet<RegionId>>().len() >= regions
+        })
+    }
+
+    /// Waits until all regions sleep.
+    ///
+    /// # Errors
+    /// When that does not come about.
+    pub fn wait_for_sleep(&self) -> Result<(), String> {
+        let says_none = |line: &str| line.starts_with("raftyard_awake_regions") && line.ends_with(" 0");
+        let sleeps = |store: &Store| store.metrics().gather_text().lines().any(says_none);
+        wait::until("the sleep of all regions", LIMIT, || {
+            wait::pause(METRICS_LOOK);
+            self.stores.iter().flatten().all(sleeps)
         })
     }
 
@@ -191,7 +206,9 @@ impl Probe {
         if !self.thread.join() {
             return Err("a probe panicked".to_owned());
         }
-        let answered = self.answered.lock();
+        let mut answered = self.answered.lock();
+        // A gap that has not ended counts too.
+        answered.push(Instant::now());
         let gaps = answered.windows(2).filter(|pair| pair[1] > since).map(|pair| pair[1] - pair[0]);
         Ok(gaps.max().unwrap_or(LIMIT))
     }
@@ -213,9 +230,21 @@ fn leader(handles: &Handles, key: &[u8]) -> Option<(usize, StoreHandle, RegionVi
     led.max_by_key(|(.., view)| view.term)
 }
 
+/// A client without a leader tries another member. So the region counts as in use there.
+fn ask_a_follower(handles: &Handles, key: &[u8]) {
+    if let Some(handle) = handles.read().iter().flatten().next()
+        && let Some(view) = handle.region_at(key)
+    {
+        handle.miss_leader(view.descriptor.id);
+    }
+}
+
 /// Writes a key once; whether it was acknowledged.
 fn write(handles: &Handles, key: &Bytes) -> bool {
-    let Some((_, handle, view)) = leader(handles, key) else { return false };
+    let Some((_, handle, view)) = leader(handles, key) else {
+        ask_a_follower(handles, key);
+        return false;
+    };
     let header =
         RequestHeader { region_id: view.descriptor.id, epoch: view.descriptor.epoch, ..RequestHeader::default() };
     let put = apply::build::put(ColumnFamily::Default, key.clone(), Bytes::from_static(&[7; 64]));

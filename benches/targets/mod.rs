@@ -9,6 +9,7 @@ mod reads;
 mod regions;
 mod restart;
 mod snapshots;
+mod storm;
 mod turns;
 mod unavailability;
 mod writes;
@@ -47,5 +48,6 @@ pub const ALL: &[Target] = &[
     Target { id: "R10", what: "linearizable reads against raw; reads over the protocol", measure: reads::measure },
     Target { id: "R11", what: "how long a region's writes go unanswered", measure: unavailability::measure },
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
+    Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
 ];
