@@ -6,7 +6,7 @@ use std::time::Duration;
 use region::Role;
 
 use crate::faults::Fault;
-use crate::node::{Part, Running};
+use crate::node::{Node, Part, Running};
 use crate::profile::Profile;
 use crate::simulation::{Simulation, Wrong};
 
@@ -64,7 +64,10 @@ impl Simulation {
         while self.now < since + lasts {
             self.step()?;
             // A store that stands still, or hangs in its disk, is not asleep.
-            if self.stirs != stirs || self.nodes.iter().any(|node| node.is_paused(self.now)) {
+            let hangs = |node: &Node| {
+                node.is_paused(self.now) || node.running().is_some_and(|running| running.writer.is_planned)
+            };
+            if self.stirs != stirs || self.nodes.iter().any(hangs) {
                 (since, stirs) = (self.now, self.stirs);
             }
             if since > deadline {

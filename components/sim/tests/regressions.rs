@@ -87,3 +87,10 @@ fn a_cut_behind_a_healed_cut_of_the_same_wire() {
 fn a_follower_that_learns_late_of_its_leaders_membership() {
     passes(Settings::new(5_100_181, Profile::Calm));
 }
+
+/// A fault of the simulator: a log writer's thread still hung in a stall from before the heal, and the checker `sleep` took a
+/// second store away.
+#[test]
+fn a_log_writer_that_hangs_beyond_the_heal() {
+    passes(Settings::new(8_300_007, Profile::Disk));
+}
