@@ -12,9 +12,6 @@
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 
-#[cfg(feature = "jemalloc")]
-#[path = "../src/allocator.rs"]
-mod allocator;
 mod harness;
 mod sides;
 mod targets;
@@ -24,6 +21,8 @@ use std::process::ExitCode;
 use harness::machine::Machine;
 use harness::options::Options;
 use harness::report::Report;
+// Links the allocator of the program.
+use server as _;
 
 fn main() -> ExitCode {
     let options = match Options::from_process() {

@@ -1,7 +1,5 @@
 //! The `raftyard` binary: a store, a coordinator, a whole cluster to play with, or a tool for one that runs. [`cli`] is where to begin.
 
-#[cfg(feature = "jemalloc")]
-mod allocator;
 mod cli;
 mod commands;
 mod ctl;

@@ -3,7 +3,7 @@
 #
 #   tests/install.sh [path] [git] [deb] [embed]      all of them when none is named
 #
-# By hand alone: RocksDB is compiled again, unless ROCKSDB_LIB_DIR says where it lies built.
+# By hand alone: RocksDB is compiled again, unless ROCKSDB_LIB_DIR says where it lies built; for `deb` it is always compiled.
 # PROFILE=dev is quicker than the release profile, which `deb` always uses.
 # CARGO_FLAGS goes to every cargo call. CARGO_TARGET_DIR keeps what was built.
 set -euo pipefail
@@ -35,10 +35,12 @@ try_git() {
 }
 
 try_deb() {
-    # No package has a RocksDB that lies ready, so its absence from the dependencies is allowed here.
-    [ -z "${ROCKSDB_LIB_DIR:-}" ] || export SHLIBDEPS_FLAGS=--ignore-missing-info
     make -C "$repository" deb DEB_DIR="$work" CARGO_FLAGS="${flags[*]}"
     dpkg-deb --extract "$work"/raftyard_*.deb "$work/deb"
+    if ldd "$work/deb/usr/bin/raftyard" | grep rocksdb; then
+        echo 'a package has RocksDB inside'
+        return 1
+    fi
     # The check looks at the machine, too, where the packaged directory and ports may be out of reach.
     "$work/deb/usr/bin/raftyard" server --config "$work/deb/etc/raftyard/raftyard.toml" --config-check \
         --data-dir "$work/data" --addr 127.0.0.1:0 --status-addr 127.0.0.1:0

@@ -2,8 +2,6 @@
 //! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge; neither changed anything
 //! else.
 
-#![allow(clippy::unwrap_used)]
-
 use apply::build;
 use bytes::Bytes;
 use prost::Message;

@@ -1,15 +1,12 @@
 //! Requests multiplexed on `BatchCommands` streams.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientConfig, RawClient};
-use common::{Cluster, Fault, region, soon};
 use futures::future::join_all;
+
+use crate::common::{Cluster, Fault, region, soon};
 
 async fn start(config: ClientConfig) -> (Cluster, RawClient) {
     let cluster = Cluster::start().await;

@@ -1,15 +1,13 @@
 //! What the raw client does when regions change, stores die and answers get lost.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
 use client::{ClientConfig, ClientError, PdClient, RawClient, ScanOptions};
-use common::{Cluster, Fault, error, region, soon};
 use proto::{errorpb, metapb};
+use testkit::wait::eventually;
 use types::KeyRange;
+
+use crate::common::{Cluster, Fault, error, region, soon};
 
 fn quick() -> ClientConfig {
     ClientConfig { backoff_min: Duration::from_millis(1), backoff_max: Duration::from_millis(20), ..Default::default() }
@@ -240,7 +238,7 @@ async fn a_region_that_is_not_known_yet_is_waited_for() {
     let pd: PdClient = cluster.pd_client().await;
     assert_eq!(pd.get_region(&"h".into()).await.unwrap(), None);
     let putting = tokio::spawn(async move { client.put("h", "1").await });
-    common::eventually("it was asked for", || cluster.state.lock().lookups >= 3).await;
+    eventually("it was asked for", || cluster.state.lock().lookups >= 3).await;
     cluster.state.lock().pd_regions = regions;
     soon(putting).await.unwrap().unwrap();
 }

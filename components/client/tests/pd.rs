@@ -1,17 +1,15 @@
 //! The client of the placement driver: its calls, and how it finds the member that answers them.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
 use client::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, SplitReason};
-use common::{CLUSTER, Cluster, Member, Shared, eventually, region, soon};
 use proto::pdpb::{self, ErrorType};
 use proto::{coordinator, metapb};
 use slog::Logger;
+use testkit::wait::eventually;
 use types::KeyRange;
+
+use crate::common::{CLUSTER, Cluster, Member, Shared, region, soon};
 
 fn config(endpoints: &[&Member]) -> PdConfig {
     PdConfig {

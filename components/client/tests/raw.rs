@@ -1,13 +1,10 @@
 //! What the raw client's calls do, over regions on three stores.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use bytes::Bytes;
 use client::{Checksum, ClientConfig, RawClient, ScanOptions, Swap};
-use common::Cluster;
 use types::KeyRange;
+
+use crate::common::Cluster;
 
 /// One pair for each letter, value = letter twice.
 async fn filled(config: ClientConfig) -> (Cluster, RawClient) {

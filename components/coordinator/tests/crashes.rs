@@ -1,19 +1,16 @@
 //! Whatever fails and whenever it crashes: timestamps grow, ids never repeat, the layout goes to the disks that it was
 //! made for, and every request is answered exactly once.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Bench, End, config, description};
 use coordinator::timestamp::MAX_TIMESTAMPS;
 use coordinator::{Change, CoordinatorError, LayoutAnswer, Reply, Request, Timestamp};
 use types::seed::Rng;
 use types::{InstanceId, RegionDescriptor, StoreId};
+
+use crate::common::{Bench, End, config, description};
 
 /// Everything that was ever answered, checked as it comes.
 #[derive(Default)]

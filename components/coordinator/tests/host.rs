@@ -1,20 +1,17 @@
 //! The driver over journals that answer at once, later, or never.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use common::{Outcomes, config, description, reply};
 use coordinator::journal::{Journal, LoadDone, WriteDone};
 use coordinator::record::RecordWrite;
 use coordinator::{Change, Coordinator, CoordinatorError, Request, Surroundings};
 use observe::{CoordinatorMetrics, Registry};
 use runtime::clock::{ManualClock, ManualWallClock};
 use types::{RequestError, Term};
+
+use crate::common::{Outcomes, config, description, reply};
 
 enum Pending {
     Write(Vec<RecordWrite>, WriteDone),

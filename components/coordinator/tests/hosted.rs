@@ -1,13 +1,8 @@
 //! The coordinator over a real store, stepped on one thread, with engines in memory that crash.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Outcomes, config, description, reply};
 use coordinator::{
     Change, Coordinator, CoordinatorError, LayoutAnswer, Leadership, Reply, Request, StoreJournal, Surroundings,
     Timestamp, home_region,
@@ -19,6 +14,8 @@ use runtime::clock::{ManualClock, ManualWallClock, WallClock};
 use store::{Engines, Outbox, Stepper, Store, StoreConfig};
 use types::seed::Rng;
 use types::{ClusterId, InstanceId, StoreId};
+
+use crate::common::{Outcomes, config, description, reply};
 
 const HOME: StoreId = StoreId(1);
 

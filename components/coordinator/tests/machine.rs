@@ -1,13 +1,8 @@
 //! What the machine answers, and when.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::{Bench, End, Outcomes, Task, config, description, reply};
 use coordinator::machine::Input;
 use coordinator::record::Record;
 use coordinator::timestamp::{BOUND_AHEAD_MS, MAX_TIMESTAMPS};
@@ -16,6 +11,8 @@ use coordinator::{
     StoreStats, Timestamp,
 };
 use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term};
+
+use crate::common::{Bench, End, Outcomes, Task, config, description, reply};
 
 fn timestamps(bench: &mut Bench, count: u32) -> Result<Timestamp, CoordinatorError> {
     bench.ask(|reply| Request::Timestamps { count, reply })

@@ -1,12 +1,7 @@
 //! Operators by way of the coordinator: orders in the answers to heartbeats, stores that leave, settings that stay.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
-use common::{Bench, End, Outcomes, description, reply};
 use coordinator::record::Record;
 use coordinator::{Change, CoordinatorError, RegionReport, Request, StoreState, StoreStats};
 use placement::{Command, Obstacle, OrderKind, PlacementError, RegionOrder, Unfit};
@@ -14,6 +9,8 @@ use types::{
     KeyRange, MemberChange, MemberChangeKind, NewRegionIds, Peer, PeerId, PeerRole, RegionDescriptor, RegionId,
     StoreId, Term,
 };
+
+use crate::common::{Bench, End, Outcomes, description, reply};
 
 /// Three regions on stores 1 to 3, and store 4 beside them; everybody has reported.
 fn bench() -> Bench {

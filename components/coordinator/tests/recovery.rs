@@ -1,18 +1,15 @@
 //! A coordinator that is made anew out of what its stores know.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::time::Duration;
 
-use common::{Bench, config, description};
 use coordinator::{
     Change, CoordinatorError, LayoutAnswer, Recovery, RecoveryError, RegionReport, Request, StoreDescription,
     StoreOrders, StoreState, StoreStats, Witness,
 };
 use engine::Told;
 use types::{Bounds, ClusterId, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, Term};
+
+use crate::common::{Bench, config, description};
 
 const OWN_ADDRESS: &str = "127.0.0.1:2379";
 

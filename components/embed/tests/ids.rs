@@ -1,9 +1,5 @@
 //! Ids for new regions, where nobody but the members can give them.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +11,10 @@ use futures::executor::block_on;
 use region::RegionMessage;
 use runtime::clock::MonotonicClock;
 use store::{SplitIds, SplitIdsAnswer, StoreHandle};
-use support::{MEMBERS, Members, network, wait_for};
+use testkit::wait::until;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId};
+
+use crate::support::{MEMBERS, Members, network};
 
 const DEFAULT: ColumnFamily = ColumnFamily::Default;
 /// Where the counter lies.
@@ -38,7 +36,7 @@ fn ask(ids: &dyn SplitIds, region: &RegionDescriptor, count: usize) -> Option<Sp
 
 /// Asks until there are some.
 fn take(ids: &dyn SplitIds, region: &RegionDescriptor, count: usize) -> Vec<u64> {
-    let answer = wait_for("ids", || ask(ids, region, count));
+    let answer = until("ids", || ask(ids, region, count));
     assert_eq!(answer.len(), count);
     let flat = |ids: types::NewRegionIds| {
         assert_eq!(ids.peers.len(), region.peers.len());

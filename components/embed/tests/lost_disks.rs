@@ -1,10 +1,6 @@
 //! A member that has lost its disk does not vote again under its old id (D14), although its program says at every start that
 //! it is the first.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +10,11 @@ use embed::{Config, Error, LocalNetwork, Member, Network, Sealed, Store};
 use parking_lot::Mutex;
 use region::RegionMessage;
 use store::{StoreConfig, StoreHandle};
-use support::{MEMBERS, Members, wait_for};
 use tempfile::TempDir;
+use testkit::wait::until;
 use types::{ErrorCode, RequestHeader, StoreId};
+
+use crate::support::{MEMBERS, Members};
 
 const ONE: StoreId = StoreId(1);
 const TWO: StoreId = StoreId(2);
@@ -32,7 +30,7 @@ fn quick(config: Config) -> Config {
 fn with_a_late_write() -> Members {
     let mut members = Members::start(quick);
     put(&members.stores[0], "early");
-    wait_for("the write at store 3", || {
+    until("the write at store 3", || {
         let third = &members.stores[2];
         let applied = third.handle().engines().state.get(engine::Family::User(types::ColumnFamily::Default), b"early");
         applied.unwrap()
@@ -45,11 +43,11 @@ fn with_a_late_write() -> Members {
 
 /// Writes, however long the elections before it take.
 fn put(store: &Store, key: &str) {
-    wait_for("a write", || store.put(key.to_owned(), "1").wait().ok());
+    until("a write", || store.put(key.to_owned(), "1").wait().ok());
 }
 
 fn get(store: &Store, key: &str) -> bool {
-    wait_for("a read", || store.get(key.to_owned()).wait().ok()).is_some()
+    until("a read", || store.get(key.to_owned()).wait().ok()).is_some()
 }
 
 /// Nobody answers at a store, for as long as several elections take.

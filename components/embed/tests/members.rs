@@ -1,7 +1,5 @@
 //! Three members of a static cluster on real disks, in one process.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -190,11 +188,7 @@ fn a_task_that_reads_under_a_lease_lets_other_tasks_run() {
     let leader = members.store(0).handle().region_at(b"kiwi").unwrap().leader.unwrap();
     let (store, has_run) = (members.store(leader.store_id.0 as usize - 1), std::cell::Cell::new(false));
     let leased = || store.handle().get_leased(DEFAULT, &"kiwi".into());
-    let began = std::time::Instant::now();
-    while leased().is_none() {
-        assert!(began.elapsed().as_secs() < 60, "the leader gets no lease");
-        std::thread::yield_now();
-    }
+    testkit::wait::until("the leader has a lease", leased);
     let reading = async {
         for _ in 0..1000 {
             assert_eq!(store.get("kiwi").await.unwrap().unwrap(), "green");

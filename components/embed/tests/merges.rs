@@ -1,15 +1,13 @@
 //! Members of a static cluster merge the regions on which nothing happens any more, by themselves.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use embed::Config;
 use store::{SplitConfig, StoreConfig};
-use support::{Members, wait_for};
+use testkit::wait::until;
+
+use crate::support::Members;
 
 const KEYS: [&str; 6] = ["a", "d", "h", "m", "r", "w"];
 
@@ -31,11 +29,11 @@ fn quiet_regions_become_one() {
     let mut members = Members::start(|config| watched(config).merge_after(Duration::from_millis(500)));
     KEYS.into_iter().for_each(|key| put(&members, key));
     // Requests go on meanwhile, and wait at the most.
-    wait_for("one region", || {
+    until("one region", || {
         put(&members, "w");
         (regions(&members) == [2; 3]).then_some(())
     });
-    wait_for("one region", || (regions(&members) == [1; 3]).then_some(()));
+    until("one region", || (regions(&members) == [1; 3]).then_some(()));
     members.restart();
     for key in KEYS {
         assert_eq!(members.stores[1].get(key).wait().unwrap(), Some(Bytes::from(key)));

@@ -1,17 +1,15 @@
 //! A member that was away for too long is brought forward by a snapshot, within the process.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use embed::Config;
 use engine::Family;
 use store::StoreConfig;
-use support::{MEMBERS, Members, wait_for};
+use testkit::wait::until;
 use types::ColumnFamily;
+
+use crate::support::{MEMBERS, Members};
 
 /// A log that keeps next to nothing for those who are away.
 fn short_log(config: Config) -> Config {
@@ -33,11 +31,11 @@ fn who_was_away_for_too_long_gets_a_snapshot() {
     let back = members.open(MEMBERS[away], false).unwrap();
     let state = Arc::clone(&back.handle().engines().state);
     let has = |number| state.get(Family::User(ColumnFamily::Default), format!("key-{number:03}").as_bytes()).unwrap();
-    wait_for("the last key", || has(199));
+    until("the last key", || has(199));
     assert!((0..200).all(|number| has(number).is_some()));
     let log = back.handle().engines().log.region(region).unwrap().unwrap();
     let first = log.bounds.map_or(u64::MAX, |(first, _)| first.0);
     assert!(first > 100, "the log alone has brought it here: it begins at {first}");
     let is_over = || members.stores.iter().all(|store| store.handle().snapshots().is_empty());
-    wait_for("the snapshot's end", || is_over().then_some(()));
+    until("the snapshot's end", || is_over().then_some(()));
 }

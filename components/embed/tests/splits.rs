@@ -1,9 +1,5 @@
 //! Members of a static cluster split their regions, by themselves and when they are told to.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,8 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use embed::{Config, Error, ScanOptions, Store, WriteBatch};
 use store::{SplitConfig, StoreConfig};
-use support::{MEMBERS, Members, wait_for};
+use testkit::wait::until;
 use types::{ColumnFamily, KeyRange, RequestError};
+
+use crate::support::{MEMBERS, Members};
 
 const DEFAULT: ColumnFamily = ColumnFamily::Default;
 
@@ -42,7 +40,7 @@ fn a_split_is_where_it_was_asked_for() {
     members.stores[1].split(["t", "e", "m", "", "e", "i"]).wait().unwrap();
     let expected = ["", "e", "i", "m", "t"];
     for store in &members.stores {
-        wait_for("the split", || (starts(store) == expected).then_some(()));
+        until("the split", || (starts(store) == expected).then_some(()));
         check_ids(store);
     }
     members.stores[2].split(["e", "t"]).wait().unwrap();
@@ -51,7 +49,7 @@ fn a_split_is_where_it_was_asked_for() {
     let expected = ["", "e", "f", "i", "m", "t"];
     let check = |members: &Members| {
         for store in &members.stores {
-            wait_for("the split", || (starts(store) == expected).then_some(()));
+            until("the split", || (starts(store) == expected).then_some(()));
             for reverse in [false, true] {
                 let mut pairs =
                     store.scan(KeyRange::all(), ScanOptions { reverse, ..ScanOptions::default() }).wait().unwrap();
@@ -78,7 +76,7 @@ fn many_keys_at_once_are_all_cut() {
     let keys: Vec<String> = (0..200).map(|at| format!("key{at:03}")).collect();
     members.stores[0].split(keys.iter().cloned()).wait().unwrap();
     for store in &members.stores {
-        wait_for("all splits", || (starts(store).len() == 201).then_some(()));
+        until("all splits", || (starts(store).len() == 201).then_some(()));
         assert!(starts(store).iter().skip(1).eq(&keys));
         check_ids(store);
     }
@@ -160,7 +158,7 @@ fn a_store_splits_by_itself_under_writes_and_keeps_every_key() {
     });
     // 900 KiB in regions of 48 KiB at most.
     let store = &members.stores[0];
-    wait_for("the splits", || (store.regions().len() >= 18).then_some(()));
+    until("the splits", || (store.regions().len() >= 18).then_some(()));
     let mut expected: Vec<String> = (0..900).map(|number| format!("key{:05}", number * 7919 % 10_000)).collect();
     expected.sort();
     for store in &members.stores {

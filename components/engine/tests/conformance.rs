@@ -1,7 +1,5 @@
 //! The engines in memory under the suite that every engine must pass.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -3,8 +3,6 @@
 //! The files in `golden/` were made without this code and are never made anew: a record that no longer fits its file is a new
 //! version, with files of its own beside these. A `#` begins a comment.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::fs;

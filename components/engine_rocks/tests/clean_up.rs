@@ -1,17 +1,14 @@
 //! Clean-up on one thread while another one appends to the same region, as a store's upkeep and its poller do.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use common::open_log;
 use engine::conformance::sample::{append, entries};
 use engine::{Durability, LogBatch, LogEngine, LogOp};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use types::{LogIndex, PeerId, RegionId};
+
+use crate::common::open_log;
 
 const APPENDS: u64 = 50_000;
 /// How many entries stay behind the newest one.

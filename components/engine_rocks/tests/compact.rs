@@ -1,12 +1,9 @@
 //! Compaction by hand gives the room of what was deleted back.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
-use common::open_state;
 use engine::{Family, StateBatch, StateEngine, StateRead};
 use types::{ColumnFamily, KeyRange, Round};
+
+use crate::common::open_state;
 
 #[test]
 fn what_was_deleted_gives_its_room_back() {

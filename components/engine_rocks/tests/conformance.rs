@@ -1,19 +1,16 @@
 //! Both engines under the suite that every engine must pass. What happens before a crash runs in a child process that
 //! kills itself.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 
-use common::{child_part, die, open_log, open_state, spawn_child};
 use engine::conformance::{crash, log, random, state};
 use tempfile::TempDir;
 
-const LOG_CRASHES: &str = "log_engine_over_a_crash";
-const STATE_CRASHES: &str = "state_engine_over_a_crash";
+use crate::common::{child_part, die, open_log, open_state, spawn_child};
+
+const LOG_CRASHES: &str = "conformance::log_engine_over_a_crash";
+const STATE_CRASHES: &str = "conformance::state_engine_over_a_crash";
 
 /// Where a state engine lies, and where the files for its ingest do: on the same disk.
 fn state_directories(directory: &Path) -> (PathBuf, PathBuf) {

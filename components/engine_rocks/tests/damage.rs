@@ -1,16 +1,13 @@
 //! Damage to the log engine's write-ahead log: an unfinished end is cut off, anything else stops the store (D15).
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use common::{open_log, try_open_log};
 use engine::{Durability, EngineError, Entry, HardState, LogBatch, LogEngine, LogOp};
 use tempfile::TempDir;
 use types::{LogIndex, PeerId, RegionId, Term};
+
+use crate::common::{open_log, try_open_log};
 
 fn entry(index: u64) -> Entry {
     Entry { index, term: 1, data: Bytes::from(vec![index as u8; 1_000]), ..Entry::default() }

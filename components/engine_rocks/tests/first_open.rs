@@ -1,17 +1,14 @@
 //! The first open of a state engine that a crash has ended in the middle of: RocksDB makes one column family after the
 //! other, and each is durable at once.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::fs;
 use std::path::Path;
 
-use common::open_state;
 use engine::{Family, StateBatch, StateEngine, StateRead, WriterId};
 use rocksdb::{ColumnFamilyDescriptor, DB, Options};
 use types::Round;
+
+use crate::common::open_state;
 
 /// Leaves what such an open does when it has made the first `count` families.
 fn leave(directory: &Path, count: usize) {

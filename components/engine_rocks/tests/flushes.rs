@@ -1,15 +1,13 @@
 //! Flushes that several threads ask for at the same time, while others write.
 
-#![allow(clippy::unwrap_used)]
 #![expect(clippy::disallowed_methods, reason = "the threads are the test")]
-
-mod common;
 
 use std::sync::Arc;
 
-use common::open_state;
 use engine::{Family, StateBatch, StateEngine, WriterId};
 use types::{ColumnFamily, Round};
+
+use crate::common::open_state;
 
 const THREADS: u16 = 4;
 const ROUNDS: u64 = 150;

@@ -1,19 +1,16 @@
 //! A disk that takes no more, by a limit on file sizes in a child process.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::path::Path;
 
 use bytes::Bytes;
-use common::{child_part, is_disk_full, open_log, open_state, report, reports, spawn_child};
 use engine::{
     Durability, EngineError, Entry, Family, HardState, LogBatch, LogEngine, LogOp, StateBatch, StateEngine, StateRead,
     WriterId,
 };
 use tempfile::TempDir;
 use types::{ColumnFamily, LogIndex, PeerId, RegionId, Round, Term};
+
+use crate::common::{child_part, is_disk_full, open_log, open_state, report, reports, spawn_child};
 
 /// No file of this process grows beyond as many bytes; a write that would fails with EFBIG.
 fn limit_file_sizes(bytes: u64) {
@@ -69,7 +66,7 @@ fn a_full_disk_poisons_the_log_engine_and_loses_nothing() {
         return fill_log(&directory);
     }
     let directory = TempDir::new().unwrap();
-    let said = run_child("a_full_disk_poisons_the_log_engine_and_loses_nothing", directory.path());
+    let said = run_child("full_disk::a_full_disk_poisons_the_log_engine_and_loses_nothing", directory.path());
     let acknowledged: u64 = said[0].parse().unwrap();
     assert!(acknowledged > 100, "the limit was met after {acknowledged} writes");
     let log = open_log(directory.path());
@@ -112,7 +109,7 @@ fn a_full_disk_stops_the_state_engine_at_its_last_cut() {
         return fill_state(&directory);
     }
     let directory = TempDir::new().unwrap();
-    let said = run_child("a_full_disk_stops_the_state_engine_at_its_last_cut", directory.path());
+    let said = run_child("full_disk::a_full_disk_stops_the_state_engine_at_its_last_cut", directory.path());
     assert_eq!(said, ["refused"]);
     let state = open_state(directory.path());
     assert_eq!(state.persisted_round(WRITER).unwrap(), Round(1));

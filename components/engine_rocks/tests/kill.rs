@@ -1,19 +1,16 @@
 //! A child writes without a pause and says what was acknowledged; the parent kills it at an arbitrary moment and opens
 //! what is left, in place, several times over.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::path::Path;
 
 use bytes::Bytes;
-use common::{child_part, open_log, open_state, report, reports, spawn_child};
 use engine::{
     Durability, Entry, Family, HardState, LogBatch, LogEngine, LogOp, StateBatch, StateEngine, StateRead, WriterId,
 };
 use tempfile::TempDir;
 use types::{LogIndex, PeerId, RegionId, Round, Term};
+
+use crate::common::{child_part, open_log, open_state, report, reports, spawn_child};
 
 /// After how many reports each child is killed.
 const LIVES: [usize; 5] = [40, 3, 150, 1, 400];
@@ -78,7 +75,7 @@ fn what_the_log_engine_acknowledged_survives_a_kill() {
     }
     let directory = TempDir::new().unwrap();
     for life in LIVES {
-        let said = kill_after("what_the_log_engine_acknowledged_survives_a_kill", directory.path(), life);
+        let said = kill_after("kill::what_the_log_engine_acknowledged_survives_a_kill", directory.path(), life);
         let acknowledged: u64 = said.last().unwrap().parse().unwrap();
         let log = open_log(directory.path());
         let last = last_index(&log);
@@ -138,7 +135,7 @@ fn a_kill_puts_the_state_engine_back_to_one_cut() {
     }
     let directory = TempDir::new().unwrap();
     for life in LIVES {
-        let said = kill_after("a_kill_puts_the_state_engine_back_to_one_cut", directory.path(), life);
+        let said = kill_after("kill::a_kill_puts_the_state_engine_back_to_one_cut", directory.path(), life);
         let (written, persisted) = said.last().unwrap().split_once(' ').unwrap();
         let (written, persisted): (u64, u64) = (written.parse().unwrap(), persisted.parse().unwrap());
         assert!(persisted >= written - written % ROUNDS_PER_FLUSH, "a flush persists what was written before it");

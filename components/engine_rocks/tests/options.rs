@@ -1,15 +1,12 @@
 //! RocksDB writes down which options it runs with: they are the ones that were asked for, in every column family.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use common::{open_log, open_state};
 use engine::{EngineError, Family};
 use tempfile::TempDir;
+
+use crate::common::{open_log, open_state};
 
 /// The newest `OPTIONS-…` file: section, key, value.
 fn options(directory: &Path) -> BTreeMap<String, BTreeMap<String, String>> {
@@ -108,7 +105,7 @@ fn the_state_engine_runs_with_its_options_in_every_column_family() {
 fn a_directory_in_use_is_refused() {
     let directory = TempDir::new().unwrap();
     let _log = open_log(directory.path());
-    let refused = common::try_open_log(directory.path()).unwrap_err();
+    let refused = crate::common::try_open_log(directory.path()).unwrap_err();
     assert!(matches!(&refused, EngineError::Locked { path } if path == directory.path()), "{refused}");
 }
 
@@ -116,7 +113,7 @@ fn a_directory_in_use_is_refused() {
 fn the_other_engines_directory_is_refused() {
     let directory = TempDir::new().unwrap();
     drop(open_log(directory.path()));
-    let refused = common::try_open_state(directory.path()).unwrap_err();
+    let refused = crate::common::try_open_state(directory.path()).unwrap_err();
     assert!(matches!(refused, EngineError::Record { engine: "state", .. }), "{refused}");
     drop(open_log(directory.path()));
 }

@@ -1,8 +1,6 @@
 //! Tries every schedule of up to 10 events between two stores, with clocks of three speeds: a support never outlasts its
 //! promise. Pairs of stores share no state, so a third store would add no case.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

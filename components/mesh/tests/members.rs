@@ -1,15 +1,13 @@
 //! Embedded members, each with a network of its own, as in different processes.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use embed::{Config, Error, Network, ScanOptions, Store, WriteBatch};
 use mesh::{TcpNetwork, TcpOptions};
 use store::StoreConfig;
 use tempfile::TempDir;
+use testkit::wait::until;
 use types::{ColumnFamily, KeyRange, RequestError, StoreId};
 
 const ONE: StoreId = StoreId(1);
@@ -17,25 +15,20 @@ const TWO: StoreId = StoreId(2);
 const THREE: StoreId = StoreId(3);
 const FOUR: StoreId = StoreId(4);
 
-/// Long enough for any machine: only a broken build waits for it.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A cluster of up to nine members. Each has an address of the loopback interface that no other test has.
+/// A cluster of up to nine members. Each has its own address on the loopback interface, with the same port.
 struct Members {
     data: TempDir,
-    subnet: String,
+    port: u16,
     stores: BTreeMap<StoreId, Store>,
 }
 
 impl Members {
     fn new() -> Self {
-        static TESTS: AtomicU8 = AtomicU8::new(1);
-        let (process, test) = (20 + std::process::id() % 200, TESTS.fetch_add(1, Ordering::Relaxed));
-        Self { data: TempDir::new().unwrap(), subnet: format!("127.{process}.{test}"), stores: BTreeMap::new() }
+        Self { data: TempDir::new().unwrap(), port: testkit::ports::free_port(), stores: BTreeMap::new() }
     }
 
     fn address(&self, id: StoreId) -> String {
-        format!("{}.{id}:7400", self.subnet)
+        format!("127.0.0.{id}:{}", self.port)
     }
 
     /// Opens a member of a cluster of these.
@@ -63,24 +56,12 @@ impl Members {
     }
 
     fn put(&self, id: StoreId, key: &str, value: &str) {
-        eventually("a write", || self.stores[&id].put(key.to_owned(), value.to_owned()).wait());
+        until("a write", || self.stores[&id].put(key.to_owned(), value.to_owned()).wait());
     }
 
     fn get(&self, id: StoreId, key: &str) -> Option<String> {
-        let value = eventually("a read", || self.stores[&id].get(key.to_owned()).wait());
+        let value = until("a read", || self.stores[&id].get(key.to_owned()).wait());
         value.map(|value| String::from_utf8(value.to_vec()).unwrap())
-    }
-}
-
-/// Tries until something succeeds.
-fn eventually<T, E: std::fmt::Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Ok(done) => return done,
-            Err(error) if Instant::now() > deadline => panic!("{what} never succeeds: {error}"),
-            Err(_) => std::thread::yield_now(),
-        }
     }
 }
 
@@ -91,13 +72,13 @@ fn every_operation_reaches_the_leader_from_every_member() {
         let (low, high) = (format!("a{number}"), format!("z{number}"));
         members.put(*id, &low, "1");
         members.put(*id, &high, "2");
-        let swap = eventually("a swap", || store.compare_and_swap(low.clone(), Some("1".into()), None).wait());
+        let swap = until("a swap", || store.compare_and_swap(low.clone(), Some("1".into()), None).wait());
         assert!(swap.swapped && swap.previous.as_deref() == Some(b"1"));
         let batch = || {
             let batch = WriteBatch::new().put(ColumnFamily::Lock, format!("b{number}"), "l");
             store.batch(batch.put(ColumnFamily::Default, format!("b{number}"), "d")).wait()
         };
-        eventually("a batch", batch);
+        until("a batch", batch);
         let scan = store.scan(KeyRange::all(), ScanOptions { reverse: true, ..Default::default() });
         let pairs = scan.wait().unwrap();
         assert_eq!(pairs.len(), 2 * (number + 1), "{pairs:?}");
@@ -126,11 +107,11 @@ fn every_member_reads_its_own_replica_and_sees_the_last_write() {
         let value = round.to_string();
         members.put(ONE, "a", &value);
         // No other process could give this snapshot.
-        let snapshot = eventually("a snapshot", || store.replica().snapshot("a").wait());
+        let snapshot = until("a snapshot", || store.replica().snapshot("a").wait());
         assert_eq!(snapshot.get(ColumnFamily::Default, "a").unwrap().unwrap(), value);
         members.put(TWO, "z", &value);
-        assert_eq!(eventually("a read", || store.replica().get("z").wait()).unwrap(), value);
-        let pairs = eventually("a scan", || store.replica().scan(KeyRange::all(), ScanOptions::default()).wait());
+        assert_eq!(until("a read", || store.replica().get("z").wait()).unwrap(), value);
+        let pairs = until("a scan", || store.replica().scan(KeyRange::all(), ScanOptions::default()).wait());
         assert_eq!(pairs, ["a", "z"].map(|key| (key.into(), value.clone().into())));
     }
 }
@@ -172,12 +153,12 @@ fn a_lost_disk_is_refused_and_another_member_takes_its_place() {
     members.put(ONE, "a0", "without 3");
 
     members.open(FOUR, &[ONE, TWO, FOUR], |config| config.joins(true));
-    eventually("the replacement", || members.stores[&TWO].replace(THREE, FOUR).wait());
+    until("the replacement", || members.stores[&TWO].replace(THREE, FOUR).wait());
     let hosts = |store: &Store| {
         let regions = store.regions();
         regions.iter().flat_map(|view| view.descriptor.peers.iter().map(|peer| peer.store_id)).collect::<Vec<_>>()
     };
-    eventually("the new member's regions", || {
+    until("the new member's regions", || {
         let hosts = hosts(&members.stores[&FOUR]);
         if hosts.len() == 6 && !hosts.contains(&THREE) { Ok(()) } else { Err(format!("{hosts:?}")) }
     });

@@ -1,22 +1,19 @@
 //! Ports as strangers and friends find them: over real sockets, with certificates of all kinds.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "../../../tests/support/certificates.rs"]
-mod certificates;
-
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use certificates::{Authority, open};
 use net::{Bounds, CertificateFiles, Connection, DialError, Port, Protocol, Security, connect};
 use observe::{ConnectionMetrics, discard_logger};
 use rcgen::{CertificateParams, date_time_ymd};
 use tempfile::TempDir;
+use testkit::wait::{eventually, eventually_within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+use crate::certificates::{Authority, open};
 
 /// Long enough for any machine.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -145,11 +142,7 @@ async fn those_without_encryption_are_told_why() {
         let heard = String::from_utf8_lossy(&heard);
         assert!(heard.contains(expected) && heard.contains("this port speaks TLS alone"), "{heard}");
     }
-    let deadline = Instant::now() + PATIENCE;
-    while served.metrics.strangers.get() < 2 {
-        assert!(Instant::now() < deadline, "they are not counted");
-        tokio::task::yield_now().await;
-    }
+    eventually("both are counted", || served.metrics.strangers.get() >= 2).await;
     let plain = echo(Bounds::clients(), Security::plain()).await;
     let told = refusal(&plain.address, &secure).await;
     assert!(told.contains("the other side has no certificates"), "{told}");
@@ -191,11 +184,8 @@ async fn changed_certificates_are_read_again_and_broken_ones_are_not_used() {
     assert_eq!(say(&mut still, b"hello").await.unwrap(), b"hello");
 
     second.issue(dir.path(), "server", |_| {});
-    let deadline = Instant::now() + PATIENCE;
-    while connect(&served.address, Protocol::Frames, PATIENCE, &new).await.is_err() {
-        assert!(Instant::now() < deadline, "the new certificate is never used");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let with_new = async || connect(&served.address, Protocol::Frames, PATIENCE, &new).await;
+    eventually_within(PATIENCE, "the new certificate is used", with_new).await;
     assert!(connect(&served.address, Protocol::Frames, PATIENCE, &old).await.is_err());
     assert_eq!(say(&mut connection, b"again").await.unwrap(), b"again", "what stands goes on");
 }
@@ -210,10 +200,7 @@ async fn surplus_connections_are_closed_at_once() {
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     assert_eq!((served.metrics.open.get(), served.metrics.refused.get()), (1, 1));
     drop(first);
-    let deadline = Instant::now() + PATIENCE;
-    while refusal_or_echo(&served.address).await.is_err() {
-        assert!(Instant::now() < deadline, "the place is never free again");
-    }
+    eventually_within(PATIENCE, "the place is free again", async || refusal_or_echo(&served.address).await).await;
 }
 
 async fn refusal_or_echo(address: &str) -> io::Result<Vec<u8>> {

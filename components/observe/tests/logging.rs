@@ -1,10 +1,7 @@
 //! What stands in the log, down to the byte but for the time.
-#![allow(clippy::unwrap_used)]
-
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use observe::{LogConfig, LogError, LogFormat, Logging, closure_logger, parse_level, region_logger};
 use slog::{Drain, Level, debug, error, info, o, warn};
@@ -179,11 +176,7 @@ fn a_log_file_that_was_moved_away_is_opened_anew_when_asked() {
     let reopen = logging.reopen().unwrap().clone();
     let wait_for = |file: &std::path::Path, part: &str| {
         let is_there = || std::fs::read_to_string(file).is_ok_and(|text| text.contains(part));
-        let deadline = std::time::Instant::now() + Duration::from_secs(60);
-        while !is_there() {
-            assert!(std::time::Instant::now() < deadline, "{} lacks {part:?}", file.display());
-            std::thread::yield_now();
-        }
+        testkit::wait::until(&format!("{} has {part:?}", file.display()), is_there);
     };
     info!(logging.logger(), "first");
     wait_for(&path, "first");

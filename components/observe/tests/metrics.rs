@@ -1,6 +1,4 @@
 //! That every metric can be scraped, has a proper name, and that stores of one process are told apart.
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,16 +1,13 @@
 //! What checkers make of a region that is not as it should be.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Bench, GIB, line, region};
 use placement::{Command, Drain, Ending, Obstacle, PlacementConfig, Priority, StoreLoad, Unfit};
 use types::{Peer, PeerRole};
+
+use crate::common::{Bench, GIB, line, region};
 
 fn bench(stores: u64) -> Bench {
     let mut bench = Bench::new(PlacementConfig::default(), stores);

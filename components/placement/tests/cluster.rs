@@ -1,16 +1,12 @@
 //! A model cluster that obeys with delays, failures, stale heartbeats and a driver that restarts: whatever happens, each
 //! region ends fully replicated, never loses its quorum on the way, and is then left alone.
 
-#![allow(clippy::unwrap_used, dead_code)]
-
-mod common;
-mod model;
-
 use std::time::Duration;
 
-use model::{Model, Weather};
 use placement::PlacementConfig;
 use types::seed::Rng;
+
+use crate::model::{Model, Weather};
 
 const FAIR: Weather = Weather { loses_one_in: 0, delay_s: 1, auto_leave: false, stuck_learners: false, splits: false };
 const ROUGH: Weather = Weather { loses_one_in: 5, delay_s: 8, auto_leave: true, stuck_learners: true, splits: true };

@@ -1,15 +1,12 @@
 //! When regions merge, and how operators end that merge them.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Bench, line, region};
 use placement::{Command, Ending, PlacementConfig, RegionState, StoreMerges};
 use types::{Peer, PeerRole};
+
+use crate::common::{Bench, line, region};
 
 const MIB: u64 = 1 << 20;
 const MERGES: StoreMerges =

@@ -1,17 +1,14 @@
 //! Operators step by step: what is ordered, when a step counts as done, and how operators end.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::{Bench, GIB, line, region};
 use placement::controller::MAX_RECORDS;
 use placement::{Command, Ending, OrderKind, PlacementConfig, PlacementError, SplitPolicy, StoreLoad};
 use types::{Peer, PeerRole, StoreId};
+
+use crate::common::{Bench, GIB, line, region};
 
 fn bench(stores: u64) -> Bench {
     let mut bench = Bench::new(PlacementConfig::default(), stores);
@@ -98,7 +95,7 @@ fn steps_that_the_leader_took_by_itself_are_done() {
         bench.obey(&order);
     }
     assert_eq!(bench.members(1), ["1", "2", "3-", "4+"]);
-    common::change_peers(bench.descriptor_mut(1), &[]);
+    crate::common::change_peers(bench.descriptor_mut(1), &[]);
     assert_eq!(line(&bench.hear(1).unwrap()), "remove 3");
 }
 

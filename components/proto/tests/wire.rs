@@ -1,8 +1,6 @@
 //! The bytes of the messages that matter most, put together by hand: a wrong field number or type in a `.proto` file
 //! shows here, not at a client.
 
-#![allow(clippy::unwrap_used)]
-
 use bytes::Bytes;
 use prost::Message;
 use proto::{coordinator, errorpb, kvrpcpb, metapb, pdpb, tikvpb};

@@ -3,8 +3,6 @@
 //! It is checked in, so that only this test needs the compiler of `.proto` files (protox; no `protoc` is needed on the machine). This
 //! crate does not know the crate `proto`: it also runs while that does not compile, because a message has changed.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

@@ -55,6 +55,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", value_parser = parse_planted)]
     pub(crate) planted: Option<PlantedBugs>,
 
+    /// Find a seed for each planted bug, and write the seeds into this file; `make hunts` does.
+    #[arg(long, value_name = "FILE", conflicts_with = "planted")]
+    pub(crate) hunts: Option<PathBuf>,
+
     /// Say everything as it happens.
     #[arg(long)]
     pub(crate) verbose: bool,

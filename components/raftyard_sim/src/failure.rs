@@ -8,10 +8,9 @@ use sim::{Failure, Settings};
 /// Writes the trace, and gives the line that says what failed and how to see it again.
 pub(crate) fn report(failure: &Failure, traces: Option<&Path>) -> String {
     let Settings { seed, profile, steps, stores, regions, planted, topic, .. } = failure.settings;
-    let shape = format!("--seed {seed} --profile {profile} --steps {steps} --stores {stores} --regions {regions}");
+    let shape = format!("--steps {steps} --stores {stores} --regions {regions}");
     let about = topic.map(|topic| format!(" --about {topic}")).unwrap_or_default();
     let planted: String = planted.iter().map(|bug| format!(" --planted {bug}")).collect();
-    let features = if planted.is_empty() { "" } else { " --features planted" };
     let directory = traces.map_or_else(std::env::temp_dir, PathBuf::from);
     let path = directory.join(format!("raftyard-sim-{profile}-{seed}.trace"));
     let written = std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(&path, &failure.trace));
@@ -23,7 +22,7 @@ pub(crate) fn report(failure: &Failure, traces: Option<&Path>) -> String {
     let commit = commit();
     format!(
         "FAILED seed {seed}, profile {profile}, {steps} steps, {stores} stores, {regions} regions, commit {commit}, \
-         at {}: {what}; replay: cargo run -p raftyard-sim{features} --example raftyard-sim -- {shape}{about}{planted}; trace: {trace}",
+         at {}: {what}; replay: make sim SEED={seed} PROFILE={profile} ARGS='{shape}{about}{planted}'; trace: {trace}",
         failure.at
     )
 }
@@ -54,7 +53,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("there is room for temporary files");
         let line = report(&failure, Some(directory.path()));
         assert!(!line.contains('\n'));
-        assert!(line.contains("--seed 7 --profile disk") && line.contains("two lines") && line.contains("1.500000s"));
+        assert!(line.contains("SEED=7 PROFILE=disk") && line.contains("two lines") && line.contains("1.500000s"));
         let path = line.rsplit_once("trace: ").expect("it ends with the path").1;
         assert_eq!(std::fs::read_to_string(path).expect("it was written"), "story");
     }

@@ -6,11 +6,12 @@
 //! The program is the example `raftyard-sim`: `cargo install --git` then finds one program in this repository, the store's, and needs
 //! no name of a package.
 //!
-//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`.
+//! Reading order: `arguments`, `seeds`, `crew`, `summary`, `failure`, `hunts`.
 
 mod arguments;
 mod crew;
 mod failure;
+mod hunts;
 mod seeds;
 mod summary;
 
@@ -24,6 +25,13 @@ use crew::{Crew, run_all};
 /// Runs what the arguments of the process ask for.
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Some(file) = &arguments.hunts {
+        // Many planted bugs end in a panic.
+        std::panic::set_hook(Box::new(|_| {}));
+        let chosen =
+            hunts::choose_seeds(file, arguments.jobs).inspect_err(|error| eprintln!("{}: {error}", file.display()));
+        return if matches!(chosen, Ok(true)) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     // A panic of the code under test is a failure like any other, told with its seed; here, in one line, is where it was.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     match run_all(&Crew::new(&arguments)) {

@@ -1,8 +1,6 @@
 //! The same seed does the same: twice in one process, in two processes, and in two builds of the same code, this test's
 //! own and the binary's.
 
-#![allow(clippy::unwrap_used)]
-
 use std::process::Command;
 
 use sim::{Profile, Settings, run};
@@ -18,11 +16,7 @@ fn trace_of_binary(seed: u64, profile: Profile) -> u64 {
     let settings = settings(seed, profile);
     // Cargo builds examples before tests, in the directory beside theirs.
     let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples").join("raftyard-sim");
-    assert!(
-        program.exists(),
-        "{} is missing: build it with `cargo build -p raftyard-sim --examples`",
-        program.display()
-    );
+    assert!(program.exists(), "{} is missing: `make test` builds it", program.display());
     let output = Command::new(program)
         .args(["--seed", &seed.to_string(), "--profile", profile.name(), "--steps", &settings.steps.to_string()])
         .args(["--stores", &settings.stores.to_string(), "--regions", &settings.regions.to_string()])

@@ -1,10 +1,7 @@
 //! Members that are behind in applying: the region must not wait for a member's backlog, and no member is ahead of its leader.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use region::{RegionConfig, Role};
-use support::cluster::{Answer, Cluster};
+
+use crate::support::cluster::{Answer, Cluster};
 
 /// Three members led by the first. The second has all entries of the log and stands still in applying them.
 fn with_backlog() -> Cluster {

@@ -1,11 +1,8 @@
 //! How a leader brings a follower up to date that was away: bounded messages, a bounded part at a time.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::Entry;
 use region::{Input, RegionConfig, RegionMessage};
-use support::cluster::Cluster;
+
+use crate::support::cluster::Cluster;
 
 const MAX_BYTES: u64 = 1000;
 const MAX_ENTRY: u64 = 250;

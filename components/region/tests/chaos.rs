@@ -5,19 +5,16 @@
 //! answered once; a write that was refused is never applied, one that was acknowledged is; a read sees every write of its
 //! range that was acknowledged before it was asked. When the chaos ends, the regions cover the whole range without overlap,
 //! no configuration is joint, nobody is left that is no member, all members have the same data, and each region serves.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::MessageType;
 use region::{Input, Region, RegionConfig, RegionStatus, Role};
-use support::cluster::{Answer, Cluster};
-use support::describe;
-use support::member::keys;
 use types::seed::{Rng, Seed};
 use types::{MemberChange, PeerId, PeerRole, RegionDescriptor, RegionId, RequestError, StoreId};
+
+use crate::support::cluster::{Answer, Cluster};
+use crate::support::describe;
+use crate::support::member::keys;
 
 const STEPS: usize = 8000;
 const SEEDS: u64 = 100;

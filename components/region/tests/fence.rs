@@ -1,13 +1,10 @@
 //! A peer whose state is missing (D10): what it must not do, how it comes back, and what would happen without its fence.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::HardState;
 use raft::eraftpb::{Message, MessageType};
 use region::{Effect, Input, MessageType as Kind, Note, RegionConfig, RegionMessage, RegionStatus, Role};
-use support::cluster::{Answer, Cluster, REGION};
 use types::{LogIndex, MemberChange, Peer, PeerId, RequestError, StoreId};
+
+use crate::support::cluster::{Answer, Cluster, REGION};
 
 /// A cluster in which logs are compacted soon.
 fn cluster() -> Cluster {

@@ -1,15 +1,12 @@
 //! Peers that are gone, and machines that have come to their end: what must not come back, and what must not be done twice.
 //! Most of this was a bug elsewhere.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::ApplyState;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use region::{Effect, Input, Note, Region, RegionConfig, RegionMessage};
-use support::cluster::{Answer, Cluster, REGION};
-use support::member::Member;
 use types::{Generation, LogIndex, MemberChange, Peer, PeerId, ReadyNumber, RequestError, StoreId};
+
+use crate::support::cluster::{Answer, Cluster, REGION};
+use crate::support::member::Member;
 
 fn three() -> Cluster {
     let mut cluster = Cluster::new(RegionConfig::default(), &[1, 2, 3], &[]);

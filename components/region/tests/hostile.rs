@@ -1,13 +1,10 @@
 //! Messages that are well formed and wrong: each would make the raft crate panic, or believe what no correct member
 //! says. They are dropped with a reason, and nothing else happens.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use raft::eraftpb::{Entry, Message, MessageType};
 use region::{DropReason, Input, RegionConfig, RegionMessage};
-use support::cluster::{Cluster, REGION};
 use types::{KeyRange, Peer, PeerId, PeerRole, RegionId, StoreId};
+
+use crate::support::cluster::{Cluster, REGION};
 
 const LEADER: u64 = 1;
 const FOLLOWER: u64 = 2;

@@ -1,14 +1,11 @@
 //! Members whose logs lag: how long the leader keeps its log for them, and what may depend on them meanwhile.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::VecDeque;
 
 use engine::EntryType;
 use region::{Input, MessageType, RegionConfig, RegionMessage, RegionStatus};
-use support::cluster::{Answer, Cluster};
 use types::{LogIndex, MemberChange, PeerId, StoreId};
+
+use crate::support::cluster::{Answer, Cluster};
 
 fn cluster(config: RegionConfig, voters: &[u64]) -> Cluster {
     let mut cluster = Cluster::new(config, voters, &[]);

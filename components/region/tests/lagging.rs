@@ -1,11 +1,8 @@
 //! Members whose entries are not in their leader's cache any more: a worker reads them, and no poller waits for that.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use region::{Condition, Input, RegionConfig};
-use support::cluster::Cluster;
 use types::{Generation, LogIndex, Term};
+
+use crate::support::cluster::Cluster;
 
 fn last_index(cluster: &Cluster, id: u64) -> LogIndex {
     cluster.members[&id].region.as_ref().unwrap().status().last_index

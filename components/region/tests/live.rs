@@ -1,14 +1,11 @@
 //! Rules of splits and changes of members that need a hand on the inputs rather than a script.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::{Arc, Mutex};
 
 use engine::StateBatch;
 use region::{Effect, Input, Read, ReadGrant, RegionConfig, RegionStatus, Role};
-use support::cluster::{Answer, Cluster};
 use types::{ColumnFamily, KeyRange, MemberChange, PeerId, PeerRole, RequestError, Responder, StoreId};
+
+use crate::support::cluster::{Answer, Cluster};
 
 fn cluster(voters: &[u64], learners: &[u64]) -> Cluster {
     let mut cluster = Cluster::new(RegionConfig::default(), voters, learners);

@@ -1,8 +1,4 @@
 //! Rules of the machine that need a hand on its inputs rather than a script.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 
 use engine::memory::{Fault, FaultPoint};
@@ -10,9 +6,10 @@ use engine::{ApplyState, Durability, HardState, LogBatch, LogOp};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use region::{DropReason, Effect, Input, Region, RegionConfig, RegionError, RegionMessage, Restored, Role};
 use slog::{Discard, Logger, o};
-use support::cluster::{Answer, Cluster, REGION};
-use support::member::FIRST;
 use types::{Generation, LogIndex, Peer, PeerId, ReadyNumber, RequestError, StoreId, Term};
+
+use crate::support::cluster::{Answer, Cluster, REGION};
+use crate::support::member::FIRST;
 
 fn three() -> Cluster {
     let mut cluster = Cluster::new(RegionConfig::default(), &[1, 2, 3], &[]);

@@ -1,12 +1,9 @@
 //! Splits that some member hears of late, by snapshot, never, or from a leader that did not propose them.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use region::{RegionConfig, Role};
-use support::cluster::{Answer, Cluster};
-use support::member::keys;
 use types::{KeyRange, MemberChange, PeerId, StoreId};
+
+use crate::support::cluster::{Answer, Cluster};
+use crate::support::member::keys;
 
 fn three() -> Cluster {
     let config = RegionConfig { compact_entries: 2, max_log_bytes: 300, stale_ticks: 12, ..RegionConfig::default() };

@@ -1,12 +1,9 @@
 //! Snapshots that do not arrive: each is asked for again while it is of use, and given up when it is not.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use raft::eraftpb::Message;
 use region::{BuildSnapshot, Effect, Input, MessageType, RegionConfig, RegionMessage, RegionStatus, Role};
-use support::cluster::{Answer, Cluster, REGION};
 use types::{LogIndex, MemberChange, Peer, PeerId, RequestError, StoreId};
+
+use crate::support::cluster::{Answer, Cluster, REGION};
 
 /// Member 3 was away, and needs a snapshot that nobody has built yet.
 fn waiting() -> Cluster {

@@ -1,7 +1,7 @@
 //! Golden transcripts: a script in, everything that happens out, both in one file under `tests/transcripts/`.
 //!
 //! Lines that begin with `>` are the script, lines that begin with `#` tell what to look at; everything else is output.
-//! `UPDATE_TRANSCRIPTS=1 cargo test -p raftyard-region --test transcripts` writes the files anew; review the difference.
+//! `UPDATE_TRANSCRIPTS=1 make test CRATE=region` writes the files anew; review the difference.
 //!
 //! The script language, where M and N are members:
 //! - `voters 1 2 3`, `learners 4`, `config KEY VALUE`: before all else.
@@ -31,19 +31,16 @@
 //! - `damage M` and `mend M`: M's process dies between the two writes that bracket a snapshot's data, and its files are damaged.
 //! - `crash M`, `restart M`, `lose state M`: M's process dies; starts again; its state engine is back at its birth.
 //! - `status M`.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use engine::Room;
 use region::{Input, RegionConfig, RegionMessage};
-use support::cluster::Cluster;
-use support::requests::NEIGHBOUR;
 use types::{LogIndex, MemberChange, PeerId, RegionDescriptor, RequestHeader, StoreId, Term};
+
+use crate::support::cluster::Cluster;
+use crate::support::requests::NEIGHBOUR;
 
 /// What a script has set up so far.
 struct Script {

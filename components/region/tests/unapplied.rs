@@ -1,12 +1,9 @@
 //! What a peer applies before it takes a snapshot or goes: all of its own log that is committed, as far as the peer knows or is told.
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use region::{Input, Note, RegionConfig, RegionMessage, RegionStatus};
-use support::cluster::{Cluster, REGION};
 use types::{LogIndex, Peer, PeerId, RangeChanges, StoreId, Term};
+
+use crate::support::cluster::{Cluster, REGION};
 
 /// The split's index; its term is 6.
 const SPLIT: u64 = 7;

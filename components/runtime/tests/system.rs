@@ -1,6 +1,4 @@
 //! What the system promises about order, bounds, closing and fairness, without a thread; then that no wake-up is lost.
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 

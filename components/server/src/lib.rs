@@ -14,6 +14,8 @@
 extern crate engine;
 
 mod address;
+#[cfg(feature = "jemalloc")]
+mod allocator;
 pub mod config;
 pub mod health;
 pub mod http;

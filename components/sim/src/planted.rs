@@ -1,8 +1,10 @@
 //! Where each planted bug is hunted: the proof that the simulator finds what it is for.
 //!
 //! A new bug is a variant of [`PlantedBug`], a hook where the code keeps the rule, and a line in [`HUNTS`].
+//! `tests/hunts.txt` has the seed at which each hunt begins; `make hunts` writes the file.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use types::PlantedBug::*;
 use types::{PlantedBug, PlantedBugs};
@@ -12,7 +14,7 @@ use crate::profile::Profile::*;
 use crate::races::Topic;
 use crate::run::{Settings, run};
 
-/// Most seeds that are tried.
+/// Most seeds that a test tries.
 pub const SEEDS: u64 = 120;
 
 /// How many events each disturbance lasts.
@@ -21,15 +23,13 @@ const STEPS: u64 = 60_000;
 /// How many regions there are: few, so that clients meet.
 const REGIONS: usize = 6;
 
-/// How a bug is hunted: seeds are tried from the one that found it last, until one fails.
+/// How a bug is hunted: seeds are tried until one fails.
 #[derive(Clone, Copy, Debug)]
 pub struct Hunt {
     /// The bug.
     pub bug: PlantedBug,
     /// The faults that bring it out.
     pub profile: Profile,
-    /// The seed that found it when this was written. Whatever changes the order of events changes this too.
-    pub took: u64,
     /// What the runs are about, if chance hardly ever brings it out.
     pub topic: Option<Topic>,
     /// Which checkers may find it, each with a part of what it says. Any other failure is one of the wrong reason.
@@ -54,10 +54,12 @@ pub enum Missed {
     #[error("this build holds no planted bugs: build with the feature `planted`")]
     NotBuiltIn,
     /// No seed failed.
-    #[error("{bug} was not found by {SEEDS} seeds")]
+    #[error("{bug} was not found by the seeds {seeds:?}")]
     NotFound {
         /// The bug.
         bug: PlantedBug,
+        /// The seeds that were tried.
+        seeds: Range<u64>,
     },
     /// A seed failed, and not by what the bug breaks.
     #[error("seed {seed} with {bug} fails by something else: {what}")]
@@ -82,13 +84,8 @@ pub enum Missed {
 }
 
 impl Hunt {
-    const fn new(
-        bug: PlantedBug,
-        profile: Profile,
-        took: u64,
-        finders: &'static [(&'static str, &'static str)],
-    ) -> Self {
-        Self { bug, profile, took, topic: None, finders }
+    const fn new(bug: PlantedBug, profile: Profile, finders: &'static [(&'static str, &'static str)]) -> Self {
+        Self { bug, profile, topic: None, finders }
     }
 
     /// The same hunt, in runs that are about something.
@@ -101,6 +98,11 @@ impl Hunt {
         HUNTS.iter().find(|hunt| hunt.bug == bug)
     }
 
+    /// The seed that a text like `tests/hunts.txt` has for this hunt.
+    pub fn seed_in(&self, lines: &str) -> Option<u64> {
+        lines.lines().find_map(|line| line.strip_prefix(self.bug.name())?.strip_prefix(' ')?.parse().ok())
+    }
+
     fn settings(&self, seed: u64, planted: PlantedBugs) -> Settings {
         Settings { steps: STEPS, regions: REGIONS, planted, topic: self.topic, ..Settings::new(seed, self.profile) }
     }
@@ -109,10 +111,10 @@ impl Hunt {
     ///
     /// # Errors
     /// When it is not found, when something else is, or when a seed fails without the bug as well.
-    pub fn run(&self) -> Result<Found, Missed> {
+    pub fn run(&self, seeds: Range<u64>) -> Result<Found, Missed> {
         let bug = self.bug;
         let planted = PlantedBugs::only(bug).ok_or(Missed::NotBuiltIn)?;
-        for seed in self.took..self.took + SEEDS {
+        for seed in seeds.clone() {
             if let Err(failure) = run(&self.settings(seed, planted)) {
                 if let Err(failure) = run(&self.settings(seed, PlantedBugs::NONE)) {
                     return Err(Missed::FailsAnyway { bug, seed, what: failure.what });
@@ -123,7 +125,7 @@ impl Hunt {
                 return Ok(Found { seed, checker: (*checker).to_owned(), what });
             }
         }
-        Err(Missed::NotFound { bug })
+        Err(Missed::NotFound { bug, seeds })
     }
 }
 
@@ -134,14 +136,13 @@ fn is_said_by(what: &str, checker: &str, part: &str) -> bool {
 
 /// The table of all hunts, as it stands in `docs/testing.md`.
 pub fn table() -> String {
-    let head = "| bug | what goes wrong | breaks | profile | seed | found by |\n|---|---|---|---|---|---|\n";
-    HUNTS.iter().fold(head.to_owned(), |mut table, Hunt { bug, profile, took, finders, .. }| {
+    let head = "| bug | what goes wrong | breaks | profile | found by |\n|---|---|---|---|---|\n";
+    HUNTS.iter().fold(head.to_owned(), |mut table, Hunt { bug, profile, finders, .. }| {
         let (name, what, rule) = (bug.name(), bug.what(), bug.rule());
         let mut checkers: Vec<&str> = finders.iter().map(|(checker, _)| *checker).collect();
         checkers.dedup();
         let checkers = checkers.join(", ");
-        writeln!(table, "| `{name}` | {what} | {rule} | `{profile}` | {took} | {checkers} |")
-            .expect("a string takes all");
+        writeln!(table, "| `{name}` | {what} | {rule} | `{profile}` | {checkers} |").expect("a string takes all");
         table
     })
 }
@@ -166,98 +167,93 @@ const UNSETTLED: &[(&str, &str)] = &[
 
 /// Every hunt, in the order of the bugs.
 pub const HUNTS: &[Hunt] = &[
-    Hunt::new(AnswerBeforeFsync, Calm, 1, &[NOT_DURABLE, ("promises", "")]),
-    Hunt::new(VoteNotPersisted, Calm, 1, &[("promises", "does not know")]),
-    Hunt::new(LoneVoterSendsEarly, Calm, 1, &[("promises", "knows only an older term")]),
-    Hunt::new(AckOutOfOrder, Calm, 1, &[NOT_DURABLE, ("promises", "is not on its disk")]),
-    Hunt::new(AppliedBeforeDurable, Calm, 1, &[NOT_DURABLE]),
-    Hunt::new(OneFamilyFlushed, Crash, 1, &[("ledger", "the state engine holds none of the")]),
+    Hunt::new(AnswerBeforeFsync, Calm, &[NOT_DURABLE, ("promises", "")]),
+    Hunt::new(VoteNotPersisted, Calm, &[("promises", "does not know")]),
+    Hunt::new(LoneVoterSendsEarly, Calm, &[("promises", "knows only an older term")]),
+    Hunt::new(AckOutOfOrder, Calm, &[NOT_DURABLE, ("promises", "is not on its disk")]),
+    Hunt::new(AppliedBeforeDurable, Calm, &[NOT_DURABLE]),
+    Hunt::new(OneFamilyFlushed, Crash, &[("ledger", "the state engine holds none of the")]),
     Hunt::new(
         AppliedTwice,
         Crash,
-        1,
         &[("replay", "does not hold what its log"), ("replay", "makes it RegionDescriptor")],
     ),
-    Hunt::new(RoundKeyShared, Calm, 2, &[("watermark", "deletes its log"), ("opening", "is not durable after")]),
-    Hunt::new(LogDeletedEarly, Calm, 2, &[("watermark", "deletes its log")]),
-    Hunt::new(CommitNotRaised, Crash, 1, &[("opening", "are not in order")]),
-    Hunt::new(RestartedVoterVotes, Crash, 1, &[("restart", "after it was opened")]),
-    Hunt::new(OlderGenerationAccepted, Disk, 1, UNSETTLED),
-    Hunt::new(TakeoverForgetsVote, Disk, 29, &[("promises", "goes back from")]),
-    Hunt::new(ReadyHardState, Everything, 1, &[("promises", "goes back from")]),
-    Hunt::new(ChildRecordLate, Everything, 1, &[("births", "its record is of None"), ("opening", "refuses to open")]),
-    Hunt::new(FloorNotRaised, Everything, 1, &[("births", "known to be committed only up to")]),
-    Hunt::new(DormantAnswers, Crash, 5, &[("silence", "whose state it does not have"), ("opening", "not in order")]),
-    Hunt::new(SnapshotWhileReplaying, Calm, 16, &[("removal", "takes a snapshot when")]).about(Topic::LeaveBehind),
-    Hunt::new(RemovalUnfenced, Everything, 1, &[("fences", "can still bring its records back")]),
-    Hunt::new(RemovedNeverTold, Everything, 1, &[("settling", "")]),
-    Hunt::new(DestroyedAtApply, Network, 7, &[("removal", "no quorum of the others")]),
-    Hunt::new(GcTooEarly, Everything, 28, &[("removal", "no quorum of the others")]),
-    Hunt::new(GcWhileReplaying, Crash, 4, &[("removal", "it started with")]).about(Topic::RemoveFallen),
-    Hunt::new(NextPeerForgotten, Everything, 1, &[("peers", "would take it back")]),
+    Hunt::new(RoundKeyShared, Calm, &[("watermark", "deletes its log"), ("opening", "is not durable after")]),
+    Hunt::new(LogDeletedEarly, Calm, &[("watermark", "deletes its log")]),
+    Hunt::new(CommitNotRaised, Crash, &[("opening", "are not in order")]),
+    Hunt::new(RestartedVoterVotes, Crash, &[("restart", "after it was opened")]),
+    Hunt::new(OlderGenerationAccepted, Disk, UNSETTLED),
+    Hunt::new(TakeoverForgetsVote, Disk, &[("promises", "goes back from")]),
+    Hunt::new(ReadyHardState, Everything, &[("promises", "goes back from")]),
+    Hunt::new(ChildRecordLate, Everything, &[("births", "its record is of None"), ("opening", "refuses to open")]),
+    Hunt::new(FloorNotRaised, Everything, &[("births", "known to be committed only up to")]),
+    Hunt::new(DormantAnswers, Crash, &[("silence", "whose state it does not have"), ("opening", "not in order")]),
+    Hunt::new(SnapshotWhileReplaying, Calm, &[("removal", "takes a snapshot when")]).about(Topic::LeaveBehind),
+    Hunt::new(RemovalUnfenced, Everything, &[("fences", "can still bring its records back")]),
+    Hunt::new(RemovedNeverTold, Everything, &[("settling", "")]),
+    Hunt::new(DestroyedAtApply, Network, &[("removal", "no quorum of the others")]),
+    Hunt::new(GcTooEarly, Everything, &[("removal", "no quorum of the others")]),
+    Hunt::new(GcWhileReplaying, Crash, &[("removal", "it started with")]).about(Topic::RemoveFallen),
+    Hunt::new(NextPeerForgotten, Everything, &[("peers", "would take it back")]),
     Hunt::new(
         SnapshotUnfenced,
         Everything,
-        9,
         &[("fences", "marks a snapshot, it has"), ("replay", "does not hold what its log")],
     ),
-    Hunt::new(SnapshotClearsNewRange, Crash, 183, &[("fences", "as they are")]),
-    Hunt::new(MarkerDroppedEarly, Everything, 1, &[("fences", "that a crash can still take")]),
-    Hunt::new(CommitToldEarly, Calm, 1, &[("ahead", "its leader on store")]),
-    Hunt::new(GrowthOnFullDisk, Calm, 10, &[("opening", "on a sound disk")]).about(Topic::SmallDisks),
-    Hunt::new(LogOutgrowsData, Calm, 120, &[("absence", "keeps a log of")]).about(Topic::LongAbsence),
+    Hunt::new(SnapshotClearsNewRange, Crash, &[("fences", "as they are")]),
+    Hunt::new(MarkerDroppedEarly, Everything, &[("fences", "that a crash can still take")]),
+    Hunt::new(CommitToldEarly, Calm, &[("ahead", "its leader on store")]),
+    Hunt::new(GrowthOnFullDisk, Calm, &[("opening", "on a sound disk")]).about(Topic::SmallDisks),
+    Hunt::new(LogOutgrowsData, Calm, &[("absence", "keeps a log of")]).about(Topic::LongAbsence),
     Hunt::new(
         SplitSkipped,
         Calm,
-        27,
         &[("splits", "drops its log with the split"), ("opening", "is not ready for that here")],
     )
     .about(Topic::Overtake),
-    Hunt::new(SwapReadsEngine, Calm, 1, &[("replay", "does not hold what its log"), ("counters", "")]),
-    Hunt::new(BootstrapUnfenced, Crash, 1, &[("watermark", "deletes its log"), ("opening", "refuses to open")]),
-    Hunt::new(WipedStoreVotes, Disk, 6, &[("peers", "it has met life")]),
-    Hunt::new(GapTakenForDamage, Crash, 1, &[("opening", "refuses to open a sound disk")]),
-    Hunt::new(GapPassedOver, Crash, 34, &[("ledger", "was never written")]),
-    Hunt::new(CoordinatorLoadsEarly, Everything, 1, &[("timestamps", "went back"), ("ids", "gave Some")]),
-    Hunt::new(IdsGivenAgain, Crash, 2, &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")]),
-    Hunt::new(TimestampsFromClock, Everything, 1, &[("timestamps", "went back")]),
-    Hunt::new(FreezeInAHurry, Everything, 3, &[("merges", "lacks entry")]).about(Topic::Merge),
-    Hunt::new(AskedTooEarly, Network, 30, &[("ledger", "is not frozen as the entry says")]).about(Topic::Merge),
-    Hunt::new(AbsorbAnyEpoch, Calm, 30, &[("replay", "its log up to"), ("ledger", ""), ("merges", "and serves again")])
+    Hunt::new(SwapReadsEngine, Calm, &[("replay", "does not hold what its log"), ("counters", "")]),
+    Hunt::new(BootstrapUnfenced, Crash, &[("watermark", "deletes its log"), ("opening", "refuses to open")]),
+    Hunt::new(WipedStoreVotes, Disk, &[("peers", "it has met life")]),
+    Hunt::new(GapTakenForDamage, Crash, &[("opening", "refuses to open a sound disk")]),
+    Hunt::new(GapPassedOver, Crash, &[("ledger", "was never written")]),
+    Hunt::new(CoordinatorLoadsEarly, Everything, &[("timestamps", "went back"), ("ids", "gave Some")]),
+    Hunt::new(IdsGivenAgain, Crash, &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")]),
+    Hunt::new(TimestampsFromClock, Everything, &[("timestamps", "went back")]),
+    Hunt::new(FreezeInAHurry, Everything, &[("merges", "lacks entry")]).about(Topic::Merge),
+    Hunt::new(AskedTooEarly, Network, &[("ledger", "is not frozen as the entry says")]).about(Topic::Merge),
+    Hunt::new(AbsorbAnyEpoch, Calm, &[("replay", "its log up to"), ("ledger", ""), ("merges", "and serves again")])
         .about(Topic::Merge),
     Hunt::new(
         SourceNotDrained,
         Calm,
-        1,
         &[("opening", "its freeze is entry"), ("silence", "whose state it does not have")],
     )
     .about(Topic::Merge),
-    Hunt::new(MergedKeysCleared, Calm, 1, &[("replay", "does not hold what its log")]).about(Topic::Merge),
-    Hunt::new(MergedEndApart, Network, 117, &[("settling", "")]).about(Topic::Merge),
-    Hunt::new(ChildEpochNotRaised, Everything, 1, &[("replay", "its log up to"), ("regions", "at one epoch")]),
-    Hunt::new(StaleGcObeyed, Network, 18, &[("removal", "is a member of")]),
-    Hunt::new(JointForever, Everything, 2, &[("settling", "has members")]),
-    Hunt::new(PromotedTooEarly, Everything, 22, &[("promotion", "vote, its log ends at")]),
+    Hunt::new(MergedKeysCleared, Calm, &[("replay", "does not hold what its log")]).about(Topic::Merge),
+    Hunt::new(MergedEndApart, Network, &[("settling", "")]).about(Topic::Merge),
+    Hunt::new(ChildEpochNotRaised, Everything, &[("replay", "its log up to"), ("regions", "at one epoch")]),
+    Hunt::new(StaleGcObeyed, Network, &[("removal", "is a member of")]),
+    Hunt::new(JointForever, Everything, &[("settling", "has members")]),
+    Hunt::new(PromotedTooEarly, Everything, &[("promotion", "vote, its log ends at")]),
     Hunt::new(
         SplitServesParent,
         Calm,
-        79,
         &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")],
     ),
-    Hunt::new(ReadUnconfirmed, Network, 57, STALE_READ),
-    Hunt::new(ReadBeforeApplied, Disk, 15, STALE_READ),
-    Hunt::new(SupportByClock, Clock, 1, &[BREAKS_WORD]),
-    Hunt::new(LeaseFromAnswer, Network, 7, &[OUTLIVES]),
-    Hunt::new(OldWordCounts, Network, 62, &[OUTLIVES]),
-    Hunt::new(WordReadLate, Everything, 161, &[BREAKS_WORD, OUTLIVES]),
-    Hunt::new(HigherTermFrees, Network, 1, &[BREAKS_WORD]),
-    Hunt::new(RebuildForgetsPromise, Calm, 1, &[BREAKS_WORD]),
-    Hunt::new(LeaseAfterTimeoutNow, Network, 4, &[OUTLIVES]),
-    Hunt::new(StuckStoreBeats, Calm, 20, &[("sleep", "after Stall")]),
-    Hunt::new(DeafStoreBeats, Calm, 2, &[("sleep", "after ")]),
-    Hunt::new(ClockBeforeRead, Calm, 86, &[("extents", "")]),
-    Hunt::new(NewLeaderReadsEarly, Disk, 2, &[("leases", "has applied only")]),
-    Hunt::new(IndexToldLate, Clock, 17, STALE_READ),
-    Hunt::new(SleepsWithMemberBehind, Network, 190, &[("sleep", ""), ("settling", "")]),
-    Hunt::new(NoQuestion, Calm, 1, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(ReadUnconfirmed, Network, STALE_READ),
+    Hunt::new(ReadBeforeApplied, Disk, STALE_READ),
+    Hunt::new(SupportByClock, Clock, &[BREAKS_WORD]),
+    Hunt::new(LeaseFromAnswer, Network, &[OUTLIVES]),
+    Hunt::new(OldWordCounts, Network, &[OUTLIVES]),
+    Hunt::new(WordReadLate, Everything, &[BREAKS_WORD, OUTLIVES]),
+    Hunt::new(HigherTermFrees, Network, &[BREAKS_WORD]),
+    Hunt::new(RebuildForgetsPromise, Calm, &[BREAKS_WORD]),
+    Hunt::new(LeaseAfterTimeoutNow, Network, &[OUTLIVES]),
+    Hunt::new(StuckStoreBeats, Calm, &[("sleep", "after Stall")]),
+    Hunt::new(DeafStoreBeats, Calm, &[("sleep", "after ")]),
+    Hunt::new(ClockBeforeRead, Calm, &[("extents", "")]),
+    Hunt::new(NewLeaderReadsEarly, Disk, &[("leases", "has applied only")]),
+    Hunt::new(IndexToldLate, Clock, STALE_READ),
+    Hunt::new(SleepsWithMemberBehind, Network, &[("sleep", ""), ("settling", "")]),
+    Hunt::new(NoQuestion, Calm, &[("sleep", ""), ("settling", "")]),
 ];

@@ -1,7 +1,5 @@
 //! A cluster in the hands of whoever tests what he builds on it: regions move under his programs as well.
 
-#![allow(missing_docs, clippy::unwrap_used)]
-
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

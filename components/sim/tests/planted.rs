@@ -1,17 +1,18 @@
 //! Every planted bug is found, by the checkers that are for it, within a bounded number of seeds; and the finding seed passes
 //! without it.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeSet;
 
-use sim::planted::{HUNTS, Hunt, table};
+use sim::planted::{HUNTS, Hunt, SEEDS, table};
 use types::PlantedBug;
 
 fn hunt(bug: PlantedBug) {
-    match Hunt::of(bug).unwrap().run() {
+    let hunt = Hunt::of(bug).unwrap();
+    let seeds = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hunts.txt")).unwrap();
+    let first = hunt.seed_in(&seeds).expect("`make hunts` gives a new bug its seed");
+    match hunt.run(first..first + SEEDS) {
         Ok(found) => println!("{bug} was found by seed {}: {}", found.seed, found.what),
-        Err(missed) => panic!("{missed}"),
+        Err(missed) => panic!("{missed}; `make hunts` looks for other seeds"),
     }
 }
 

@@ -1,8 +1,6 @@
 //! Seeds that found a bug of the product once. What each of them does changes with every change of the order of events, so
 //! the bug has a test of its own beside the code that had it; a seed costs little and is kept all the same.
 
-#![allow(clippy::unwrap_used)]
-
 use sim::{Profile, Settings, run};
 
 fn passes(settings: Settings) {

@@ -1,7 +1,5 @@
 //! A few seeds of every profile.
 
-#![allow(clippy::unwrap_used)]
-
 use sim::{Profile, Settings, run};
 
 fn runs(profile: Profile) {

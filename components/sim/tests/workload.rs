@@ -1,16 +1,13 @@
 //! The simulated clients and the checks of what they saw, against a pretended cluster that can be told to err.
 
-#![allow(missing_docs, clippy::unwrap_used)]
-
-mod fake;
-
 use std::time::Duration;
 
 use bytes::Bytes;
-use fake::{Bug, Fake, WORK};
 use sim::check::Violation;
 use sim::workload::{Report, Workload, WorkloadConfig};
 use types::RegionId;
+
+use crate::fake::{Bug, Fake, WORK};
 
 fn config() -> WorkloadConfig {
     let split_keys = ["d", "h", "hm", "t"].map(Bytes::from).into();

@@ -1,13 +1,8 @@
 //! Permits, cancellation, bandwidth, resumption within a store, and what is shown and counted of it.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{FROM, INDEX, Place, REGION, TO, announced, small_chunks, small_files};
 use observe::metrics::{SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
 use observe::{Registry, SnapshotMetrics};
 use snapshot::{
@@ -16,6 +11,8 @@ use snapshot::{
     SnapshotNumbers, Transfer, TransferLimits, Transfers, time_limit,
 };
 use types::Instant;
+
+use crate::common::{FROM, INDEX, Place, REGION, TO, announced, small_chunks, small_files};
 
 fn at(milliseconds: u64) -> Instant {
     Instant(milliseconds * 1_000_000)

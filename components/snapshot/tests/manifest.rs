@@ -1,7 +1,5 @@
 //! The manifest byte by byte, and what no manifest may say.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::path::PathBuf;
 

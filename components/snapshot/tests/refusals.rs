@@ -1,58 +1,17 @@
 //! What a damaged or hostile store may send: typed errors, nothing lost, nothing left.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{INDEX, Place, TERM, announced, both, key, region, small_chunks, small_files};
 use engine::conformance::sample::noise;
 use snapshot::{
-    Announced, Answer, Chunk, Content, ContentError, Direction, FileEntry, MAX_CHUNK_BYTES, Manifest, ReceiveConfig,
-    ReceiveError, ReceiveStep, Receiver, RefusalKind, SendError, SendStep, Sender,
+    Announced, Answer, Chunk, ContentError, Direction, FileEntry, MAX_CHUNK_BYTES, ReceiveConfig, ReceiveError,
+    Receiver, RefusalKind, SendError, SendStep, Sender,
 };
 use types::seed::Rng;
 use types::{ColumnFamily, KeyRange};
 
-const FAMILY: ColumnFamily = ColumnFamily::Write;
-
-/// A file of these keys as the engine writes it.
-fn file(place: &Place, keys: &[&str]) -> Bytes {
-    let name = "hostile";
-    let mut writer = place.engine.sst_writer(FAMILY.into(), &place.files.path(name)).unwrap();
-    keys.iter().for_each(|key| writer.put(key.as_bytes(), b"value").unwrap());
-    writer.finish().unwrap();
-    let bytes = place.read(name).into();
-    place.files.remove(name).unwrap();
-    bytes
-}
-
-/// What a manifest has to say of a file that holds what it should.
-fn entry(bytes: &Bytes, first: &'static str, last: &'static str, keys: u64) -> FileEntry {
-    let checksum = xxhash_rust::xxh3::xxh3_64(bytes);
-    FileEntry { family: FAMILY, bytes: bytes.len() as u64, checksum, first: first.into(), last: last.into(), keys }
-}
-
-fn manifest(files: Vec<FileEntry>) -> Manifest {
-    Manifest { region: region(), index: INDEX.into(), term: TERM.into(), content: Content::Files(files) }
-}
-
-/// Hands a file in, chunk by chunk, and looks through it.
-fn bring(to: &Place, entry: FileEntry, bytes: &Bytes) -> Result<ReceiveStep, ReceiveError> {
-    let mut receiver = to.accept(&manifest(vec![entry]).encode())?;
-    for (number, piece) in bytes.chunks(1000).enumerate() {
-        let chunk = Chunk::new(0, FAMILY, 1000 * number as u64, 0, Bytes::copy_from_slice(piece));
-        assert!(matches!(receiver.take(&chunk)?, Some(Answer::Verified { .. })));
-    }
-    loop {
-        match receiver.step(10) {
-            Ok(ReceiveStep::More) => {}
-            other => return other,
-        }
-    }
-}
+use crate::common::{FAMILY, Place, announced, bring, entry, file, key, manifest, small_chunks, small_files};
 
 /// A receiver of one file of 3,000 bytes.
 fn receiver(to: &Place) -> Receiver {
@@ -62,57 +21,6 @@ fn receiver(to: &Place) -> Receiver {
 
 fn chunk(place: u32, offset: u64, length: usize) -> Chunk {
     Chunk::new(place, FAMILY, offset, 0, vec![0; length].into())
-}
-
-#[test]
-fn a_file_is_what_its_manifest_says() {
-    for make in both() {
-        let to = make();
-        let bytes = file(&to, &["c", "d", "e"]);
-        assert!(matches!(bring(&to, entry(&bytes, "c", "e", 3), &bytes), Ok(ReceiveStep::Received(_))));
-        let outside = |error: &ReceiveError| matches!(error, ReceiveError::Content(ContentError::Outside { .. }));
-        let keys = |error: &ReceiveError| matches!(error, ReceiveError::Content(ContentError::Keys { .. }));
-        type Check<'a> = &'a dyn Fn(&ReceiveError) -> bool;
-        let lies: [(_, _, _, Check<'_>); 6] = [
-            ("c", "d", 2, &outside),
-            ("d", "e", 2, &outside),
-            ("b", "e", 3, &keys),
-            ("c", "f", 3, &keys),
-            ("c", "e", 2, &keys),
-            ("c", "e", 4, &keys),
-        ];
-        for (first, last, count, expected) in lies {
-            let error = bring(&to, entry(&bytes, first, last, count), &bytes).unwrap_err();
-            assert!(expected(&error), "{first} to {last}: {error}");
-            assert_eq!(error.refusal().kind, RefusalKind::Damaged);
-            assert_eq!(to.names(), [""; 0]);
-        }
-    }
-}
-
-#[test]
-fn keys_of_another_region_are_found() {
-    for make in both() {
-        let to = make();
-        for keys in [["a", "c"], ["c", "q"], ["c", "z"]] {
-            let bytes = file(&to, &keys);
-            let error = bring(&to, entry(&bytes, "c", "d", 2), &bytes).unwrap_err();
-            assert!(matches!(error, ReceiveError::Content(ContentError::Outside { .. })), "{error}");
-            assert_eq!(to.names(), [""; 0]);
-        }
-    }
-}
-
-#[test]
-fn bytes_that_are_no_sorted_file_are_found() {
-    for make in both() {
-        let to = make();
-        let bytes: Bytes = noise(7, 5000).into();
-        let error = bring(&to, entry(&bytes, "c", "d", 2), &bytes).unwrap_err();
-        assert!(matches!(error, ReceiveError::Content(ContentError::Engine { .. })), "{error}");
-        assert_eq!(error.refusal().kind, RefusalKind::Damaged);
-        assert_eq!(to.names(), [""; 0]);
-    }
 }
 
 #[test]

@@ -1,45 +1,22 @@
 //! Snapshots from one store to another: whole, interrupted, damaged, on full disks, over crashes.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{End, Fate, Place, announced, both, deliver, key, small_chunks, small_files, stream};
 use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use snapshot::{
-    Answer, BuildConfig, Chunk, ContentError, Direction, FileName, Part, ReceiveConfig, ReceiveError, ReceiveStep,
-    Received, Receiver, Recovery, RefusalKind, SendConfig, SendError, SendStep, Sender, sweep,
+    Answer, BuildConfig, Chunk, ContentError, Direction, FileName, Part, ReceiveConfig, ReceiveError, Receiver,
+    RefusalKind, SendConfig, SendError, SendStep, Sender, sweep,
 };
 use types::ColumnFamily;
 
-/// A store with a region of a few files.
-fn sending(make: fn() -> Place, seed: u64) -> Place {
-    make().with_region().with_data(seed, 60, 200)
-}
+use crate::common::{End, Fate, Place, announced, deliver, key, recover, sending, small_chunks, small_files, stream};
 
 fn flip(bytes: &Bytes, at: usize) -> Bytes {
     let mut bytes = bytes.to_vec();
     bytes[at] ^= 1 << (at % 8);
     bytes.into()
-}
-
-#[test]
-fn a_region_arrives_whole() {
-    for make in both() {
-        for (keys, config) in [(400, small_files()), (60, BuildConfig::default()), (0, BuildConfig::default())] {
-            let (from, to) = (make().with_region().with_data(1, keys, 100), make().with_data(99, 50, 10));
-            let mut received = deliver(from.build(config), &to);
-            to.install(&mut received);
-            assert_eq!(to.content(), from.content());
-            received.remove().unwrap();
-            assert_eq!((from.names(), to.names()), (vec![], vec![]));
-            assert_eq!(to.content(), from.content());
-        }
-    }
 }
 
 #[test]
@@ -383,32 +360,6 @@ fn what_was_kept_is_there_after_a_crash_and_can_be_installed_again() {
     }
 }
 
-/// A start as the store makes it: with a marker that names the snapshot.
-fn recover(place: &Place) -> Result<Received, ReceiveError> {
-    let key = key(Direction::Incoming, 2);
-    sweep(&*place.files, &BTreeSet::from([key])).unwrap();
-    let mut recovery = Recovery::open(Arc::clone(&place.engine), Arc::clone(&place.files), key)?;
-    loop {
-        if let ReceiveStep::Received(received) = recovery.step(500)? {
-            return Ok(received);
-        }
-    }
-}
-
-#[test]
-fn the_real_engine_installs_a_kept_snapshot_again_too() {
-    let (from, to) = (sending(Place::rocks, 15), Place::rocks());
-    let mut received = deliver(from.build(small_files()), &to);
-    received.keep();
-    to.engine.ingest(&received.ingest_files().unwrap()).unwrap();
-    drop(received);
-    let mut received = recover(&to).unwrap();
-    to.install(&mut received);
-    assert_eq!(to.content(), from.content());
-    received.remove().unwrap();
-    assert_eq!(to.names(), [""; 0]);
-}
-
 #[test]
 fn every_byte_that_is_damaged_while_a_snapshot_waits_is_found_by_the_recovery() {
     let from = Place::memory().with_region().with_data(16, 4, 60);
@@ -436,29 +387,6 @@ fn every_byte_that_is_damaged_while_a_snapshot_waits_is_found_by_the_recovery() 
     assert!(damages > 500, "{damages}");
     let files = recover(&to).unwrap().manifest().files().len();
     assert_eq!(to.names().len(), files + 1, "a failed recovery removes nothing");
-}
-
-#[test]
-fn a_cancelled_receiver_leaves_nothing_while_looking_through_either() {
-    for make in both() {
-        let (from, to) = (make().with_region().with_data(17, 12, 200), make());
-        let built = Arc::new(from.build(small_files()));
-        for steps in 0.. {
-            let mut receiver = to.accept(built.manifest_bytes()).unwrap();
-            let mut sender = Sender::new(Arc::clone(&built), small_chunks());
-            sender.answer(receiver.wanted()).unwrap();
-            while let SendStep::Chunk(chunk) = sender.step().unwrap() {
-                sender.answer(receiver.take(&chunk).unwrap().unwrap()).unwrap();
-            }
-            let done = (0..steps).any(|_| matches!(receiver.step(500).unwrap(), ReceiveStep::Received(_)));
-            drop(receiver);
-            assert_eq!(to.names(), [""; 0], "after {steps} steps");
-            if done {
-                assert!(steps > 5, "{steps}");
-                break;
-            }
-        }
-    }
 }
 
 #[test]

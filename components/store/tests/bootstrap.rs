@@ -1,9 +1,5 @@
 //! A store's first start, interrupted at every step, and starts that must be refused.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,8 +7,9 @@ use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StoreIdent, meta};
 use store::layout::static_regions;
 use store::{Engines, StoreError};
-use support::{Cluster, pairs};
 use types::{ClusterId, ColumnFamily, InstanceId, LogIndex, RegionDescriptor, StoreId};
+
+use crate::support::{Cluster, pairs};
 
 fn engines(disk: &MemDisk) -> Engines {
     Engines::in_memory(disk).unwrap()

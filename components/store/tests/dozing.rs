@@ -1,11 +1,8 @@
 //! A follower under plain writes takes few rounds, and is up to date as soon as that matters (Q6).
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use store::StoreConfig;
-use support::Cluster;
 use types::Responder;
+
+use crate::support::Cluster;
 
 struct Writes {
     cluster: Cluster,

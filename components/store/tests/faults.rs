@@ -1,13 +1,10 @@
 //! Disks that fail, and members that stay away.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::memory::{Fault, FaultPoint};
 use store::{StoreConfig, StoreState};
-use support::{Cluster, pairs};
 use types::{InstanceId, RequestError, StoreId};
+
+use crate::support::{Cluster, pairs};
 
 /// A fault strikes one store of three: it stops and says why, the others go on, and nothing acknowledged is lost.
 fn one_store_fails(point: FaultPoint, fault: fn() -> Fault, named: &str) {
@@ -84,8 +81,8 @@ fn logs_are_compacted_behind_the_flush_watermark_alone() {
         cluster.put_all(&pairs(1, &round.to_string()));
     }
     let compacted = |cluster: &Cluster, at: usize| {
-        let answer = support::Answer::default();
-        let slot: support::Answer<Option<region::RegionStatus>> = std::sync::Arc::clone(&answer);
+        let answer = crate::support::Answer::default();
+        let slot: crate::support::Answer<Option<region::RegionStatus>> = std::sync::Arc::clone(&answer);
         let inspector = types::Responder::new(move |status| *slot.lock().unwrap() = Some(status));
         cluster.handle(at).inspect(region, inspector);
         answer
@@ -113,7 +110,7 @@ fn logs_are_compacted_behind_the_flush_watermark_alone() {
 
 /// One of three members is away while 80 values of 4 KiB are written to one key: how long the leader's log is then. Before that
 /// something befalls the leader's store.
-fn log_kept_for_one_away(config: StoreConfig, befall: impl Fn(&mut support::Node)) -> u64 {
+fn log_kept_for_one_away(config: StoreConfig, befall: impl Fn(&mut crate::support::Node)) -> u64 {
     let mut cluster = Cluster::with_config(3, 1, config);
     cluster.elect_all();
     let leader = cluster.leader(cluster.regions[0].id).unwrap();

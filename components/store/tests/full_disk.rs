@@ -1,13 +1,10 @@
 //! Disks that fill up: stores stop growing in time, and go on with all else.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::{Disk, Reserve};
 use store::{Stepper, StoreConfig, StoreState};
-use support::{Cluster, SECOND};
 use types::{ColumnFamily, CommandOutput, KeyRange, RequestError, StoreId, WriteResult};
+
+use crate::support::{Cluster, SECOND};
 
 /// A disk that some hundred values fill.
 const CAPACITY: u64 = 1 << 20;

@@ -1,9 +1,5 @@
 //! Peers come, go and begin anew: splits, members that come by snapshot and go again, crashes between any two steps.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::time::Duration;
 
 use engine::memory::CrashPoint;
@@ -11,9 +7,10 @@ use engine::{StateBatch, meta};
 use observe::metrics::{SnapshotPhase, SnapshotRefusal};
 use region::{Note, RegionMessage};
 use store::StoreConfig;
-use support::moves::{ask_split, change, check_values, config, inspect, split};
-use support::{Cluster, content, pairs};
 use types::{MemberChange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, Responder, StoreId};
+
+use crate::support::moves::{ask_split, change, check_values, config, inspect, split};
+use crate::support::{Cluster, content, pairs};
 
 #[test]
 fn a_region_splits_and_every_part_serves() {

@@ -1,17 +1,14 @@
 //! What may come between a merge and its end, each thing at every moment: in the end every key is served once, and no region waits for ever.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeSet;
 
 use region::Role;
-use support::moves::{
+use types::{CommandOutput, KeyRange, MemberChange, PeerId, RegionId, Responder, StoreId};
+
+use crate::support::moves::{
     MergeAnswer, ask_merge, ask_split, check_values, cluster_of_neighbours, inspect, lead, leave_behind, split, taken,
 };
-use support::{Cluster, pairs};
-use types::{CommandOutput, KeyRange, MemberChange, PeerId, RegionId, Responder, StoreId};
+use crate::support::{Cluster, pairs};
 
 const LEFT: &str = "key0000";
 const MIDDLE: &str = "key4999";

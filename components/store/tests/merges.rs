@@ -1,18 +1,15 @@
 //! Regions that end in their neighbours: on every store, under faults of every kind.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::memory::CrashPoint;
 use engine::{StateBatch, meta};
 use store::{Engines, StoreState};
-use support::moves::{
+use types::{ColumnFamily, KeyRange, MemberChange, PeerId, RegionId, RequestError, StoreId};
+
+use crate::support::moves::{
     ask_merge, ask_split, change, check_values, cluster_of_neighbours, config, inspect, lead, leave_behind, merge,
     split, taken, wait_for_merge,
 };
-use support::{Cluster, pairs};
-use types::{ColumnFamily, KeyRange, MemberChange, PeerId, RegionId, RequestError, StoreId};
+use crate::support::{Cluster, pairs};
 
 const LEFT: &str = "key0000";
 const RIGHT: &str = "key9999";

@@ -1,44 +1,25 @@
 //! Reads between their confirmation and the engine: what may happen to the region meanwhile, their bounds, and long ones beside
 //! short ones.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::StoreIdent;
 use engine::memory::{Fault, FaultPoint, MemDisk};
-use engine_rocks::{RocksStateEngine, StateEngineConfig};
 use observe::metrics::store::{ProposalKind, Queue};
-use observe::{Registry, StoreMetrics};
 use region::Role;
-use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
-use store::layout::static_regions;
-use store::{
-    Engines, Found, NoCarrier, Query, ReadAnswer, ReadConfig, ReadRequest, RegionView, Scan, Served, Store,
-    StoreConfig, StoreError, StoreHandle, StoreObserver, Surroundings,
-};
-use support::moves::{ask_split, change, config, split, taken};
-use support::{Answer, Cluster, Network, SECOND, pairs};
-use types::{
-    ClusterId, ColumnFamily, InstanceId, KeyRange, MemberChange, RequestError, RequestHeader, Responder, StoreId,
-};
+use store::{Engines, Found, Query, ReadConfig, ReadRequest, Served, StoreConfig};
+use types::{ColumnFamily, KeyRange, MemberChange, RequestError, Responder};
 
-type Read = Result<ReadAnswer, RequestError>;
+use crate::support::lone::{Read, lone, read, scan, write};
+use crate::support::moves::{ask_split, change, config, split, taken};
+use crate::support::{Answer, Cluster, SECOND, pairs};
 
 fn get(key: &str) -> Query {
     Query::Get { family: ColumnFamily::Default, key: Bytes::copy_from_slice(key.as_bytes()) }
-}
-
-fn scan(limit: usize) -> Query {
-    let (family, ranges, max_bytes) = (ColumnFamily::Default, vec![KeyRange::all()], usize::MAX);
-    Query::Scan(Scan { family, ranges, limit, max_bytes, reverse: false, key_only: false, skip_cache: false })
 }
 
 /// Asks the leader of the first region, and lets that confirm the read.
@@ -258,83 +239,6 @@ fn a_read_ends_with_the_patience_of_whoever_asked() {
     assert!(taken(&long).unwrap_err().to_string().contains("deadline"), "it had begun in time");
 }
 
-struct Silent;
-
-impl StoreObserver for Silent {
-    fn region_changed(&self, _: &RegionView) {}
-    fn store_failed(&self, error: &StoreError) {
-        panic!("{error}");
-    }
-}
-
-/// A store of one region that is its own quorum, and what its clients know.
-fn lone(engines: Engines, config: StoreConfig) -> (Store, RequestHeader) {
-    let regions = static_regions(&[StoreId(1)], &[]).unwrap();
-    let ident = StoreIdent { cluster: ClusterId(1), store: StoreId(1), instance: InstanceId(1) };
-    store::bootstrap(&engines, ident, &regions).unwrap();
-    let around = Surroundings {
-        outbox: Arc::new(Network::default()),
-        carrier: Arc::new(NoCarrier),
-        observer: Arc::new(Silent),
-        clock: Arc::new(MonotonicClock::new()),
-        metrics: Arc::new(StoreMetrics::new(&Registry::new(), StoreId(1))),
-        logger: observe::discard_logger(),
-    };
-    let header = RequestHeader { region_id: regions[0].id, epoch: regions[0].epoch, ..RequestHeader::default() };
-    (Store::open(config, engines, around).unwrap(), header)
-}
-
-fn write(handle: &StoreHandle, header: RequestHeader, operations: Vec<proto::log::Operation>) -> Receiver<()> {
-    let (sender, written) = channel();
-    let done = move |result: types::WriteResult| {
-        result.unwrap();
-        sender.send(()).unwrap();
-    };
-    handle.write(header, apply::build::batch(operations), Responder::new(done));
-    written
-}
-
-fn read(handle: &StoreHandle, header: RequestHeader, query: Query) -> Receiver<Read> {
-    let (sender, answer) = channel();
-    // The test may have ended.
-    let done = move |read: Read| sender.send(read).unwrap_or(());
-    handle.query(ReadRequest::new(header, query), Responder::new(done));
-    answer
-}
-
-/// What a queue leaves behind: RocksDB passes over every deleted key.
-#[test]
-fn a_heap_of_deleted_keys_is_not_waded_through_in_a_blink() {
-    let (disk, directory) = (MemDisk::default(), tempfile::tempdir().unwrap());
-    let path = directory.path().join("state");
-    let state = RocksStateEngine::open(&path, &StateEngineConfig::default(), observe::discard_logger()).unwrap();
-    let engines = Engines { state: Arc::new(state), ..Engines::in_memory(&disk).unwrap() };
-    let (store, header) = lone(engines, StoreConfig::default());
-    let mut stepper = store.into_stepper().unwrap();
-    let handle = stepper.handle();
-    while handle.regions()[0].role != Role::Leader {
-        stepper.tick();
-        stepper.run_until_idle();
-    }
-    let family = ColumnFamily::Default;
-    let dead = (0..3000).map(|number| apply::build::delete(family, format!("dead{number:04}")));
-    let living = ["a", "living", "more"].map(|key| apply::build::put(family, key, "value"));
-    let written = write(&handle, header, dead.chain(living).collect());
-    stepper.run_until_idle();
-    written.try_recv().unwrap();
-
-    let all = read(&handle, header, scan(10));
-    while stepper.waiting_reads() == 0 {
-        assert!(stepper.step_raft(0, |_| Some(0)));
-    }
-    assert!(stepper.step_reads());
-    assert!(all.try_recv().is_err() && stepper.waiting_reads() == 1, "it gave its thread back");
-    assert!(stepper.step_reads());
-    let (pairs, exhausted) = all.try_recv().unwrap().unwrap().found.into_pairs();
-    let keys: Vec<&[u8]> = pairs.iter().map(|(key, _)| &key[..]).collect();
-    assert_eq!((keys, exhausted), (vec![&b"a"[..], b"living", b"more"], true));
-}
-
 /// However many scans stand still, or wait for their turn.
 #[test]
 fn a_get_waits_for_no_long_read() {
@@ -348,9 +252,7 @@ fn a_get_waits_for_no_long_read() {
     let (store, header) = lone(Engines::in_memory(&disk).unwrap(), config);
     let running = store.start(&ThreadSpawner).unwrap();
     let handle = running.handle();
-    while handle.region(header.region_id).unwrap().role != Role::Leader {
-        std::thread::yield_now();
-    }
+    testkit::wait::until("a leader", || handle.region(header.region_id).unwrap().role == Role::Leader);
     let puts = (0..200).map(|number| apply::build::put(ColumnFamily::Default, format!("{number:03}"), "value"));
     write(&handle, header, puts.collect()).recv_timeout(PATIENCE).unwrap();
 

@@ -1,16 +1,13 @@
 //! A region's peer begins anew while its store runs: nothing is lost, nothing is answered twice, and what its old `RawNode`
 //! had begun is waited for.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::{Arc, Mutex};
 
 use region::Role;
 use store::StoreConfig;
-use support::{Answer, Cluster, pairs};
 use types::{CommandOutput, Generation, RegionId, RequestError, Responder};
+
+use crate::support::{Answer, Cluster, pairs};
 
 /// What a rebuild was told, once it was.
 type Told = Arc<Mutex<Option<Option<Generation>>>>;

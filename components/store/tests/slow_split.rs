@@ -1,16 +1,13 @@
 //! Splits of which a store hears late: when the child asks for its vote already, when the parent's log is gone, when members have
 //! changed since.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::memory::CrashPoint;
 use engine::{ApplyState, Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogOp, StateBatch, meta};
 use region::Role;
-use support::moves::{ask_split, change, check_values, config, split, taken};
-use support::{Cluster, pairs};
 use types::{KeyRange, MemberChange, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId, StoreId};
+
+use crate::support::moves::{ask_split, change, check_values, config, split, taken};
+use crate::support::{Cluster, pairs};
 
 const CHILD: RegionId = RegionId(2);
 
@@ -22,7 +19,7 @@ fn cluster(spare: u64) -> Cluster {
     let region = cluster.regions[0].id;
     let leader = cluster.leader(region).unwrap();
     if leader != 0 {
-        let done = support::Answer::default();
+        let done = crate::support::Answer::default();
         let slot = std::sync::Arc::clone(&done);
         let responder = types::Responder::new(move |result| *slot.lock().unwrap() = Some(result));
         cluster.handle(leader).transfer_leader(region, StoreId(1), responder);

@@ -1,9 +1,5 @@
 //! Stores that split their regions by themselves, stepped on one thread.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,12 +9,13 @@ use engine::memory::CrashPoint;
 use parking_lot::Mutex;
 use region::Role;
 use store::{SplitConfig, SplitIds, SplitIdsAnswer, StoreConfig};
-use support::{Answer, Cluster, SECOND};
 use types::request::Unanswered;
 use types::{
     ColumnFamily, CommandOutput, KeyRange, NewRegionIds, RegionDescriptor, RegionId, RequestError, RequestHeader,
     Responder, WriteResult,
 };
+
+use crate::support::{Answer, Cluster, SECOND};
 
 /// Ids that all stores of a cluster share.
 #[derive(Clone)]

@@ -1,16 +1,13 @@
 //! Peers that were removed while nobody could tell them, and data that is left of nobody.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use bytes::Bytes;
 use engine::memory::CrashPoint;
 use engine::{StateBatch, meta};
 use region::{MessageType, RegionMessage};
-use support::moves::{change, check_values, config, split};
-use support::{Cluster, pairs};
 use types::{ColumnFamily, KeyRange, MemberChange, Peer, PeerId, RegionEpoch, RegionId, StoreId};
+
+use crate::support::moves::{change, check_values, config, split};
+use crate::support::{Cluster, pairs};
 
 /// A cluster with one region, and the last of its stores, which does not lead it.
 fn cluster(spare: u64) -> (Cluster, RegionId, usize) {

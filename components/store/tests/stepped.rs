@@ -1,18 +1,15 @@
 //! Whole stores on one thread: elections, writes, crashes and restarts, without starting a thread.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::memory::CrashPoint;
 use store::{StoreConfig, StoreState};
-use support::{Cluster, pairs};
 use types::seed::Rng;
 use types::{ColumnFamily, CommandOutput, RequestError, StoreId};
+
+use crate::support::{Cluster, pairs};
 
 /// Three stores, fifty regions: elections, writes, a crash that loses what it may, a restart, and the same data
 /// everywhere at the end. Returns the trace.
@@ -250,8 +247,8 @@ fn requests_are_checked_before_they_are_proposed() {
     let (first, second) = (cluster.regions[0].clone(), cluster.regions[1].clone());
     let put = |key: &'static str| apply::build::batch(vec![apply::build::put(ColumnFamily::Default, key, "v")]);
     let ask = |cluster: &mut Cluster, header, command| {
-        let answer = support::Answer::default();
-        let slot: support::Answer<types::WriteResult> = std::sync::Arc::clone(&answer);
+        let answer = crate::support::Answer::default();
+        let slot: crate::support::Answer<types::WriteResult> = std::sync::Arc::clone(&answer);
         cluster.handle(0).write(
             header,
             command,

@@ -1,15 +1,12 @@
 //! What a store can tell a coordinator that is made anew.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use engine::{Told, meta};
 use store::{Engines, StoreState, Survey, survey};
-use support::Cluster;
-use support::moves::{change, config, split};
 use types::{Bounds, InstanceId, MemberChange, PeerId, StoreId};
+
+use crate::support::Cluster;
+use crate::support::moves::{change, config, split};
 
 fn look(cluster: &Cluster, at: usize) -> Survey {
     survey(cluster.handle(at).engines()).unwrap().unwrap()

@@ -1,9 +1,5 @@
 //! The same stores on threads.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
@@ -14,7 +10,7 @@ use engine::StoreIdent;
 use engine::memory::{CrashPoint, MemDisk};
 use observe::{Registry, StoreMetrics};
 use region::{RegionMessage, Role};
-use runtime::clock::{Clock, MonotonicClock};
+use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
 use store::layout::static_regions;
 use store::{
@@ -94,23 +90,16 @@ impl Threaded {
     }
 
     fn put(&self, key: &str, value: &str) {
-        let clock = MonotonicClock::new();
-        let deadline = clock.now() + DEADLINE;
-        loop {
-            let region = self.regions.iter().find(|region| region.range.contains(key.as_bytes())).unwrap();
-            let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..Default::default() };
-            for store in self.stores.iter().flatten() {
-                let (sender, receiver): (_, Receiver<WriteResult>) = channel();
-                let put = apply::build::put(ColumnFamily::Default, key.to_owned(), value.to_owned());
-                let responder = Responder::new(move |result| sender.send(result).unwrap_or(()));
-                store.handle().write(header, apply::build::batch(vec![put]), responder);
-                if receiver.recv_timeout(DEADLINE).unwrap().is_ok() {
-                    return;
-                }
-            }
-            assert!(clock.now() < deadline, "{key} was not taken");
-            std::thread::yield_now();
-        }
+        let region = self.regions.iter().find(|region| region.range.contains(key.as_bytes())).unwrap();
+        let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..Default::default() };
+        let takes = |store: &RunningStore| {
+            let (sender, receiver): (_, Receiver<WriteResult>) = channel();
+            let put = apply::build::put(ColumnFamily::Default, key.to_owned(), value.to_owned());
+            let responder = Responder::new(move |result| sender.send(result).unwrap_or(()));
+            store.handle().write(header, apply::build::batch(vec![put]), responder);
+            receiver.recv_timeout(DEADLINE).unwrap().is_ok()
+        };
+        testkit::wait::until(&format!("{key} is taken"), || self.stores.iter().flatten().any(takes));
     }
 
     fn leaders(&self, at: usize) -> usize {

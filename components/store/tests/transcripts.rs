@@ -18,10 +18,6 @@
 //! | `slow S`, `slow none` | store S applies nothing |
 //! | `old S`, `old none` | store S takes no beats, like an earlier release |
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::{Arc, Mutex};
@@ -30,8 +26,9 @@ use std::time::Duration;
 use engine::memory::CrashPoint;
 use region::{MessageType, Note, RegionMessage, Role};
 use store::{Query, ReadAnswer, ReadRequest};
-use support::{Cluster, moves};
 use types::{ColumnFamily, MemberChange, RegionId, RequestError, Responder, StoreId};
+
+use crate::support::{Cluster, moves};
 
 const KEY: &str = "z";
 const CHILD: RegionId = RegionId(7);

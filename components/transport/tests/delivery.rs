@@ -1,11 +1,11 @@
 //! Two stores talk over loopback, and one of them goes away and comes back.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{Addresses, Node, eventually, message, quick};
+use testkit::wait::eventually;
 use transport::TransportConfig;
+
+use crate::common::{Addresses, Node, message, quick};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_all_regions_arrive_in_order() {
@@ -46,7 +46,7 @@ async fn stores_say_what_they_understand() {
     })
     .await;
     // The first release says nothing of features. It may be back in the place of a newer one.
-    let _stream = common::open_with(&b.address, common::hello(1, 2)).await.expect("it is welcome");
+    let _stream = crate::common::open_with(&b.address, crate::common::hello(1, 2)).await.expect("it is welcome");
     eventually("the older build counts", || !b.transport.understands_merges(1.into())).await;
 }
 

@@ -1,19 +1,19 @@
 //! Frames at a store's port, written by hand: those of strangers, of damaged stores, and beside stores that know gRPC alone.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::{Addresses, Node, eventually, hello, quick, soon, travelling};
 use prost::Message;
 use proto::transport::{Batch, Hello, RegionMessage, Welcome};
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
 use transport::{CallError, Speech, TransportConfig};
 use types::seed::Rng;
+
+use crate::common::{Addresses, Node, hello, quick, soon, travelling};
 
 const PURPOSE: u8 = 1;
 const MESSAGE: u8 = 2;
@@ -80,7 +80,7 @@ async fn a_good_hello_is_answered_and_messages_are_taken() {
     let mut raw = Raw::open(&node, &[message(&hello(1, 2)), batch(vec![travelling(1, 2, 7)])]).await;
     let (kind, content) = raw.hear().await.expect("it is welcome");
     let welcome = Welcome::decode(&content[..]).expect("it is a Welcome");
-    assert_eq!((kind, welcome.store_id, welcome.instance), (MESSAGE, 2, common::instance(2)));
+    assert_eq!((kind, welcome.store_id, welcome.instance), (MESSAGE, 2, crate::common::instance(2)));
     assert_eq!(welcome.features, 7, "merges, frames and beats");
     raw.say(&[frame(PROBE, &[])]).await;
     assert_eq!(raw.hear().await, Some((HERE, Vec::new())));
@@ -185,7 +185,7 @@ async fn questions_that_are_not_taken_are_refused_in_the_end() {
     };
     ask(0);
     let (mut socket, _) = soon(listener.accept()).await.expect("it is called");
-    let welcome = Welcome { store_id: 2, instance: common::instance(2), features: 3 };
+    let welcome = Welcome { store_id: 2, instance: crate::common::instance(2), features: 3 };
     socket.write_all(&message(&welcome)).await.expect("it listens");
     (0..48).for_each(|_| ask(1 << 20));
     eventually("one is refused", || {

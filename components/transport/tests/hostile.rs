@@ -1,16 +1,16 @@
 //! What strangers, damaged stores and wrong configurations send is refused, and hurts nobody else.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{Addresses, Node, RawStream, batch, eventually, hello, open, open_with, quick, soon, travelling};
 use proto::transport::{Frame, Hello, RegionMessage, frame};
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 use transport::TransportConfig;
 use types::seed::Rng;
+
+use crate::common::{Addresses, Node, RawStream, batch, hello, open, open_with, quick, soon, travelling};
 
 /// The status with which a stream that begins with this Hello is refused.
 async fn refusal(node: &Node, hello: Hello) -> Status {

@@ -1,18 +1,15 @@
 //! Snapshots over real sockets: whole, beside messages, over connections that are cut, from and to those who err.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::snapshots::{CHUNK_BYTES, Snapshots, Source, WINDOW_BYTES, snapshot_message};
-use common::{Addresses, Node, eventually, hello, quick, soon, travelling};
 use proto::transport::snapshot_transport_client::SnapshotTransportClient;
 use proto::transport::{
     Hello, RegionMessage, SnapshotAnswer, SnapshotChunk, SnapshotFrame, SnapshotOffer, snapshot_answer, snapshot_frame,
 };
 use snapshot::{CancelReason, Direction, TransferLimits};
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -20,6 +17,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 use transport::{SendSnapshotError, SnapshotSource, TransportConfig};
 use types::ColumnFamily;
+
+use crate::common::snapshots::{CHUNK_BYTES, Snapshots, Source, WINDOW_BYTES, snapshot_message};
+use crate::common::{Addresses, Node, hello, quick, soon, travelling};
 
 /// Stores 1 and 2, and what they know of snapshots. Region 5 of about 300 KB is on store 1.
 struct Pair {

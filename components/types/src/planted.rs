@@ -6,7 +6,7 @@
 //!
 //! Only builds with the feature `planted` can have planted bugs. Without the feature, [`PlantedBugs`] is empty,
 //! [`PlantedBugs::has`] is false at compile time, and the compiler removes the code behind it. Only the simulator and
-//! its tests may enable the feature; `tests/layers.rs` checks this.
+//! its tests may enable the feature; `tools/tests/layers.rs` checks this.
 
 use std::fmt;
 use std::str::FromStr;

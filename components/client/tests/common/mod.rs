@@ -1,7 +1,5 @@
 //! A cluster of fakes behind real loopback sockets: they check what they are asked as real stores do, and fail on order.
 
-#![allow(dead_code, clippy::unwrap_used)]
-
 pub mod pd;
 pub mod store;
 
@@ -70,10 +68,6 @@ pub struct State {
 }
 
 impl State {
-    pub fn region_at(&self, key: &[u8]) -> &Region {
-        self.regions.iter().find(|region| region.descriptor.range.contains(key)).unwrap()
-    }
-
     pub fn set_regions(&mut self, regions: Vec<Region>) {
         self.regions = regions;
         if !self.is_pd_stale {
@@ -110,7 +104,7 @@ pub struct Server {
 
 impl Server {
     pub async fn serve(router: tonic::transport::server::Router) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(testkit::ports::free_address()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         // A runtime of its own: its end cuts every socket at once, as a kill does.
         let runtime = Runtime::new().unwrap();
@@ -209,20 +203,6 @@ pub fn error(change: impl FnOnce(&mut errorpb::Error)) -> Fault {
     let mut error = errorpb::Error { message: "on order".to_owned(), ..Default::default() };
     change(&mut error);
     Fault::RegionError(error)
-}
-
-/// Waits until a condition holds.
-///
-/// # Panics
-/// When it does not hold before the deadline.
-pub async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let mut tries = tokio::time::interval(Duration::from_millis(1));
-    let waiting = async {
-        while !condition() {
-            tries.tick().await;
-        }
-    };
-    assert!(tokio::time::timeout(DEADLINE, waiting).await.is_ok(), "waited in vain until {what}");
 }
 
 /// Waits for something that must come.

@@ -1,7 +1,5 @@
 //! A machine over a journal that can fail in every way, crash and go on.
 
-#![allow(dead_code, clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,12 +1,11 @@
 //! Three members of a static cluster on real disks, in one process.
 
-#![allow(dead_code, clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use embed::{Config, Error, LocalNetwork, Network, Store};
 use region::Role;
 use tempfile::TempDir;
+use testkit::wait::until;
 use types::{RegionId, StoreId};
 
 pub const MEMBERS: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
@@ -46,20 +45,8 @@ impl Members {
     /// The member that leads a region, by its place, as soon as there is one.
     pub fn leader(&self, region: RegionId) -> usize {
         let leads = |store: &Store| store.handle().region(region).is_some_and(|view| view.role == Role::Leader);
-        wait_for("a leader", || self.stores.iter().position(leads))
+        until("a leader", || self.stores.iter().position(leads))
     }
-}
-
-/// Looks again and again until there is something to see; a broken build alone reaches the end of its patience.
-pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let started = std::time::Instant::now();
-    while started.elapsed().as_secs() < 60 {
-        if let Some(seen) = look() {
-            return seen;
-        }
-        std::thread::yield_now();
-    }
-    panic!("{what} did not come")
 }
 
 pub fn network(members: &Members) -> Arc<dyn Network> {

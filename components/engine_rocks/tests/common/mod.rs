@@ -1,8 +1,5 @@
 //! What the tests of this crate share: opening engines, and running a part of a test in a process of its own.
 
-#![allow(clippy::unwrap_used)]
-#![allow(dead_code, reason = "each test file is a crate of its own and uses a part of this")]
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -54,7 +51,7 @@ pub fn child_part() -> Option<(std::path::PathBuf, String)> {
     Some((directory.into(), std::env::var(ARGUMENT).unwrap()))
 }
 
-/// Runs one test of this file in a process of its own, as a child: it finds [`child_part`].
+/// Runs one test of this program in a process of its own, as a child: it finds [`child_part`].
 pub fn spawn_child(test: &str, directory: &Path, argument: &str) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture", "--test-threads=1"])

@@ -1,7 +1,5 @@
 //! A cluster of a few lines: stores and regions that do as they are told, at once.
 
-#![allow(dead_code, clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

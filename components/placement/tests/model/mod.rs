@@ -4,8 +4,6 @@
 //! time; leaders leave joint configurations by themselves, fail over, split their regions. The driver restarts and
 //! forgets everything. What must hold is checked at every second.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,8 +4,8 @@ use proto::metapb;
 use proto::pdpb::ErrorType;
 use server::node::NodeError;
 
-use crate::cluster::{CLUSTER, Cluster, on_news_only};
-use crate::pd::{ScriptedPd, epoch, voter};
+use super::cluster::{CLUSTER, Cluster, on_news_only};
+use super::pd::{ScriptedPd, epoch, voter};
 
 #[test]
 fn the_first_store_founds_the_cluster_and_others_join_it_empty() {

@@ -1,7 +1,6 @@
 //! Stores under a scripted placement driver.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use client::RawClient;
 use futures::future::join_all;
@@ -12,7 +11,7 @@ use server::node::{NodeError, StoreNode};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::pd::{ScriptedPd, change_peer, has_role, member, voter};
+use super::pd::{ScriptedPd, change_peer, has_role, member, voter};
 
 pub const CLUSTER: u64 = 7_000_000_000_000_000_007;
 
@@ -149,10 +148,7 @@ impl Cluster {
 
     /// Waits until so many orders had this outcome.
     pub fn wait_orders(&self, outcome: &str, count: u64) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.orders(outcome) < count {
-            assert!(Instant::now() < deadline, "an order is {outcome}: {}", self.registry.gather_text());
-            std::thread::yield_now();
-        }
+        let counted = || if self.orders(outcome) >= count { Ok(()) } else { Err(self.registry.gather_text()) };
+        testkit::wait::until(&format!("an order is {outcome}"), counted);
     }
 }

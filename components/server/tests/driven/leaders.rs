@@ -1,7 +1,7 @@
 //! Leaders that go where they are sent.
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{transfer, voter};
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{transfer, voter};
 
 #[test]
 fn leaders_go_to_a_peer_or_to_one_of_several() {

@@ -3,8 +3,8 @@
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{change, change_peer, change_peers, epoch, has_role, learner, member, transfer, voter};
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{change, change_peer, change_peers, epoch, has_role, learner, member, transfer, voter};
 
 #[test]
 fn members_learn_vote_and_go_in_both_forms_of_orders() {

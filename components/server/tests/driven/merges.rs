@@ -2,9 +2,9 @@
 
 use proto::pdpb::{self, CheckPolicy, RegionHeartbeatResponse};
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{epoch, split};
-use crate::state::range;
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{epoch, split};
+use super::state::range;
 
 #[test]
 fn a_region_ends_in_its_neighbour_and_the_neighbour_reports_its_keys() {

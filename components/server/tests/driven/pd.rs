@@ -16,8 +16,8 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use crate::service::{Member, Shared};
-use crate::state::State;
+use super::service::{Member, Shared};
+use super::state::State;
 
 /// Longest that something may take; only a hang meets it.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -4,8 +4,8 @@ use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use proto::metapb::{self, PeerRole};
 use proto::pdpb::{self, CheckPolicy, RegionHeartbeatResponse};
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{change, change_peer, change_peers, epoch, has_role, learner, split, transfer, voter};
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{change, change_peer, change_peers, epoch, has_role, learner, split, transfer, voter};
 
 #[test]
 fn orders_that_cannot_be_obeyed_do_no_harm() {

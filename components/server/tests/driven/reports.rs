@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use proto::eraftpb::ConfChangeType;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, restless};
-use crate::pd::{change_peer, learner};
+use super::cluster::{Cluster, restless};
+use super::pd::{change_peer, learner};
 
 #[test]
 fn regions_tell_of_their_size_and_of_what_passes_through_them() {

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::state::{Orders, State, Stream};
+use super::state::{Orders, State, Stream};
 
 /// What all members share.
 pub struct Shared {

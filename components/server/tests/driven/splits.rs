@@ -3,9 +3,9 @@
 use proto::pdpb::{CheckPolicy, SplitReason};
 use server::config::Config;
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{epoch, split};
-use crate::state::range;
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{epoch, split};
+use super::state::range;
 
 #[test]
 fn regions_are_cut_at_keys_and_every_part_reports_at_once() {

@@ -4,8 +4,8 @@ use proto::eraftpb::ConfChangeType;
 use proto::metapb::PeerRole;
 use proto::pdpb::CheckPolicy;
 
-use crate::cluster::{Cluster, on_news_only};
-use crate::pd::{change_peer, has_role, learner, member, split};
+use super::cluster::{Cluster, on_news_only};
+use super::pd::{change_peer, has_role, learner, member, split};
 
 #[test]
 fn every_region_reports_again_on_every_stream() {

@@ -3,7 +3,6 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use client::RawClient;
 use observe::Registry;
@@ -11,10 +10,8 @@ use server::config::Config;
 use server::node::{CoordinatorNode, NodeError, StoreNode};
 use slog::Logger;
 use tempfile::TempDir;
+use testkit::ports::free_address;
 use tokio::runtime::Runtime;
-
-/// Longest that a condition may take; only a hang meets it.
-const DEADLINE: Duration = Duration::from_secs(60);
 
 pub struct Cluster {
     pub data: TempDir,
@@ -59,14 +56,14 @@ impl Cluster {
     pub fn with(change: fn(&mut Config)) -> Self {
         let data = tempfile::tempdir().unwrap();
         let coordinator =
-            CoordinatorNode::start(&coordinator_config(data.path(), "127.0.0.1:0"), &Registry::new(), &logger())
+            CoordinatorNode::start(&coordinator_config(data.path(), &free_address()), &Registry::new(), &logger())
                 .unwrap();
         let address = coordinator.address().to_owned();
         let registry = Registry::new();
         // Stores of a fresh cluster wait for each other.
         let starting: Vec<_> = (0..3)
             .map(|at| {
-                let mut config = store_config(&data.path().join(at.to_string()), &address, "127.0.0.1:0");
+                let mut config = store_config(&data.path().join(at.to_string()), &address, &free_address());
                 change(&mut config);
                 let registry = registry.clone();
                 std::thread::spawn(move || StoreNode::start(&config, &registry, &logger()).unwrap())
@@ -92,8 +89,8 @@ impl Cluster {
     }
 
     pub fn config(&self, at: usize) -> Config {
-        let address = self.addresses.get(at).map_or("127.0.0.1:0", String::as_str);
-        let mut config = store_config(&self.dir(at), &self.coordinator_address, address);
+        let address = self.addresses.get(at).cloned().unwrap_or_else(free_address);
+        let mut config = store_config(&self.dir(at), &self.coordinator_address, &address);
         (self.change)(&mut config);
         config
     }
@@ -127,14 +124,6 @@ impl Cluster {
     pub fn get(&self, client: &RawClient, key: &str) -> Option<String> {
         let value = self.runtime.block_on(client.get(key.to_owned())).unwrap();
         value.map(|value| String::from_utf8(value.to_vec()).unwrap())
-    }
-}
-
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what} did not come");
-        std::thread::yield_now();
     }
 }
 

@@ -9,9 +9,10 @@ use client::RawClient;
 use region::Role;
 use server::config::Config;
 use store::RegionView;
+use testkit::wait::until;
 use types::{PeerRole, RegionId, StoreId};
 
-use crate::cluster::{Cluster, http_get, http_post, wait_until};
+use super::cluster::{Cluster, http_get, http_post};
 
 /// Reports so often that tests need not wait, and takes a silent member for lost soon.
 fn hasty(config: &mut Config) {
@@ -76,7 +77,7 @@ fn number(value: &[u8]) -> u64 {
 impl Cluster {
     /// Asks for an operator, as soon as the one before it has ended.
     fn order(&self, body: &str) {
-        wait_until("an operator's turn", || {
+        until("an operator's turn", || {
             let answer = http_post(&self.coordinator_address, "/pd/api/v1/operators", body);
             let conflict = answer.starts_with("HTTP/1.1 409");
             assert!(conflict || answer.starts_with("HTTP/1.1 200"), "{body}: {answer}");
@@ -139,29 +140,29 @@ fn regions_are_moved_split_and_led_elsewhere_under_load() {
     let newcomer = cluster.id(fourth);
 
     cluster.order(&format!(r#"{{"name": "add-peer", "region_id": {region}, "store_id": {newcomer}}}"#));
-    wait_until("a fourth voter", || cluster.voters(region).is_some_and(|voters| voters.contains(&newcomer)));
+    until("a fourth voter", || cluster.voters(region).is_some_and(|voters| voters.contains(&newcomer)));
     assert!(cluster.snapshots_received(fourth) >= 1.0, "an empty newcomer needs a snapshot");
 
     let (leader, _) = cluster.led(region).unwrap();
     let leaving = cluster.id(leader);
     cluster.order(&format!(r#"{{"name": "remove-peer", "region_id": {region}, "store_id": {leaving}}}"#));
-    wait_until("three voters", || cluster.voters(region).is_some_and(|voters| !voters.contains(&leaving)));
-    wait_until("the removed peer's end", || cluster.store(leader).handle().region(region).is_none());
+    until("three voters", || cluster.voters(region).is_some_and(|voters| !voters.contains(&leaving)));
+    until("the removed peer's end", || cluster.store(leader).handle().region(region).is_none());
 
     cluster.order(&format!(r#"{{"name": "transfer-leader", "region_id": {region}, "to_store_id": {newcomer}}}"#));
-    wait_until("the new leader", || cluster.led(region).is_some_and(|(at, _)| at == fourth));
+    until("the new leader", || cluster.led(region).is_some_and(|(at, _)| at == fourth));
 
     // Who halts everything is given no ids for new regions either.
     cluster.set(r#"{"halt-scheduling": false}"#);
     // The region is ["g", "p"); its keys begin with "h" and "k".
     cluster.order(&format!(r#"{{"name": "split-region", "region_id": {region}, "policy": "usekey", "keys": ["6A"]}}"#));
-    wait_until("two regions", || {
+    until("two regions", || {
         cluster.store(fourth).handle().region_at(b"h").is_some_and(|view| view.descriptor.range.end == "j")
     });
     let child = cluster.store(fourth).handle().region_at(b"h").unwrap().descriptor.id;
     assert_ne!(child, region, "the parent keeps the right part");
-    wait_until("the child's leader", || cluster.led(child).is_some());
-    wait_until("the coordinator's news", || {
+    until("the child's leader", || cluster.led(child).is_some());
+    until("the coordinator's news", || {
         let found = http_get(&cluster.coordinator_address, &format!("/pd/api/v1/region/id/{child}"));
         found.contains("\"id\":") && !found.ends_with("null")
     });
@@ -184,7 +185,7 @@ fn the_regions_of_a_wiped_store_are_repaired() {
     let fourth = cluster.add_store();
     assert_ne!(cluster.id(fourth), lost, "an empty disk is another store");
     for (key, region) in keys.into_iter().zip(regions) {
-        wait_until("a replacement", || {
+        until("a replacement", || {
             cluster.voters(region).is_some_and(|voters| {
                 voters.len() == 3 && voters.contains(&cluster.id(fourth)) && !voters.contains(&lost)
             })

@@ -8,8 +8,9 @@ use std::time::Duration;
 use observe::Registry;
 use server::node::{CoordinatorNode, NodeError, StoreNode};
 use store::StoreState;
+use testkit::wait::until;
 
-use crate::cluster::{Cluster, coordinator_config, http_get, logger, store_config, wait_until};
+use super::cluster::{Cluster, coordinator_config, http_get, logger, store_config};
 
 const KEYS: [&str; 4] = ["apple", "kiwi", "quince", "zucchini"];
 
@@ -24,7 +25,7 @@ fn a_killed_store_comes_back_with_its_data() {
         KEYS.iter().for_each(|key| cluster.put(&client, key, &format!("without-{at}")));
         let store = cluster.open(at).unwrap();
         assert_eq!(store.store_id(), id);
-        wait_until("the replay", || store.handle().state() == StoreState::Serving);
+        until("the replay", || store.handle().state() == StoreState::Serving);
         cluster.stores[at] = Some(store);
         KEYS.iter().for_each(|key| assert_eq!(cluster.get(&client, key).unwrap(), format!("without-{at}")));
     }
@@ -62,7 +63,7 @@ fn writes_go_on_without_the_coordinator() {
     for at in 0..3 {
         cluster.stores[at].take().unwrap().kill();
         let store = cluster.open(at).unwrap();
-        wait_until("the replay", || store.handle().state() == StoreState::Serving);
+        until("the replay", || store.handle().state() == StoreState::Serving);
         cluster.stores[at] = Some(store);
         KEYS.iter().for_each(|key| cluster.put(&client, key, "meanwhile"));
     }
@@ -76,15 +77,15 @@ fn writes_go_on_without_the_coordinator() {
 
 #[test]
 fn a_start_tells_what_it_waits_for() {
-    let coordinator = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    let status = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let coordinator = testkit::ports::free_address();
+    let status = testkit::ports::free_address();
     let data = tempfile::tempdir().unwrap();
     let mut config = store_config(data.path(), &coordinator, "127.0.0.1:0");
     config.server.status_addr = status.clone();
     // It waits for ever; its thread ends with the test.
     std::thread::spawn(move || StoreNode::start(&config, &Registry::new(), &logger()).map(|_| ()));
-    wait_until("the status port", || std::net::TcpStream::connect(&status).is_ok());
-    wait_until("the reason", || http_get(&status, "/readyz").contains("looks for the placement driver"));
+    until("the status port", || std::net::TcpStream::connect(&status).is_ok());
+    until("the reason", || http_get(&status, "/readyz").contains("looks for the placement driver"));
     assert!(http_get(&status, "/readyz").starts_with("HTTP/1.1 503"));
     assert!(http_get(&status, "/livez").starts_with("HTTP/1.1 200"));
 }
@@ -96,7 +97,7 @@ fn a_store_without_a_quorum_says_so() {
     assert!(http_get(&status, "/readyz").ends_with("{\"ready\":true}"));
     cluster.stores[1].take().unwrap().kill();
     cluster.stores[2].take().unwrap().kill();
-    wait_until("the news", || http_get(&status, "/readyz").starts_with("HTTP/1.1 503"));
+    until("the news", || http_get(&status, "/readyz").starts_with("HTTP/1.1 503"));
     let (ready, regions) = (http_get(&status, "/readyz"), cluster.store(0).handle().regions());
     let ids: Vec<String> = regions.iter().map(|view| view.descriptor.id.to_string()).collect();
     assert!(ready.contains("no region of the store has a leader"), "{ready}");
@@ -105,8 +106,8 @@ fn a_store_without_a_quorum_says_so() {
     let metrics = http_get(&status, "/metrics");
     assert!(metrics.contains(&metric), "{metrics}");
     cluster.stores[1] = Some(cluster.open(1).unwrap());
-    wait_until("a quorum", || http_get(&status, "/readyz").starts_with("HTTP/1.1 200"));
-    wait_until("leaders", || cluster.store(0).handle().leaderless().is_empty());
+    until("a quorum", || http_get(&status, "/readyz").starts_with("HTTP/1.1 200"));
+    until("leaders", || cluster.store(0).handle().leaderless().is_empty());
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn every_status_path_answers() {
     static ASKED: AtomicU64 = AtomicU64::new(0);
     let cluster = Cluster::start();
     let store = cluster.stores[0].as_ref().unwrap();
-    wait_until("the store to serve", || store.handle().state() == StoreState::Serving);
+    until("the store to serve", || store.handle().state() == StoreState::Serving);
     let region = store.handle().regions()[0].descriptor.id;
     let addresses = [store.status_address(), cluster.coordinator.as_ref().unwrap().status_address()];
     for (address, paths) in addresses.into_iter().zip([&["/regions", &format!("/region/{region}")][..], &[]]) {

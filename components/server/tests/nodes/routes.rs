@@ -7,9 +7,10 @@ use client::{PdClient, PdConfig};
 use proto::pdpb::pd_client::PdClient as Stub;
 use proto::pdpb::{self, BatchScanRegionsRequest, RequestHeader};
 use server::config::Config;
+use testkit::wait::until;
 use types::KeyRange;
 
-use crate::cluster::{Cluster, http_post, logger, wait_until};
+use super::cluster::{Cluster, http_post, logger};
 
 /// Looks every key up in every way until it is told to stop. Returns how often it did.
 async fn look_up(address: String, keys: Vec<String>, stop: Arc<AtomicBool>) -> usize {
@@ -69,7 +70,7 @@ fn every_key_has_a_route_while_regions_split() {
         (found.descriptor.id, found.descriptor.range.start == *key.as_bytes())
     };
     for letter in letters.iter().filter(|letter| !["g", "p"].contains(&letter.as_str())) {
-        wait_until("a split", || {
+        until("a split", || {
             let (region, is_done) = lies_at_a_border(letter);
             if !is_done {
                 let key = format!("{:02X}", letter.as_bytes()[0]);

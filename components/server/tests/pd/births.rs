@@ -4,7 +4,7 @@ use proto::coordinator::{ConfirmBootstrapRequest, GetLayoutRequest};
 use proto::pdpb::*;
 use tonic::Code;
 
-use crate::common::{CLUSTER, Port, get_layout, header, outcome, put_store, refused_as, soon, store};
+use super::common::{CLUSTER, Port, get_layout, header, outcome, put_store, refused_as, soon, store};
 
 fn confirm(store_id: u64) -> ConfirmBootstrapRequest {
     ConfirmBootstrapRequest { cluster_id: CLUSTER, store_id, instance: 10 + store_id }

@@ -38,16 +38,6 @@ pub async fn soon<T>(coming: impl Future<Output = T>) -> T {
     tokio::time::timeout(DEADLINE, coming).await.expect("it comes")
 }
 
-/// What has to become true, becomes true.
-pub async fn eventually(is_true: impl Fn() -> bool) {
-    soon(async {
-        while !is_true() {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
-}
-
 struct Metrics(Registry);
 
 impl StatusSource for Metrics {
@@ -348,8 +338,8 @@ macro_rules! talk {
     ($client:expr, $method:ident) => {{
         let (requests, receiver) = tokio::sync::mpsc::channel(16);
         let receiver = tokio_stream::wrappers::ReceiverStream::new(receiver);
-        let answers = $crate::common::soon($client.$method(receiver)).await.unwrap().into_inner();
-        $crate::common::Talk { requests, answers }
+        let answers = $crate::pd::common::soon($client.$method(receiver)).await.unwrap().into_inner();
+        $crate::pd::common::Talk { requests, answers }
     }};
 }
 pub(crate) use talk;

@@ -13,7 +13,7 @@ use proto::meta_storagepb::meta_storage_client::MetaStorageClient;
 use proto::pdpb::ErrorType;
 use tonic::Code;
 
-use crate::common::{CLUSTER, Port, header, outcome, refused_as, soon};
+use super::common::{CLUSTER, Port, header, outcome, refused_as, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn there_is_the_default_keyspace_and_no_other() {

@@ -6,7 +6,7 @@ use proto::pdpb::*;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::common::soon;
+use super::common::soon;
 
 /// How a call ended: with this header, or as a failed call.
 pub type Ending = (&'static str, Result<ResponseHeader, Status>);

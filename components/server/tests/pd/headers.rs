@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proto::pdpb::*;
 use tonic::Code;
 
-use crate::common::{CLUSTER, MemJournal, Port, header, soon};
-use crate::every_call;
+use super::common::{CLUSTER, MemJournal, Port, header, soon};
+use super::every_call;
 
 const FOR_ANYONE: [&str; 2] = ["get_members", "get_cluster_info"];
 
@@ -130,11 +130,11 @@ async fn members_can_be_dialled() {
 async fn streams_end_when_the_services_close() {
     let port = Port::laid_out().await;
     let mut client = port.client().await;
-    let mut timestamps = crate::common::talk!(client, tso);
+    let mut timestamps = super::common::talk!(client, tso);
     timestamps.ask(TsoRequest { header: header(), count: 1, ..Default::default() }).await;
     port.services.close();
     assert!(timestamps.end().await.is_ok());
-    let heartbeats = crate::common::talk!(client, region_heartbeat);
+    let heartbeats = super::common::talk!(client, region_heartbeat);
     assert!(heartbeats.end().await.is_ok());
     let answer = soon(client.get_members(GetMembersRequest::default())).await;
     assert!(answer.is_ok(), "other calls are still answered");

@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::pdpb::*;
 use server::pd::OrderError;
+use testkit::wait::eventually;
 use tonic::Code;
 use types::StoreId;
 
-use crate::common::{MemJournal, Port, Talk, eventually, get_region, header, outcome, report, soon, talk};
+use super::common::{MemJournal, Port, Talk, get_region, header, outcome, report, soon, talk};
 
 type Stream = Talk<RegionHeartbeatRequest, RegionHeartbeatResponse>;
 
@@ -107,7 +108,7 @@ async fn orders_go_out_on_the_stream_of_the_leaders_store() {
     orders.send(store, order()).unwrap();
     assert_eq!(reconnected.hear().await.region_id, region.id);
     drop(reconnected);
-    eventually(|| orders.stores().is_empty()).await;
+    eventually("the stream is forgotten", || orders.stores().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Request, Status};
 use types::seed::Rng;
 
-use crate::common::{Port, get_region, header, outcome, soon, talk};
+use super::common::{Port, get_region, header, outcome, soon, talk};
 
 /// Sends and receives bare bytes.
 #[derive(Default)]

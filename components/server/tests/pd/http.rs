@@ -6,8 +6,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use types::seed::Rng;
 
-use crate::common::{CLUSTER, Port, get_region, header, report, soon};
-use crate::operators::{leader_on, reported, sync};
+use super::common::{CLUSTER, Port, get_region, header, report, soon};
+use super::operators::{leader_on, reported, sync};
 
 async fn raw(port: &Port, request: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(port.address.strip_prefix("http://").unwrap()).await.unwrap();

@@ -7,8 +7,8 @@ use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use tonic::transport::Channel;
 
-use crate::common::{Port, Talk, get_region, header, outcome, put_store, refused_as, report, soon, store, talk};
-use crate::http::call;
+use super::common::{Port, Talk, get_region, header, outcome, put_store, refused_as, report, soon, store, talk};
+use super::http::call;
 
 pub type Client = PdClient<Channel>;
 pub type Stream = Talk<RegionHeartbeatRequest, RegionHeartbeatResponse>;

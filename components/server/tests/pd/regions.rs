@@ -6,9 +6,9 @@ use proto::pdpb::*;
 use proto::{metapb, pdpb};
 use tonic::transport::Channel;
 
-use crate::common::{Port, get_region, header, outcome, refused_as, report, soon, talk};
-use crate::http::call;
-use crate::operators::{reported, sync};
+use super::common::{Port, get_region, header, outcome, refused_as, report, soon, talk};
+use super::http::call;
+use super::operators::{reported, sync};
 
 type Client = pdpb::pd_client::PdClient<Channel>;
 

@@ -7,7 +7,7 @@ use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use tonic::transport::Channel;
 
-use crate::common::{Port, header, outcome, refused_as, soon};
+use super::common::{Port, header, outcome, refused_as, soon};
 
 type Client = PdClient<Channel>;
 

@@ -2,8 +2,9 @@
 
 use proto::metapb;
 use proto::pdpb::*;
+use testkit::wait::eventually;
 
-use crate::common::{CLUSTER, Port, START_MS, header, outcome, put_store, refused_as, soon, store};
+use super::common::{CLUSTER, Port, START_MS, header, outcome, put_store, refused_as, soon, store};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_are_given_once() {
@@ -143,14 +144,14 @@ async fn a_client_that_goes_away_leaves_nothing_behind() {
     let moved = metapb::Store { address: "127.0.0.1:5".to_owned(), ..store(1) };
     let mut other = port.client().await;
     let asked = tokio::spawn(async move { drop(put_store(&mut other, moved).await) });
-    crate::common::eventually(|| port.journal.held() == 1).await;
+    eventually("the journal holds a write", || port.journal.held() == 1).await;
     asked.abort();
     drop(asked.await);
     port.journal.release();
     let answer = soon(client.get_store(GetStoreRequest { header: header(), store_id: 1 })).await.unwrap().into_inner();
     assert_eq!(answer.store.unwrap().address, "127.0.0.1:5");
     let in_flight = r#"raftyard_pd_request_in_flight{type="store"} 0"#;
-    crate::common::eventually(|| port.registry.gather_text().contains(in_flight)).await;
+    eventually("the call is in flight", || port.registry.gather_text().contains(in_flight)).await;
 }
 
 /// A write that fails is said to have failed, and nothing of it is seen.
@@ -164,7 +165,7 @@ async fn a_change_whose_fate_is_unknown_fails_the_call() {
         store: Some(metapb::Store { address: "127.0.0.1:5".to_owned(), ..store(1) }),
     };
     let asked = tokio::spawn(async move { client.put_store(request).await });
-    crate::common::eventually(|| port.journal.held() == 1).await;
+    eventually("the journal holds a write", || port.journal.held() == 1).await;
     port.journal.lose();
     let status = soon(asked).await.unwrap().unwrap_err();
     assert_eq!(status.code(), tonic::Code::Unavailable);

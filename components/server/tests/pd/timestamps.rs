@@ -1,9 +1,10 @@
 //! Timestamps only grow, whoever asks, on however many streams, across restarts.
 
 use proto::pdpb::*;
+use testkit::wait::eventually;
 use tonic::Code;
 
-use crate::common::{Port, START_MS, Talk, eventually, header, soon, talk};
+use super::common::{Port, START_MS, Talk, header, soon, talk};
 
 fn request(count: u32) -> TsoRequest {
     TsoRequest { header: header(), count, dc_location: "global".to_owned() }
@@ -11,7 +12,7 @@ fn request(count: u32) -> TsoRequest {
 
 /// The largest timestamp of an answer to a request for `count`.
 fn newest(answer: TsoResponse, count: u32) -> u64 {
-    crate::common::outcome(answer.header).unwrap();
+    super::common::outcome(answer.header).unwrap();
     assert_eq!(answer.count, count, "a client that is told another count gives up its stream");
     let timestamp = answer.timestamp.unwrap();
     assert_eq!(timestamp.suffix_bits, 0);
@@ -96,7 +97,7 @@ async fn requests_beyond_the_bound_wait_for_its_write_and_are_answered_in_order(
     port.wall.set(START_MS + 60_000);
     first.say(request(3)).await;
     first.say(request(2)).await;
-    eventually(|| port.journal.held() == 1).await;
+    eventually("the journal holds a write", || port.journal.held() == 1).await;
     second.say(request(1)).await;
     port.journal.release();
     let a = newest(first.hear().await, 3);

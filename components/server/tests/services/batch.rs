@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{PATIENCE, TestStore, b, kind};
+use super::support::{PATIENCE, TestStore, b, kind};
 use engine::memory::FaultPoint;
 use futures::StreamExt;
 use proto::kvrpcpb::*;

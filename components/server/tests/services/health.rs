@@ -1,6 +1,6 @@
 //! Health checks, over a socket.
 
-use crate::support::{PATIENCE, TestStore};
+use super::support::{PATIENCE, TestStore};
 use engine::memory::{Fault, FaultPoint};
 use futures::StreamExt;
 use proto::grpc::health::v1::HealthCheckRequest;

@@ -1,6 +1,6 @@
 //! What nobody in his right mind sends: garbage at the port, broken frames, broken protobuf.
 
-use crate::support::{PATIENCE, TestStore, b};
+use super::support::{PATIENCE, TestStore, b};
 use prost::Message;
 use proto::kvrpcpb::{RawGetRequest, RawPutRequest, RawPutResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,6 +1,6 @@
 //! Every raw call, over a socket.
 
-use crate::support::{TestStore, b, kind};
+use super::support::{TestStore, b, kind};
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Channel;
@@ -351,6 +351,6 @@ async fn health_feedback_names_the_store_and_grows() {
         response.health_feedback.unwrap()
     };
     let (first, second) = (feedback().await, feedback().await);
-    assert_eq!((first.store_id, first.slow_score), (crate::support::STORE, 1));
+    assert_eq!((first.store_id, first.slow_score), (super::support::STORE, 1));
     assert!(second.feedback_seq_no > first.feedback_seq_no);
 }

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use crate::support::{TestStore, b, kind};
+use super::support::{TestStore, b, kind};
 use bytes::Bytes;
 use engine::memory::{Fault, FaultPoint};
 use flate2::Compression;
@@ -16,6 +16,7 @@ use proto::metapb;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{BatchCommandsRequest, batch_commands_request, batch_commands_response};
 use server::kv::{Forwarder, KvConfig};
+use testkit::wait::{eventually, eventually_within};
 use tonic::Code;
 use tonic::codegen::{Service, http};
 use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_VALUE_BYTES};
@@ -39,10 +40,10 @@ async fn each_part_of_the_header_is_checked() {
     let term = store.handle.regions()[0].term.0;
     let peer = |store_id, id| Some(metapb::Peer { store_id, id, ..Default::default() });
     let epoch = |conf_ver, version| Some(metapb::RegionEpoch { conf_ver, version });
-    let (own, id) = (crate::support::STORE, store.regions[0].peers[0].id.0);
+    let (own, id) = (super::support::STORE, store.regions[0].peers[0].id.0);
     let cases = [
         ("none", good.clone()),
-        ("none", Context { cluster_id: crate::support::CLUSTER, ..good.clone() }),
+        ("none", Context { cluster_id: super::support::CLUSTER, ..good.clone() }),
         ("none", Context { peer: None, ..good.clone() }),
         ("none", Context { term, ..good.clone() }),
         ("none", Context { term: term - 1, ..good.clone() }),
@@ -74,7 +75,7 @@ async fn the_first_thing_that_is_wrong_is_said() {
     context.term = term - 2;
     context.region_epoch = None;
     assert_eq!(ask(&store, "z", context.clone()).await, "stale_command");
-    context.peer = Some(metapb::Peer { store_id: crate::support::STORE, id: 1, ..Default::default() });
+    context.peer = Some(metapb::Peer { store_id: super::support::STORE, id: 1, ..Default::default() });
     assert_eq!(ask(&store, "z", context.clone()).await, "mismatch_peer_id");
     context.region_id = 5;
     assert_eq!(ask(&store, "z", context.clone()).await, "region_not_found");
@@ -195,7 +196,8 @@ async fn a_client_that_does_not_read_holds_up_only_large_answers() {
         }
     };
     assert_eq!(page.kvs.len(), 12, "nobody waited long enough to take it away");
-    while kind(&client.raw_scan(scan(3)).await.unwrap().into_inner().region_error) != "none" {}
+    let served = async || kind(&client.raw_scan(scan(3)).await.unwrap().into_inner().region_error) == "none";
+    eventually_within(super::support::PATIENCE, "scans are served again", served).await;
 }
 
 #[tokio::test]
@@ -238,7 +240,7 @@ async fn requests_are_handed_on_to_stores_and_to_nobody_else() {
     let (target, known) = (TestStore::start(&[]).await, TestStore::start(&[]).await);
     let address = target.grpc.to_string();
     // Nobody listens at the second one, as when a store has died.
-    let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let dead = testkit::ports::free_address();
     let stores = [address.clone(), dead.clone()];
     let by_way = known
         .forwarding(Forwarder::new(net::Security::plain(), move |address| stores.contains(&address.to_owned())))
@@ -350,9 +352,7 @@ async fn a_scan_ends_with_its_client_s_patience_and_sends_it_on() {
     let answer = tokio::select! {
         () = stall => {
             let late = store.handle.now() + Duration::from_millis(patience_ms);
-            while store.handle.now() < late {
-                tokio::task::yield_now().await;
-            }
+            eventually("the deadline has passed", || store.handle.now() >= late).await;
             drop(release);
             scan.await.unwrap()
         }

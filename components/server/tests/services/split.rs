@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Context, SplitRegionRequest, SplitRegionResponse};
 use proto::metapb;
 
-use crate::support::{TestStore, b, kind};
+use super::support::{TestStore, b, kind};
 
 async fn split(store: &TestStore, context: Option<Context>, keys: &[&str]) -> SplitRegionResponse {
     let split_keys = keys.iter().map(|key| b(key)).collect();

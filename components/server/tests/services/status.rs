@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use types::LogIndex;
 
-use crate::support::{TestStore, b};
+use super::support::{TestStore, b};
 use proto::kvrpcpb::RawPutRequest;
 use region::Inconsistency;
 use serde_json::{Value, json};

@@ -26,6 +26,7 @@ use store::{
     Engines, Outbox, RegionView, RunningStore, SplitIds, SplitIdsAnswer, Store, StoreConfig, StoreError, StoreHandle,
     StoreObserver, Surroundings,
 };
+use testkit::wait::eventually;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -194,12 +195,7 @@ impl TestStore {
 
     /// Waits until the metrics have this line.
     pub async fn until_shown(&self, line: &str) {
-        let shown = async {
-            while !self.registry.gather_text().lines().any(|found| found == line) {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, shown).await.unwrap_or_else(|_| panic!("{line} does not come"));
+        eventually(line, || self.registry.gather_text().lines().any(|found| found == line)).await;
     }
 
     /// Stops the store and lets its services go on.

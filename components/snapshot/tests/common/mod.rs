@@ -1,20 +1,19 @@
-//! Stores to take snapshots of and to bring them to: the same tests run on both engines.
+//! Stores to take snapshots of and to bring them to. The tests of `engine_rocks` use this module too.
 
-#![allow(dead_code, missing_docs, clippy::unwrap_used)]
+#![allow(dead_code, reason = "each of the two programs uses a part")]
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::conformance::sample::scan;
 use engine::memory::MemDisk;
-use engine::{ApplyState, Family, StateBatch, StateEngine, meta};
-use engine_rocks::{RocksStateEngine, StateEngineConfig};
+use engine::{ApplyState, Family, IngestFile, StateBatch, StateEngine, meta};
 use snapshot::{
-    Announced, Answer, BuildConfig, BuildStep, Builder, BuiltSnapshot, Chunk, Direction, Directory, MemoryFiles,
-    ReceiveConfig, ReceiveError, ReceiveStep, Received, Receiver, SendConfig, SendError, SendStep, Sender, SharedFiles,
-    SnapshotFiles, SnapshotKey, SnapshotSource,
+    Announced, Answer, BuildConfig, BuildStep, Builder, BuiltSnapshot, Chunk, Content, Direction, Directory, FileEntry,
+    FileName, Manifest, MemoryFiles, Part, ReceiveConfig, ReceiveError, ReceiveStep, Received, Receiver, Recovery,
+    SendConfig, SendError, SendStep, Sender, SharedFiles, SnapshotFiles, SnapshotKey, SnapshotSource, sweep,
 };
 use tempfile::TempDir;
 use types::seed::Rng;
@@ -51,13 +50,9 @@ impl Place {
         Self { engine, files: Arc::new(MemoryFiles::open(&disk)), disk: Disk::Memory(disk) }
     }
 
-    pub fn rocks() -> Self {
-        let directory = TempDir::new().unwrap();
-        let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let config = StateEngineConfig::default();
-        let engine = RocksStateEngine::open(&directory.path().join("state"), &config, logger).unwrap();
-        let files = Directory::open(&directory.path().join("snapshots")).unwrap();
-        Self { engine: Arc::new(engine), files: Arc::new(files), disk: Disk::Real(directory) }
+    /// With the files in a real directory, beside the engine.
+    pub fn real(engine: Arc<dyn StateEngine>, directory: TempDir) -> Self {
+        Self { engine, files: folder(&directory.path().join("snapshots")), disk: Disk::Real(directory) }
     }
 
     pub fn memory_disk(&self) -> &MemDisk {
@@ -163,11 +158,6 @@ pub fn region() -> RegionDescriptor {
 /// Small files, and nothing inline.
 pub fn small_files() -> BuildConfig {
     BuildConfig { max_file_bytes: 4 << 10, inline_bytes: 0 }
-}
-
-/// Makes a place of each kind.
-pub fn both() -> [fn() -> Place; 2] {
-    [Place::memory, Place::rocks]
 }
 
 pub fn folder(path: &Path) -> Arc<dyn SnapshotFiles> {
@@ -278,5 +268,73 @@ pub fn deliver(built: BuiltSnapshot, to: &Place) -> Received {
     match stream(&mut sender, &mut receiver, |_| Fate::Arrives) {
         End::Delivered(received) => received,
         other => panic!("{other:?}"),
+    }
+}
+
+/// The family of files that are made by hand.
+pub const FAMILY: ColumnFamily = ColumnFamily::Write;
+
+/// Ingests what a build made into another store, as its receiver will.
+pub fn ingest(from: &Place, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine) {
+    let places = built.manifest().files().iter().enumerate();
+    let files: Vec<IngestFile> = places
+        .map(|(place, file)| {
+            let name = FileName::new(built.key(), Part::Data(file.family, place as u32)).to_string();
+            IngestFile { family: file.family.into(), path: from.files.path(&name) }
+        })
+        .collect();
+    to.ingest(&files).unwrap();
+}
+
+/// A file of these keys as the engine writes it.
+pub fn file(place: &Place, keys: &[&str]) -> Bytes {
+    let name = "hostile";
+    let mut writer = place.engine.sst_writer(FAMILY.into(), &place.files.path(name)).unwrap();
+    keys.iter().for_each(|key| writer.put(key.as_bytes(), b"value").unwrap());
+    writer.finish().unwrap();
+    let bytes = place.read(name).into();
+    place.files.remove(name).unwrap();
+    bytes
+}
+
+/// What a manifest has to say of a file that holds what it should.
+pub fn entry(bytes: &Bytes, first: &'static str, last: &'static str, keys: u64) -> FileEntry {
+    let checksum = xxhash_rust::xxh3::xxh3_64(bytes);
+    FileEntry { family: FAMILY, bytes: bytes.len() as u64, checksum, first: first.into(), last: last.into(), keys }
+}
+
+pub fn manifest(files: Vec<FileEntry>) -> Manifest {
+    Manifest { region: region(), index: INDEX.into(), term: TERM.into(), content: Content::Files(files) }
+}
+
+/// Hands a file in, chunk by chunk, and looks through it.
+pub fn bring(to: &Place, entry: FileEntry, bytes: &Bytes) -> Result<ReceiveStep, ReceiveError> {
+    let mut receiver = to.accept(&manifest(vec![entry]).encode())?;
+    for (number, piece) in bytes.chunks(1000).enumerate() {
+        let chunk = Chunk::new(0, FAMILY, 1000 * number as u64, 0, Bytes::copy_from_slice(piece));
+        assert!(matches!(receiver.take(&chunk)?, Some(Answer::Verified { .. })));
+    }
+    loop {
+        match receiver.step(10) {
+            Ok(ReceiveStep::More) => {}
+            other => return other,
+        }
+    }
+}
+
+/// A store with a region of a few files.
+pub fn sending(make: fn() -> Place, seed: u64) -> Place {
+    make().with_region().with_data(seed, 60, 200)
+}
+
+/// A start as the store makes it: with a marker that names the snapshot.
+pub fn recover(place: &Place) -> Result<Received, ReceiveError> {
+    let key = key(Direction::Incoming, 2);
+    sweep(&*place.files, &BTreeSet::from([key])).unwrap();
+    let mut recovery = Recovery::open(Arc::clone(&place.engine), Arc::clone(&place.files), key)?;
+    loop {
+        if let ReceiveStep::Received(received) = recovery.step(500)? {
+            return Ok(received);
+        }
     }
 }

@@ -1,7 +1,5 @@
 //! Stores with real loopback sockets and nothing behind them.
 
-#![allow(dead_code, missing_docs)]
-
 pub mod snapshots;
 
 use std::collections::BTreeMap;
@@ -171,7 +169,7 @@ impl Node {
 
     /// Starts a server on a free port and makes it known.
     pub async fn listen(&mut self) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has free ports");
+        let listener = TcpListener::bind(testkit::ports::free_address()).await.expect("loopback has free ports");
         self.address = listener.local_addr().expect("it is bound").to_string();
         self.addresses.set(self.id, self.address.clone());
         let snapshots = self.snapshots.clone().map(|handler| self.transport.snapshot_service(handler));
@@ -283,20 +281,6 @@ pub async fn open(address: &str, first: Frame) -> Result<RawStream, Status> {
 
 pub async fn open_with(address: &str, hello: Hello) -> Result<RawStream, Status> {
     open(address, Frame { kind: Some(frame::Kind::Hello(hello)) }).await
-}
-
-/// Waits until a condition holds.
-///
-/// # Panics
-/// When it does not hold before the deadline.
-pub async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let mut tries = tokio::time::interval(Duration::from_millis(1));
-    let waiting = async {
-        while !condition() {
-            tries.tick().await;
-        }
-    };
-    assert!(tokio::time::timeout(DEADLINE, waiting).await.is_ok(), "waited in vain until {what}");
 }
 
 /// Waits for something that must come.

@@ -1,0 +1,9 @@
+//! The tests of `client` from outside, as one program.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod batch_commands;
+mod common;
+mod faults;
+mod pd;
+mod raw;

@@ -1,0 +1,11 @@
+//! The tests of `coordinator` from outside, as one program.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod common;
+mod crashes;
+mod host;
+mod hosted;
+mod machine;
+mod operators;
+mod recovery;

@@ -1,0 +1,15 @@
+//! The tests of `engine_rocks` from outside, as one program.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod clean_up;
+mod common;
+mod compact;
+mod conformance;
+mod damage;
+mod first_open;
+mod flushes;
+mod full_disk;
+mod kill;
+mod options;
+mod snapshots;

@@ -1,0 +1,10 @@
+//! The tests of `placement` from outside, as one program.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod checkers;
+mod cluster;
+mod common;
+mod merges;
+mod model;
+mod operators;

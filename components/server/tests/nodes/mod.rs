@@ -1,0 +1,6 @@
+//! Whole nodes in one process, over real sockets and disks.
+
+mod cluster;
+mod moves;
+mod restarts;
+mod routes;

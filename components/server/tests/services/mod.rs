@@ -1,0 +1,11 @@
+//! A store's services over sockets: raw calls, the batch stream, health and status. One program, so that the engines are
+//! linked once.
+
+mod batch;
+mod health;
+mod hostile;
+mod raw;
+mod refusals;
+mod split;
+mod status;
+mod support;

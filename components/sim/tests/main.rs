@@ -1,0 +1,10 @@
+//! The tests of `sim` from outside, as one program.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod cluster;
+mod fake;
+mod planted;
+mod regressions;
+mod seeds;
+mod workload;

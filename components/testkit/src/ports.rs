@@ -1,0 +1,68 @@
+//! Free ports that stay free while their server restarts, although many test processes run at once.
+//!
+//! A process takes ports in blocks. It listens on the first port of each of its blocks until it ends, and so keeps other test
+//! processes out of the block.
+
+use std::net::TcpListener;
+use std::ops::Range;
+use std::sync::Mutex;
+
+/// Below the ports that the system gives to outgoing connections, so no client takes the port of a server that is down.
+const PORTS: Range<u16> = 12_000..20_000;
+const BLOCK: u16 = 32;
+
+/// The blocks of one process.
+#[derive(Default)]
+struct Blocks {
+    claims: Vec<TcpListener>,
+    /// What is left of the newest block.
+    unused: Range<u16>,
+}
+
+impl Blocks {
+    fn take(&mut self) -> u16 {
+        loop {
+            if let Some(port) = self.unused.find(|port| listen(*port).is_some()) {
+                return port;
+            }
+            // Processes that follow each other begin at different blocks: a killed test's servers may linger for a moment.
+            let blocks = PORTS.step_by(BLOCK.into());
+            let count = blocks.len();
+            let mut blocks = blocks.cycle().skip(std::process::id() as usize % count).take(count);
+            let (first, claim) = blocks
+                .find_map(|first| Some((first, listen(first)?)))
+                .unwrap_or_else(|| panic!("no block of ports in {PORTS:?} is free"));
+            self.claims.push(claim);
+            self.unused = first + 1..first + BLOCK;
+        }
+    }
+}
+
+fn listen(port: u16) -> Option<TcpListener> {
+    TcpListener::bind(("127.0.0.1", port)).ok()
+}
+
+/// A port without a listener on the loopback interface. No running test process has got it before.
+pub fn free_port() -> u16 {
+    static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks { claims: Vec::new(), unused: 0..0 });
+    BLOCKS.lock().expect("a free port was found each time").take()
+}
+
+/// [`free_port`] at 127.0.0.1.
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn two_processes_never_get_the_same_port() {
+        let mut processes = [Blocks::default(), Blocks::default()];
+        let ports: BTreeSet<u16> = (0..200).map(|turn| processes[turn % 2].take()).collect();
+        assert_eq!(ports.len(), 200);
+    }
+}

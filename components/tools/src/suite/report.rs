@@ -1,0 +1,113 @@
+//! What a run of the tests prints.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use super::Lane;
+use super::job::{Counts, Outcome};
+
+/// How many of the slowest tests are named.
+const SLOWEST: usize = 10;
+
+/// The outcomes so far. It prints as the summary of the run.
+pub(super) struct Report {
+    show_output: bool,
+    began: Instant,
+    outcomes: Vec<Outcome>,
+    /// When each lane's last test ended.
+    lanes: BTreeMap<Lane, Duration>,
+}
+
+impl Report {
+    pub(super) fn new(show_output: bool) -> Self {
+        Self { show_output, began: Instant::now(), outcomes: Vec::new(), lanes: BTreeMap::new() }
+    }
+
+    /// Takes an outcome, and returns the lines to print now.
+    pub(super) fn add(&mut self, outcome: Outcome) -> String {
+        let word = match &outcome.verdict {
+            Ok(Counts { passed: 0, ignored: 1.. }) => "ignored",
+            Ok(_) => "ok",
+            Err(_) => "FAILED",
+        };
+        let output = if self.show_output || outcome.verdict.is_err() { outcome.output.as_str() } else { "" };
+        let lines = format!("test {} ... {word} ({})\n{output}", outcome.name, times(&outcome));
+        self.lanes.insert(outcome.lane, self.began.elapsed());
+        self.outcomes.push(outcome);
+        lines
+    }
+
+    pub(super) fn has_passed(&self) -> bool {
+        self.outcomes.iter().all(|outcome| outcome.verdict.is_ok())
+    }
+}
+
+fn times(outcome: &Outcome) -> String {
+    format!("{:.1} s, CPU {:.1} s", outcome.elapsed.as_secs_f64(), outcome.cpu.as_secs_f64())
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(out)?;
+        for (lane, end) in &self.lanes {
+            let tests = || self.outcomes.iter().filter(|outcome| outcome.lane == *lane);
+            let cpu: Duration = tests().map(|outcome| outcome.cpu).sum();
+            writeln!(out, "lane {lane:?}: {} tests in {} s, CPU {} s", tests().count(), end.as_secs(), cpu.as_secs())?;
+        }
+        writeln!(out, "\nthe slowest tests:")?;
+        let mut slowest: Vec<&Outcome> = self.outcomes.iter().collect();
+        slowest.sort_by_key(|outcome| Reverse(outcome.elapsed));
+        for outcome in slowest.iter().take(SLOWEST) {
+            writeln!(out, "  {}: {}", outcome.name, times(outcome))?;
+        }
+        writeln!(out)?;
+        let (mut sum, mut failed) = (Counts::default(), 0);
+        for Outcome { name, verdict, output, .. } in &self.outcomes {
+            // A test says so when this machine lacks a program or a right that the test needs.
+            for line in output.lines().filter(|line| line.contains("skipped: ")) {
+                writeln!(out, "{name}: {line}")?;
+            }
+            match verdict {
+                Ok(counts) => {
+                    sum = Counts { passed: sum.passed + counts.passed, ignored: sum.ignored + counts.ignored }
+                }
+                Err(why) => {
+                    failed += 1;
+                    writeln!(out, "FAILED: {name} {why}")?;
+                }
+            }
+        }
+        let (word, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, self.began.elapsed().as_secs_f64());
+        let Counts { passed, ignored } = sum;
+        writeln!(
+            out,
+            "test result: {word}. {passed} passed; {failed} failed; {ignored} ignored; finished in {seconds:.2}s"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_names_the_slowest_the_skipped_and_the_failed() {
+        let mut report = Report::new(false);
+        for number in 0..12 {
+            let verdict = if number == 1 { Err("crashed".to_owned()) } else { Ok(Counts { passed: 1, ignored: 0 }) };
+            let output = if number == 0 { "skipped: no Go\n" } else { "some output\n" }.to_owned();
+            let (name, elapsed) = (format!("t{number}"), Duration::from_secs(number));
+            let lines = report.add(Outcome { name, lane: Lane::Threads, verdict, output, elapsed, cpu: elapsed });
+            assert_eq!(lines.contains("some output"), number == 1);
+        }
+        let summary = report.to_string();
+        let slowest: Vec<&str> =
+            summary.lines().filter_map(|line| line.strip_prefix("  ")?.split(':').next()).collect();
+        assert_eq!(slowest, ["t11", "t10", "t9", "t8", "t7", "t6", "t5", "t4", "t3", "t2"]);
+        for line in ["t0: skipped: no Go", "FAILED: t1 crashed", "test result: FAILED. 11 passed; 1 failed"] {
+            assert!(summary.contains(line), "{summary}");
+        }
+    }
+}

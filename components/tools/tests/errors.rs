@@ -1,0 +1,134 @@
+//! `docs/errors.md` explains every error code of the sources, with the words of its message, and no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+/// What stands in messages for what changes.
+const GAP: &str = "…";
+
+/// A source file without its tests, and with its messages as the page writes them.
+struct Source {
+    path: PathBuf,
+    text: String,
+}
+
+impl Source {
+    fn new(path: PathBuf, text: &str) -> Self {
+        let text = text.split("#[cfg(test)]").next().unwrap().split("#[test]").next().unwrap();
+        Self { path, text: with_gaps(&joined(text)) }
+    }
+}
+
+/// Without the breaks of long strings.
+fn joined(text: &str) -> String {
+    let mut parts = text.split("\\\n");
+    let first = parts.next().unwrap().to_owned();
+    parts.fold(first, |joined, part| joined + part.trim_start())
+}
+
+/// With a gap for each `{…}` that holds no other one.
+fn with_gaps(text: &str) -> String {
+    let mut left = text;
+    let mut shown = String::new();
+    while let Some(open) = left.find('{') {
+        let inside = &left[open + 1..];
+        match inside.find(['{', '}', '\n']) {
+            Some(end) if inside[end..].starts_with('}') => {
+                shown += &left[..open];
+                shown += GAP;
+                left = &inside[end + 1..];
+            }
+            _ => {
+                shown += &left[..=open];
+                left = inside;
+            }
+        }
+    }
+    shown + left
+}
+
+/// The strings of a source that are codes.
+fn codes(text: &str) -> impl Iterator<Item = &str> {
+    text.split('"').filter(|string| {
+        let number = string.strip_prefix("RY-").and_then(|rest| rest.split_once('-')).map(|(_, number)| number);
+        number.is_some_and(|number| number.len() == 3 && number.bytes().all(|digit| digit.is_ascii_digit()))
+    })
+}
+
+fn read_sources(folder: &Path, sources: &mut Vec<Source>) {
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+        if path.is_dir() {
+            if name != "tests" {
+                read_sources(&path, sources);
+            }
+        } else if name.ends_with(".rs") && name != "tests.rs" {
+            let text = std::fs::read_to_string(&path).unwrap();
+            sources.push(Source::new(path, &text));
+        }
+    }
+}
+
+/// What is wrong with a page; one line for each fault.
+fn faults(page: &str, sources: &[Source]) -> Vec<String> {
+    let mut faults = Vec::new();
+    let mut made: BTreeMap<&str, &Source> = BTreeMap::new();
+    for source in sources {
+        for code in codes(&source.text) {
+            if let Some(other) = made.insert(code, source) {
+                faults.push(format!("{code} stands in {} and in {}", other.path.display(), source.path.display()));
+            }
+        }
+    }
+    let mut explained = BTreeSet::new();
+    for row in page.lines().filter_map(|line| line.strip_prefix("| RY-")) {
+        let cells: Vec<&str> = row.split(" | ").collect();
+        let (code, message) = (format!("RY-{}", cells[0]), cells[1]);
+        match made.get(code.as_str()) {
+            None => faults.push(format!("{code} is explained, and no source has it")),
+            Some(source) => {
+                let words = message.strip_prefix('`').and_then(|message| message.strip_suffix('`'));
+                let same = |words: &str| source.text.contains(words.strip_suffix(GAP).unwrap_or(words));
+                if !words.map_or(message == "the cause's own", same) {
+                    faults.push(format!("{code} has another message in {}: {message}", source.path.display()));
+                }
+            }
+        }
+        if !explained.insert(code.clone()) {
+            faults.push(format!("{code} is explained twice"));
+        }
+    }
+    let missing = made.keys().filter(|code| !explained.contains(**code));
+    faults.extend(missing.map(|code| format!("{code} is not explained")));
+    faults
+}
+
+#[test]
+fn the_page_explains_every_code() {
+    let root = tools::root();
+    let mut sources = Vec::new();
+    read_sources(&root.join("src"), &mut sources);
+    for component in std::fs::read_dir(root.join("components")).unwrap() {
+        let folder = component.unwrap().path().join("src");
+        if folder.exists() {
+            read_sources(&folder, &mut sources);
+        }
+    }
+    let faults = faults(&std::fs::read_to_string(root.join("docs/errors.md")).unwrap(), &sources);
+    assert!(faults.is_empty(), "docs/errors.md:\n{}", faults.join("\n"));
+}
+
+#[test]
+fn each_fault_is_found() {
+    let text = "#[error(\"disk {name} is \\\n    gone: {cause}\")]\nErrorCode(\"RY-DISK-001\") // as RY-DISK-009\n#[cfg(test)] \"RY-X-001\"";
+    let source = || Source::new(PathBuf::from("disk.rs"), text);
+    let row = "| RY-DISK-001 | `disk … is gone: …` | no | |";
+    assert_eq!(faults(row, &[source()]), [""; 0]);
+    assert_eq!(faults("", &[source()]), ["RY-DISK-001 is not explained"]);
+    assert_eq!(faults(&format!("{row}\n{row}"), &[source()]), ["RY-DISK-001 is explained twice"]);
+    assert_eq!(faults(row, &[source(), source()]), ["RY-DISK-001 stands in disk.rs and in disk.rs"]);
+    assert_eq!(faults(&row.replace("gone", "lost"), &[source()]).len(), 1);
+    let old = format!("{row}\n| RY-DISK-002 | the cause's own | no | |");
+    assert_eq!(faults(&old, &[source()]), ["RY-DISK-002 is explained, and no source has it"]);
+}

@@ -1,0 +1,8 @@
+//! Checks that read the workspace as text, and wait for no build.
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod errors;
+mod layers;
+mod programs;
+mod scenarios;

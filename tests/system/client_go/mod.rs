@@ -1,0 +1,105 @@
+//! TiKV's client for Go against a cluster of real processes: what the program in `tests/client_go` checks. Where there is
+//! no Go, or the program's modules cannot be fetched, these tests print that they are skipped. Each builds the program before
+//! its time begins: the first build on a machine takes as long as it takes.
+
+mod program;
+
+use std::process::Stdio;
+
+use net::CertificateFiles;
+use program::Program;
+
+use crate::support;
+use crate::support::foreign;
+use crate::support::lookups::Lookups;
+use crate::support::placement::Placement;
+use crate::support::secured::Secured;
+use crate::support::settings::seed;
+use crate::support::{Cluster, ClusterShape};
+
+/// What a store says when a comparison found that its replica is not what the others have.
+const DIFFERS: &str = "this store's replica differs from its leader's";
+
+/// Every raw request, and then a load during which a store is killed and comes back.
+#[test]
+fn raw_requests_over_the_kill_of_a_store() {
+    let Some(program) = Program::build() else { return };
+    support::run(async { check(&program, "raw", &mut Cluster::start(cut_evenly()).await).await });
+}
+
+/// Every raw request of a client that compresses its messages.
+#[test]
+fn compressed_requests() {
+    let Some(program) = Program::build() else { return };
+    support::run(async { check(&program, "compressed", &mut Cluster::start(cut_evenly()).await).await });
+}
+
+/// Messages as large as the client makes them, with its largest page of pairs and with many large values at once.
+#[test]
+fn large_messages() {
+    let Some(program) = Program::build() else { return };
+    support::run(async { check(&program, "sizes", &mut Cluster::start(cut_evenly()).await).await });
+}
+
+/// Timestamps over a kill of the coordinator, which gives them.
+#[test]
+fn timestamps_over_the_kill_of_the_coordinator() {
+    let Some(program) = Program::build() else { return };
+    support::run(async { check(&program, "timestamps", &mut Cluster::start(cut_evenly()).await).await });
+}
+
+/// Splits and moves in every way that clients and people have, under a load, over the kill of one of four stores.
+#[test]
+fn regions_split_and_move_over_the_kill_of_a_store() {
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        // Operators go on with the next report of their region.
+        let shape = ClusterShape::default()
+            .setting("RAFTSTORE__PD_HEARTBEAT_INTERVAL_MS", 500)
+            .setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 300)
+            .setting("RAFTSTORE__CONSISTENCY_CHECK_INTERVAL_MS", 1000);
+        let mut cluster = Cluster::start(shape).await;
+        cluster.add_store().await;
+        let lookups = Lookups::start(&cluster.coordinator.address, seed()).await;
+        check(&program, "moves", &mut cluster).await;
+        println!("{} look-ups by newer requests", lookups.finish().await);
+        let placement = Placement::of(&cluster).await;
+        placement.settled_on(&placement.ids(&cluster.stores).await).await;
+        cluster.stores.iter().for_each(|store| store.assert_never_told(DIFFERS));
+    });
+}
+
+/// Encrypted connections, with certificates that are good, bad or missing.
+#[test]
+fn client_go_speaks_tls_and_shows_certificates() {
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        let cluster = Secured::start().await;
+        let client = |files: &CertificateFiles| {
+            let mut command = program.command(&cluster.endpoints(), "secured");
+            command.arg("-ca").arg(&files.ca).arg("-cert").arg(&files.cert).arg("-key").arg(&files.key);
+            command.stdin(Stdio::null()).output().unwrap()
+        };
+        let served = client(&cluster.client);
+        assert!(served.status.success(), "{}", String::from_utf8_lossy(&served.stderr));
+        let none = CertificateFiles { ca: cluster.client.ca.clone(), ..Default::default() };
+        let missing = [("missing", none, "certificate")];
+        for (name, files, reason) in cluster.refused().into_iter().chain(missing) {
+            let output = client(&files);
+            let told = String::from_utf8_lossy(&output.stderr).into_owned();
+            assert!(!output.status.success() && told.contains("the client cannot be made"), "{name}: {told}");
+            // The client keeps the cause to itself.
+            cluster.assert_told_why(name, reason);
+        }
+    });
+}
+
+/// Borders of regions all over the alphabet.
+fn cut_evenly() -> ClusterShape {
+    ClusterShape { split_keys: ('b'..='z').step_by(2).map(String::from).collect(), ..ClusterShape::default() }
+}
+
+/// Runs the program in a mode.
+async fn check(program: &Program, mode: &str, cluster: &mut Cluster) {
+    foreign::check(program.command(&cluster.endpoints(), mode), cluster).await;
+}

@@ -1,0 +1,23 @@
+//! TiKV's client for Java, with its default settings, against a cluster of real processes: what the program in
+//! `tests/client_java` checks. Where there is no Java or no Maven, or the client cannot be fetched, the test prints that it is
+//! skipped. It builds the program before its time begins.
+
+mod program;
+
+use program::Program;
+
+use crate::support;
+use crate::support::foreign;
+use crate::support::{Cluster, ClusterShape};
+
+/// Many threads over the kill of one store, and then of another.
+#[test]
+fn raw_requests_over_the_kills_of_two_stores() {
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        // Borders of regions all over the alphabet.
+        let split_keys = ('b'..='z').step_by(2).map(String::from).collect();
+        let mut cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
+        foreign::check(program.command(&cluster.endpoints()), &mut cluster).await;
+    });
+}

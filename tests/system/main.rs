@@ -1,0 +1,24 @@
+//! The tests with real processes, as one program. Start with [`support`].
+
+#![allow(missing_docs, clippy::unwrap_used)]
+
+mod chaos;
+mod client_go;
+mod client_java;
+mod command_line;
+mod ctl;
+mod dashboards;
+mod embedding;
+mod failpoints;
+mod faults;
+mod full_disk;
+mod hostile;
+mod lost_coordinator;
+mod moves;
+mod overview;
+mod playground;
+mod power_cuts;
+mod released;
+mod restarts;
+mod support;
+mod tikv_client;

@@ -1,0 +1,87 @@
+//! Real stores that come, go, split their regions and lose their disks, while clients work on them. Whatever moves,
+//!
+//! - the history of what the clients saw is linearizable, and everything that was acknowledged is there;
+//! - in the end every region has its three voters where they should be, and nobody else holds any of it;
+//! - no process has panicked, and no replica differed from the others when they were compared, which they are all the time.
+//!
+//! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.
+//!
+//! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`], [`wiped`],
+//! and the one that needs a binary of another version: [`upgrade`].
+
+mod bulk;
+mod ending;
+mod exchange;
+mod growth;
+mod killer;
+mod shrinking;
+mod upgrade;
+mod wiped;
+
+use std::env;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use crate::support::settings::{minutes, seed};
+use crate::support::{ClusterShape, run_within};
+
+/// Only a test that hangs takes longer.
+const BOUND: Duration = Duration::from_secs(480);
+
+#[test]
+fn three_stores_become_five_and_then_three_others() {
+    let first = seed();
+    let length = Duration::from_secs(minutes() * 60);
+    // With time at hand, all of the first three leave.
+    let exchanges = if length.is_zero() { 1 } else { 2 };
+    let begin = Instant::now();
+    for seed in first.. {
+        println!("CHAOS_SEED={seed}");
+        run_within(BOUND, exchange::stores(seed, exchanges));
+        if begin.elapsed() >= length {
+            break;
+        }
+    }
+}
+
+#[test]
+fn one_region_becomes_a_hundred() {
+    run_within(BOUND, growth::of_one_region());
+}
+
+#[test]
+fn a_hundred_regions_become_a_few() {
+    run_within(BOUND, shrinking::of_deleted_regions());
+}
+
+#[test]
+fn a_queue_has_a_bounded_number_of_regions() {
+    run_within(BOUND, shrinking::of_a_queue());
+}
+
+#[test]
+fn a_wiped_store_is_replaced_and_comes_back_as_another() {
+    run_within(BOUND, wiped::store());
+}
+
+/// `make upgrade` names the binary of a released version. `RAFTYARD_RELEASED_MERGES` says that it merges regions.
+#[test]
+fn a_released_version_is_upgraded_process_by_process() {
+    let Some(released) = env::var_os("RAFTYARD_RELEASED") else {
+        return println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
+    };
+    let seed = seed();
+    println!("CHAOS_SEED={seed}");
+    run_within(BOUND, upgrade::one_by_one(seed, Path::new(&released)));
+}
+
+/// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.
+fn restless() -> ClusterShape {
+    ClusterShape::default()
+        .setting("RAFTSTORE__PD_HEARTBEAT_INTERVAL_MS", 500)
+        .setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 300)
+        .setting("RAFTSTORE__CONSISTENCY_CHECK_INTERVAL_MS", 300)
+        .setting("RAFTSTORE__COMPACT_ENTRIES", 64)
+        .setting("RAFTSTORE__MAX_UNFLUSHED_AGE_MS", 2_000)
+        .setting("STATE_ENGINE__MEMTABLE_BYTES", 4 << 20)
+}

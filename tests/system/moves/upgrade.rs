@@ -1,0 +1,82 @@
+//! A cluster of a released version that becomes one of this version: one process after the other, under a load.
+
+use std::path::Path;
+
+use types::seed::Rng;
+
+use super::ending::{Clients, check_empty, check_logs, check_same, stop};
+use super::restless;
+use crate::support::Cluster;
+use crate::support::placement::Placement;
+use crate::support::process::{Process, this_version};
+
+/// Peers that are moved between stores of both versions, at each step.
+const MOVES: usize = 4;
+/// Leaderships that are handed over at each step.
+const TRANSFERS: usize = 4;
+/// Regions that end in their neighbours once every process is of this version.
+const MERGES: usize = 3;
+/// Where regions are cut, one key at each step.
+const CUTS: [&str; 5] = ["b", "f", "k", "p", "t"];
+
+/// Upgrades a cluster whose processes are begun with the program of a released version. The seed says which process comes when.
+pub async fn one_by_one(seed: u64, released: &Path) {
+    let mut rng = Rng::new(seed);
+    // Stores that were away for a moment are behind the logs of the others, so that snapshots go both ways.
+    let shape =
+        restless().setting("RAFTSTORE__MAX_ENTRY_BYTES", 64 << 10).setting("RAFTSTORE__MAX_LOG_BYTES", 256 << 10);
+    let mut cluster = Cluster::start_placed(shape, |process, _| process.of_version(released)).await;
+    let placement = Placement::of(&cluster).await;
+    let clients = Clients::start(&cluster).await;
+    clients.progress().await;
+
+    let mut order: Vec<Option<usize>> = (0..cluster.stores.len()).map(Some).chain([None]).collect();
+    for (step, cut) in CUTS.into_iter().enumerate() {
+        if order.is_empty() {
+            break;
+        }
+        let next = order.swap_remove(rng.below(order.len() as u64) as usize);
+        let process = next.map_or(&mut cluster.coordinator, |store| &mut cluster.stores[store]);
+        upgrade(process).await;
+        println!("step {step}: {} is of this version", process.name);
+        if step == 0 {
+            // A fourth store, of this version, joins the mixed cluster.
+            cluster.add_store().await;
+        }
+        cluster.leaders_known().await;
+        let ids = placement.ids(&cluster.stores).await;
+        placement.split_at(cut).await;
+        placement.spread_over(&ids).await;
+        placement.shuffle(&mut rng, &ids, MOVES).await;
+        placement.hand_over(&mut rng, TRANSFERS).await;
+        clients.progress().await;
+        // The first release alone knows no merges.
+        if !order.is_empty() && std::env::var_os("RAFTYARD_RELEASED_MERGES").is_none() {
+            println!("no merge yet: {}", placement.refuses_merge().await);
+        }
+    }
+    assert!(order.is_empty(), "every process was upgraded");
+    placement.merge_and_cut(&mut rng, MERGES).await;
+
+    // With the fourth store gone, each of the others holds everything.
+    let mut fourth = cluster.stores.split_off(3);
+    let leaving = placement.id(&fourth[0]).await;
+    placement.let_leave(leaving).await;
+    placement.gone(leaving).await;
+    placement.settled_on(&placement.ids(&cluster.stores).await).await;
+    let page = clients.judge(&cluster).await;
+    assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
+    cluster.caught_up().await;
+    check_logs(&cluster);
+    check_empty(&stop(&mut fourth).await);
+    check_same(&stop(&mut cluster.stores).await, &page);
+}
+
+/// Stops a process in order, and starts it on its data with the program of this version.
+async fn upgrade(process: &mut Process) {
+    let ended = process.stop().await;
+    assert!(ended.status.success(), "{} ended with {}:\n{}", process.name, ended.status, ended.log);
+    process.program = this_version();
+    process.start();
+    process.ready().await;
+}

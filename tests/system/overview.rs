@@ -1,0 +1,141 @@
+//! What a cluster of real processes tells of itself: over HTTP, by `raftyard ctl`, and to a browser.
+
+use std::io;
+use std::process::Command;
+
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::support;
+use crate::support::program::run;
+use crate::support::wait::until;
+use crate::support::{Cluster, ClusterShape, http};
+
+/// A key that a careless page would take for a part of itself.
+const HOSTILE_KEY: &str = "<script>document.title='taken'</script>";
+
+#[test]
+fn a_cluster_tells_what_is_wrong_with_it() {
+    support::run(async {
+        let split_keys = vec![HOSTILE_KEY.to_owned(), "m".to_owned()];
+        let mut cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
+        a_well_cluster_has_no_grave_problem(&cluster).await;
+        foreign_pages_are_refused(&cluster).await;
+        keys_stay_text_in_a_browser(&cluster).await;
+        lost_quorums_are_told(&mut cluster).await;
+        stores_tell_without_the_placement_driver(&mut cluster).await;
+        cluster.assert_no_panic();
+    });
+}
+
+async fn overview(address: &str) -> Result<Value, String> {
+    http::json(address, "/overview").await
+}
+
+/// The kinds of the grave problems, but for a full disk: that is the machine's.
+fn grave(overview: &Value) -> Vec<&str> {
+    let problems = overview["problems"].as_array().unwrap().iter().filter(|problem| problem["grave"] == true);
+    problems.map(|problem| problem["kind"].as_str().unwrap()).filter(|kind| *kind != "disk-full").collect()
+}
+
+async fn a_well_cluster_has_no_grave_problem(cluster: &Cluster) {
+    for address in [&cluster.stores[0].status_address, &cluster.coordinator.status_address] {
+        until("the cluster is well", async || {
+            let seen = overview(address).await?;
+            if grave(&seen).is_empty() { Ok(()) } else { Err(format!("{}", seen["problems"])) }
+        })
+        .await;
+        let seen = overview(address).await.unwrap();
+        assert_eq!((seen["stores"].as_array().unwrap().len(), &seen["region_count"]), (3, &3.into()), "{seen}");
+        assert!(seen["regions"].as_array().unwrap().iter().all(|region| region["leader"].is_u64()), "{seen}");
+        let from_m = http::json(address, "/overview?from=6D&limit=5").await.unwrap();
+        assert_eq!(from_m["regions"].as_array().unwrap().len(), 1, "{from_m}");
+        assert_eq!(http::get(address, "/overview?from=6").await.unwrap().0, 400);
+    }
+}
+
+/// The status of an answer to a request with more headers.
+async fn status(address: &str, request: &str, host: &str, headers: &str) -> io::Result<String> {
+    let mut socket = TcpStream::connect(address).await?;
+    let request =
+        format!("{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}Content-Length: 0\r\n\r\n");
+    socket.write_all(request.as_bytes()).await?;
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).await?;
+    Ok(answer.split(' ').nth(1).unwrap().to_owned()
+        + if answer.contains("a browser may not ask") { " name" } else { "" })
+}
+
+async fn foreign_pages_are_refused(cluster: &Cluster) {
+    let (store, pd) = (&cluster.stores[0].status_address, &cluster.coordinator.address);
+    // Orders that change nothing: there is no such region.
+    for (address, look, order) in [
+        (store, "GET /status", "POST /regions/999999/consistency-check"),
+        (pd, "GET /pd/api/v1/stores", "DELETE /pd/api/v1/operators/999999"),
+    ] {
+        let own = format!("Origin: http://{address}\r\nSec-Fetch-Site: same-origin\r\n");
+        let foreign = "Origin: http://evil.example\r\nSec-Fetch-Site: cross-site\r\n";
+        let language = "Accept-Language: en\r\n";
+        assert_eq!(status(address, look, "any.name", "").await.unwrap(), "200");
+        assert_eq!(status(address, order, "any.name", "").await.unwrap(), "404", "a program gives orders");
+        assert_eq!(status(address, order, address, &own).await.unwrap(), "404", "the port's own page does");
+        assert_eq!(status(address, order, address, foreign).await.unwrap(), "403");
+        assert_eq!(status(address, look, "evil.example", language).await.unwrap(), "403 name");
+    }
+}
+
+/// Has a browser show the page, if there is one on this machine.
+async fn keys_stay_text_in_a_browser(cluster: &Cluster) {
+    let page = format!("http://{}/", cluster.stores[0].status_address);
+    let (_, html) = http::get(&cluster.stores[0].status_address, "/").await.unwrap();
+    for careless in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "{nonce}"] {
+        assert!(!html.contains(careless), "{careless}");
+    }
+    let mut browser = Command::new("timeout");
+    browser.args(["60", "chromium"]);
+    // Without a profile of its own, a browser that runs already would take the page over, and nothing would be printed.
+    let profile = tempfile::tempdir().unwrap();
+    browser.arg(format!("--user-data-dir={}", profile.path().display()));
+    browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=4000", "--dump-dom", &page]);
+    let shown = match tokio::task::spawn_blocking(move || browser.output()).await.unwrap() {
+        Ok(output) if output.status.success() => String::from_utf8(output.stdout).unwrap(),
+        failed => return eprintln!("SKIPPED: the page in a browser, for lack of a chromium that starts: {failed:?}"),
+    };
+    assert!(shown.contains("&lt;script&gt;document.title='taken'&lt;/script&gt;"), "{shown}");
+    assert!(!shown.contains("<title>taken"), "{shown}");
+}
+
+async fn lost_quorums_are_told(cluster: &mut Cluster) {
+    cluster.stores[1].kill();
+    cluster.stores[2].kill();
+    let status_address = &cluster.stores[0].status_address;
+    until("the regions are known to have no quorum", async || {
+        let seen = overview(status_address).await?;
+        let lost = seen["regions"].as_array().unwrap().iter().filter(|region| region["has_quorum"] == false).count();
+        // The placement driver misses the stores some seconds later than the regions miss their leaders.
+        let silent = grave(&seen).iter().filter(|kind| **kind == "store-silent").count();
+        let is_told = lost == 3 && silent == 2 && grave(&seen)[0] == "no-quorum";
+        if is_told { Ok(()) } else { Err(format!("{}", seen["problems"])) }
+    })
+    .await;
+    let pd = &cluster.coordinator.address;
+    let (status, said) = run(&["ctl", "--pd", pd, "region"], "");
+    assert_eq!((status, said.matches("no quorum").count()), (Some(0), 3), "{said}");
+    let (status, said) = run(&["ctl", "--pd", pd, "health"], "");
+    assert!(status == Some(6) && said.contains("have no quorum: stores "), "{status:?}: {said}");
+    let (status, said) = run(&["ctl", "--pd", pd, "top"], "");
+    assert!(status == Some(0) && said.contains("have no quorum") && said.contains("No answer"), "{status:?}: {said}");
+}
+
+async fn stores_tell_without_the_placement_driver(cluster: &mut Cluster) {
+    cluster.coordinator.kill();
+    let status_address = &cluster.stores[0].status_address;
+    until("the placement driver is missed", async || {
+        let seen = overview(status_address).await?;
+        let is_told = seen["placement_driver"] == false && grave(&seen).contains(&"pd-silent");
+        let all = (seen["region_count"].as_u64(), seen["stores"].as_array().map(Vec::len));
+        if is_told && all == (Some(3), Some(3)) { Ok(()) } else { Err(format!("{seen}")) }
+    })
+    .await;
+}

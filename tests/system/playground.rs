@@ -1,0 +1,242 @@
+//! The playground as a user runs it: the real binary, with a load and with commands from a pipe.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+use crate::support::program::terminal::Terminal;
+use crate::support::program::{Program, answer, run};
+
+#[test]
+fn a_load_is_read_back_and_the_end_is_a_success() {
+    let (status, said) = run(&["playground", "--load", "2000", "--exit"], "");
+    assert_eq!(status, Some(0), "{said}");
+    for part in
+        ["writing: 2000 of 2000 keys", "wrote 2000 keys", "read back 2000 keys", "serving", "store 3 is stopped"]
+    {
+        assert!(said.contains(part), "{part:?} is missing in:\n{said}");
+    }
+    let data = said.lines().find_map(|line| line.strip_prefix("data in ")?.split(',').next()).unwrap();
+    assert!(!Path::new(data).exists(), "{data} was left behind");
+}
+
+#[test]
+fn stores_die_and_come_back_while_keys_are_written_and_read() {
+    let commands = [
+        "put fruit apple",
+        "get fruit",
+        "kill 2",
+        "kill 2",
+        "stores",
+        "put fruit pear",
+        "get fruit",
+        "put \"two words\" -1",
+        "restart 2",
+        "restart 2",
+        "kill 9",
+        "get  fruit",
+        "scan f 5",
+        "delete fruit",
+        "get   fruit",
+        "sotres",
+        "",
+        "regions",
+        "quit",
+    ];
+    let (status, said) = run(&["playground", "--regions", "4"], &commands.join("\n"));
+    assert_eq!(status, Some(1), "{said}");
+    assert!(said.contains("4 of 18 commands failed"), "{said}");
+    for (command, expected) in [
+        ("put fruit apple", "ok"),
+        ("get fruit", "apple"),
+        ("put fruit pear", "ok"),
+        ("put \"two words\" -1", "ok"),
+        ("restart 2", "store 2 is back"),
+        ("get  fruit", "pear"),
+        ("scan f 5", "fruit = pear\ntwo words = -1\n(2 keys)"),
+        ("delete fruit", "ok"),
+        ("get   fruit", "(there is no such key)"),
+    ] {
+        assert_eq!(answer(&said, command), expected, "{command}:\n{said}");
+    }
+    assert!(answer(&said, "sotres").contains("did you mean \"stores\"?"), "{said}");
+    assert!(answer(&said, "kill 9").contains("the stores are 1, 2, 3"), "{said}");
+    let rows = answer(&said, "stores");
+    let row = rows.lines().find(|line| line.contains("killed")).unwrap();
+    assert!(row.starts_with("│     2 ┆"), "{rows}");
+    assert!(said.contains("store 2 is not running") && said.contains("store 2 is running"), "{said}");
+    assert_eq!(answer(&said, "regions").matches(", ").count(), 4 * 2, "four regions of three peers:\n{said}");
+}
+
+#[test]
+fn a_region_gets_the_leader_that_it_is_given() {
+    // The first region of a cluster with three stores has the fourth id.
+    let commands = "transfer 4 1\ntransfer 4 3\nregions\ntransfer 4 9\ntransfer 5 1\nquit\n";
+    let (status, said) = run(&["playground", "--regions", "1"], commands);
+    assert_eq!(status, Some(1), "{said}");
+    assert_eq!(answer(&said, "transfer 4 1"), "region 4 is led by store 1", "{said}");
+    assert_eq!(answer(&said, "transfer 4 3"), "region 4 is led by store 3", "{said}");
+    let rows = answer(&said, "regions");
+    assert!(rows.lines().any(|line| line.starts_with("│      4 ┆ (first) ┆ (last) ┆      3 ┆")), "{rows}");
+    assert!(answer(&said, "transfer 4 9").starts_with("error: there is no store 9"), "{said}");
+    assert!(answer(&said, "transfer 5 1").starts_with("error: there is no region 5"), "{said}");
+}
+
+#[test]
+fn a_data_directory_is_taken_up_again() {
+    let data = tempfile::tempdir().unwrap();
+    let arguments = ["playground", "--regions", "4", "--data-dir", data.path().to_str().unwrap()];
+    let (status, said) = run(&arguments, "put fruit apple\nkill 1\nput colour green\nquit\n");
+    assert_eq!(status, Some(0), "{said}");
+    let (status, said) = run(&arguments, "get fruit\nget colour\nstores\nquit\n");
+    assert_eq!(status, Some(0), "{said}");
+    assert_eq!(
+        (answer(&said, "get fruit").as_str(), answer(&said, "get colour").as_str()),
+        ("apple", "green"),
+        "{said}"
+    );
+    assert!(data.path().join("playground.log").is_file());
+}
+
+#[test]
+fn the_playground_ends_with_its_pipe() {
+    let (status, said) = run(&["playground", "--stores", "1", "--regions", "1"], "PUT fruit apple\nst\n");
+    assert_eq!(status, Some(0), "{said}");
+    assert_eq!(answer(&said, "PUT fruit apple"), "ok", "{said}");
+    assert_eq!(rows(&answer(&said, "st"), "serving").len(), 1, "{said}");
+    assert!(said.contains("store 1 is stopped"), "{said}");
+}
+
+/// Takes the port that a coordinator has by default. Other playgrounds have it for a while; `None` when another process keeps it.
+fn take_usual_port() -> Option<TcpListener> {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let (_never, pause) = channel::<()>();
+    while Instant::now() < deadline {
+        if let Ok(taken) = TcpListener::bind("127.0.0.1:2379") {
+            return Some(taken);
+        }
+        let _ = pause.recv_timeout(Duration::from_millis(20));
+    }
+    None
+}
+
+#[test]
+fn a_playground_without_commands_serves_until_sigterm_and_says_where() {
+    let _taken = take_usual_port();
+    let mut playground = Program::start(&["playground", "--stores", "1", "--regions", "1"], "");
+    let said = playground.wait_for("raftyard ctl --pd ");
+    let pd = said.split_whitespace().nth(3).unwrap();
+    playground.wait_for(&format!("export RAFTYARD_PD={pd}"));
+    playground.wait_for("serving until SIGTERM");
+    let (status, shown) = run(&["ctl", "--pd", pd, "store"], "");
+    assert!(status == Some(0) && shown.lines().count() == 2, "{shown}");
+    playground.terminate();
+    let (status, said) = playground.end();
+    assert_eq!(status.code(), Some(0), "{said}");
+}
+
+#[test]
+fn lines_are_edited_on_a_terminal() {
+    let mut terminal = Terminal::start(&["playground", "--stores", "3", "--regions", "40"], 24, 80);
+    let mut say = |keys: &str, end: &str| {
+        terminal.wait_for("raftyard> ");
+        terminal.press(keys);
+        terminal.wait_for(end)
+    };
+    say("put fruit apple\r", "\nok");
+    say("get fruit\r", "\napple");
+    // Up, and five times back.
+    say("\x1b[A\x7f\x7f\x7f\x7f\x7fcolour\r", "(there is no such key)");
+    let stores = say("stor\t\r", "└");
+    assert!(stores.contains("stores"), "Tab completes the word:\n{stores}");
+    let widths = stores.lines().filter(|line| line.starts_with('│')).map(|line| line.trim_end().chars().count());
+    assert!(widths.clone().count() >= 3 && widths.clone().all(|width| width <= 80), "{stores}");
+    say("watch\r", "more: `regions` shows them all");
+    terminal.press("\r");
+    terminal.wait_for("raftyard> ");
+    terminal.press("kill 9\r");
+    terminal.wait_for("raftyard> ");
+    terminal.press("quit\r");
+    let (status, said) = terminal.end();
+    assert_eq!(status, Some(0), "a person sees what fails:\n{said}");
+}
+
+/// The rows of a table that have this in one of their cells.
+fn rows<'a>(table: &'a str, cell: &str) -> Vec<&'a str> {
+    let cells = |row: &str| row.split(['│', '┆']).any(|found| found.trim() == cell);
+    table.lines().filter(|row| cells(row)).collect()
+}
+
+#[test]
+fn regions_are_split_and_moved_while_stores_come_and_go() {
+    // Ids are given out one after the other: three stores, a region with three peers, another one of the split, a store.
+    let commands = [
+        "put apple green",
+        "put pear yellow",
+        "split m",
+        "regions",
+        "add-store",
+        "move 4 1 12",
+        " regions",
+        "remove-store 2",
+        "  regions",
+        "stores",
+        "get apple",
+        "get pear",
+        "remove-store 3",
+        "move 4 1 9",
+        "quit",
+    ];
+    let (status, said) = run(&["playground", "--regions", "1"], &commands.join("\n"));
+    assert_eq!(status, Some(1), "{said}");
+    let parts = answer(&said, "split m");
+    assert_eq!((rows(&parts, "8").len(), rows(&parts, "4").len(), rows(&parts, "m").len()), (1, 1, 2), "{said}");
+    assert_eq!(rows(&answer(&said, "regions"), "1, 2, 3").len(), 2, "{said}");
+    assert_eq!(answer(&said, "add-store"), "store 12 has joined; `move` gives it regions", "{said}");
+    assert_eq!(answer(&said, "move 4 1 12"), "region 4 has moved from store 1 to store 12", "{said}");
+    assert_eq!(rows(&answer(&said, " regions"), "2, 3, 12").len(), 1, "{said}");
+    assert!(answer(&said, "remove-store 2").ends_with("store 2 is empty and gone"), "{said}");
+    assert_eq!(rows(&answer(&said, "  regions"), "1, 3, 12").len(), 2, "{said}");
+    assert_eq!(rows(&answer(&said, "stores"), "serving").len(), 3, "{said}");
+    assert_eq!(
+        (answer(&said, "get apple").as_str(), answer(&said, "get pear").as_str()),
+        ("green", "yellow"),
+        "{said}"
+    );
+    assert!(answer(&said, "remove-store 3").starts_with("error: "), "three replicas need three stores:\n{said}");
+    assert!(answer(&said, "move 4 1 9").starts_with("error: "), "{said}");
+}
+
+#[test]
+fn a_leader_that_is_cut_off_is_followed_by_another() {
+    let commands = [
+        "transfer 4 1",
+        "partition 1|2 3",
+        "put fruit apple",
+        "regions",
+        "watch",
+        "partition 1|2|3",
+        "partition 1|9",
+        "partition one|2",
+        "heal",
+        "get fruit",
+        "quit",
+    ];
+    let (status, said) = run(&["playground", "--regions", "1"], &commands.join("\n"));
+    assert_eq!(status, Some(1), "{said}");
+    assert_eq!(answer(&said, "partition 1|2 3"), "the network is cut; `heal` mends it", "{said}");
+    assert_eq!(answer(&said, "put fruit apple"), "ok", "{said}");
+    let leader = rows(&answer(&said, "regions"), "4").first().map(|row| cell(row, 3)).unwrap();
+    assert!(["2", "3"].contains(&leader.as_str()), "store {leader} leads:\n{said}");
+    assert_eq!(rows(&answer(&said, "watch"), "1, 2, 3").len(), 1, "{said}");
+    assert!(answer(&said, "partition 1|9").contains("there is no store 9"), "{said}");
+    assert!(answer(&said, "partition one|2").contains("\"one\" is no side"), "{said}");
+    assert_eq!(answer(&said, "heal"), "all stores reach each other", "{said}");
+    assert_eq!(answer(&said, "get fruit"), "apple", "{said}");
+}
+
+/// A cell of a row; the first is 0.
+fn cell(row: &str, place: usize) -> String {
+    row.split(['│', '┆']).nth(place + 1).unwrap_or_default().trim().to_owned()
+}

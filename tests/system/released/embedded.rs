@@ -1,0 +1,95 @@
+//! Data of programs that embed the store.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raftyard::{ClusterId, ColumnFamily, Config, Error, KeyRange, LocalNetwork, ScanOptions, Store, StoreId};
+
+use super::archive::unpack;
+
+type Pairs = BTreeMap<Bytes, Bytes>;
+
+const MEMBERS: [u64; 3] = [1, 2, 3];
+
+/// Opens a member as the program of that time did: it said at every start that it was the first.
+fn open(data: &Path, network: &Arc<LocalNetwork>, id: u64) -> Result<Store, Error> {
+    let config = Config::new(StoreId(id), data.join(id.to_string()), network.clone());
+    Store::open(config.cluster(ClusterId(7)).members(MEMBERS.map(StoreId)).split_keys(["g", "p"]).first_start(true))
+}
+
+fn open_all(data: &Path) -> [Store; 3] {
+    let network = Arc::new(LocalNetwork::new());
+    MEMBERS.map(|id| open(data, &network, id).unwrap())
+}
+
+/// What the program wrote into family `default`.
+fn written() -> Pairs {
+    let value = |number: u64| (0..number % 300).map(|byte| ((byte * number) % 251) as u8).collect::<Bytes>();
+    let key = |number: u64| Bytes::from(format!("{}/{number:06}", ["a", "h", "q", "z"][(number % 4) as usize]));
+    let mut pairs: Pairs = (0..5000).map(|number| (key(number), value(number))).collect();
+    // Deleted again.
+    pairs.retain(|key, _| !key.starts_with(b"z/") && key != "h/000001");
+    pairs.extend([("b/1", "one"), ("s", "first"), ("after", "split")].map(|(key, value)| (key.into(), value.into())));
+    pairs
+}
+
+fn all(store: &Store, family: ColumnFamily) -> Pairs {
+    let options = ScanOptions { family, limit: usize::MAX, ..ScanOptions::default() };
+    store.scan(KeyRange::all(), options).wait().unwrap().into_iter().collect()
+}
+
+fn check(stores: &[Store], expected: &Pairs) {
+    for store in stores {
+        assert!(all(store, ColumnFamily::Default) == *expected, "a key is missing, or one has another value");
+        assert_eq!(all(store, ColumnFamily::Write), Pairs::from([("b/2".into(), "two".into())]));
+        assert_eq!(all(store, ColumnFamily::Lock), Pairs::from([("b/3".into(), "three".into())]));
+    }
+}
+
+fn starts(store: &Store) -> Vec<Bytes> {
+    store.regions().into_iter().map(|view| view.descriptor.range.start.clone()).collect()
+}
+
+#[test]
+fn a_program_goes_on_with_its_data() {
+    let data = unpack("format-1/embedded");
+    let mut expected = written();
+    let stores = open_all(data.path());
+    check(&stores, &expected);
+    assert_eq!(starts(&stores[0]), ["", "c", "g", "p", "t"]);
+
+    for number in 0..500 {
+        let (key, value) = (format!("{}/new", ["a", "d", "h", "q", "z"][number % 5]), number.to_string());
+        stores[number % 3].put(key.clone(), value.clone()).wait().unwrap();
+        expected.insert(key.into(), value.into());
+    }
+    stores[1].delete("s").wait().unwrap();
+    expected.remove("s".as_bytes());
+    let swap = stores[2].compare_and_swap("after", Some("split".into()), Some("upgrade".into())).wait().unwrap();
+    assert!(swap.swapped);
+    expected.insert("after".into(), "upgrade".into());
+    // Ids for new regions go on above those that were given.
+    stores[0].split(["m"]).wait().unwrap();
+    check(&stores, &expected);
+    drop(stores);
+
+    let stores = open_all(data.path());
+    check(&stores, &expected);
+    assert_eq!(starts(&stores[0]), ["", "c", "g", "m", "p", "t"]);
+    stores.into_iter().for_each(|store| store.close(&mut |_| {}).unwrap());
+    check(&open_all(data.path()), &expected);
+}
+
+/// That version did not remember whose disk had voted. A disk that was lost then is no member now.
+#[test]
+fn a_disk_that_was_lost_before_is_refused() {
+    let data = unpack("format-1/embedded");
+    std::fs::remove_dir_all(data.path().join("1")).unwrap();
+    let network = Arc::new(LocalNetwork::new());
+    let [lost, second, third] = MEMBERS.map(|id| open(data.path(), &network, id).unwrap());
+    assert!(matches!(lost.get("s").wait(), Err(Error::OtherDisk { store: 1, .. })));
+    check(&[second, third], &written());
+    drop(lost);
+}

@@ -1,0 +1,128 @@
+//! Programs in other languages, which use a cluster through TiKV's clients and say whether the cluster kept its promises.
+//!
+//! A line `harness: kill ADDRESS` or `harness: restart ADDRESS` on such a program's standard output asks for something that
+//! is done to the cluster's processes; a line `done` on its standard input answers. Its log is its standard error.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Write};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
+
+use tempfile::NamedTempFile;
+use tokio::task::spawn_blocking;
+
+use crate::support::Cluster;
+
+/// Lines of the client's log that are shown when a test fails.
+const TAIL_LINES: usize = 60;
+
+/// Tells why the tests with a client do not run. Returns nothing, for the place of the program that there is not.
+pub fn skip<T>(client: &str, why: &str) -> Option<T> {
+    // Not by a macro: the test harness keeps to itself what tests that pass print by one.
+    let line = format!("skipped: the tests with {client}: {why}\n");
+    io::stderr().write_all(line.as_bytes()).unwrap();
+    None
+}
+
+/// The line by which a tool says that it could not fetch what a program is made of.
+///
+/// # Panics
+/// When the tool says none of the phrases: then the program is wrong, which is no reason to skip its tests.
+pub fn reason_not_here(output: &Output, phrases: &[&str]) -> String {
+    let said = [&output.stderr[..], &output.stdout].concat();
+    let said = String::from_utf8_lossy(&said);
+    let reason = said.lines().rfind(|line| phrases.iter().any(|phrase| line.contains(phrase)));
+    reason.unwrap_or_else(|| panic!("what the program is made of is wrong:\n{said}")).to_owned()
+}
+
+/// Runs a program until it ends, and does what it asks for.
+///
+/// # Panics
+/// When the program says that something was wrong, or a process of the cluster panicked.
+pub async fn check(program: Command, cluster: &mut Cluster) {
+    let mut run = Run::start(program);
+    while let Some(line) = run.next_line().await {
+        println!("{line}");
+        if let Some(request) = line.strip_prefix("harness: ") {
+            serve(cluster, request).await;
+            run.answer("done");
+        }
+    }
+    run.assert_success();
+    cluster.assert_no_panic();
+}
+
+/// Does what the program asks for.
+async fn serve(cluster: &mut Cluster, request: &str) {
+    let (verb, address) = request.split_once(' ').unwrap();
+    let stores = cluster.stores.iter_mut();
+    let mut processes = stores.chain([&mut cluster.coordinator]);
+    let process = processes.find(|process| process.address == address).unwrap();
+    match verb {
+        "kill" => process.kill(),
+        "restart" => {
+            process.start();
+            process.ready().await;
+        }
+        _ => panic!("the program asks for {request:?}, which the harness does not know"),
+    }
+}
+
+/// A run of a program. Dropping it ends the program.
+struct Run {
+    child: Child,
+    input: ChildStdin,
+    /// Away while a line is waited for.
+    output: Option<BufReader<ChildStdout>>,
+    log: NamedTempFile,
+}
+
+impl Run {
+    fn start(mut command: Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(log.path()).unwrap());
+        let mut child = command.spawn().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap());
+        let input = child.stdin.take().unwrap();
+        Self { child, input, output: Some(output), log }
+    }
+
+    /// The next line that the program prints; `None` when it has ended.
+    async fn next_line(&mut self) -> Option<String> {
+        let mut output = self.output.take().unwrap();
+        let read = move || {
+            let mut line = String::new();
+            let length = output.read_line(&mut line).unwrap();
+            (output, (length > 0).then(|| line.trim_end().to_owned()))
+        };
+        let (output, line) = spawn_blocking(read).await.unwrap();
+        self.output = Some(output);
+        line
+    }
+
+    /// Gives the program a line.
+    fn answer(&mut self, line: &str) {
+        writeln!(self.input, "{line}").unwrap();
+    }
+
+    /// # Panics
+    /// When the program says that something was wrong.
+    fn assert_success(&mut self) {
+        let status = self.child.wait().unwrap();
+        assert!(status.success(), "the program ended with {status}: what it found stands at the end of its log");
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if std::thread::panicking() {
+            let log = fs::read(self.log.path()).unwrap_or_default();
+            let log = String::from_utf8_lossy(&log);
+            let lines: Vec<_> = log.lines().collect();
+            let tail = lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n");
+            eprintln!("======== the end of the log of the program ========\n{tail}");
+        }
+    }
+}
