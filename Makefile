@@ -104,7 +104,8 @@ hunts: setup ## choose anew the seeds that find the planted bugs, after a change
 verify: setup ## check formatting, lints, documentation, layers and dependencies; changes nothing
 	cargo fmt --all --check
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) --workspace --no-deps --document-private-items
+	@# With the examples, the dependencies have the features of the tests, and clippy has checked them already.
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --examples --no-deps --document-private-items
 	$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test tools
 	@if ! command -v cargo-deny >/dev/null; then \
 	  echo 'skipped: cargo-deny is not installed (cargo install --locked cargo-deny)'; \
