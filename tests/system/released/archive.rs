@@ -19,4 +19,3 @@ pub fn unpack(name: &str) -> TempDir {
     assert!(tar.wait().unwrap().success());
     directory
 }
-

@@ -103,12 +103,16 @@ impl Cluster {
         self.store(at).store_id().0
     }
 
-    /// The cluster's first region, once its leader has reported.
+    /// The cluster's first region, once its leader has reported and takes orders.
     pub fn first_region(&self) -> u64 {
-        self.pd.wait("the first region's leader", |state| {
+        let first = self.pd.wait("the first region's leader", |state| {
             let first = state.first.as_ref()?.id;
             state.regions.contains_key(&first).then_some(first)
-        })
+        });
+        // A leader reports at once, but refuses orders until it has applied an entry of its term. Then its lease begins too.
+        let has_lease = |store: &StoreNode| store.handle().lease(types::RegionId(first)).is_some();
+        testkit::wait::until("the leader has a lease", || self.stores.iter().flatten().any(has_lease));
+        first
     }
 
     /// The id of the region's peer on a store.

@@ -79,6 +79,8 @@ fn regions_are_cut_in_the_middle() {
     for (policy, parts) in [(CheckPolicy::Scan, 2), (CheckPolicy::Approximate, 3)] {
         cluster.pd.order(region, split(policy, &[]));
         cluster.pd.wait("another region", |state| (state.regions.len() == parts).then_some(()));
+        // A region takes one order at a time.
+        cluster.wait_orders("carried_out", parts as u64 - 1);
     }
     let starts = cluster.pd.with(|state| {
         let start = |seen: &proto::pdpb::RegionHeartbeatRequest| seen.region.clone().unwrap().start_key;

@@ -23,6 +23,8 @@ fn every_region_reports_again_on_every_stream() {
         cluster
             .pd
             .wait("every region again", |state| (state.regions.len() == known && state.opened > opened).then_some(()));
+        // A region takes one order at a time.
+        cluster.wait_orders("carried_out", known as u64 - 2);
         // Orders go the new way.
         cluster.pd.order(region, split(CheckPolicy::Usekey, &[key]));
         cluster.pd.wait("another region", |state| (state.regions.len() == known + 1).then_some(()));

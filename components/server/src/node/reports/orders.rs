@@ -104,8 +104,10 @@ impl Orders {
         };
         let (orders, pd) = (self.clone(), pd.clone());
         tokio::spawn(async move {
-            orders.carry_out(&view, order, &pd).await;
+            let outcome = orders.carry_out(&view, order, &pd).await;
+            // First, so that the region takes the next order as soon as this one is counted.
             drop(under_way);
+            orders.metrics.orders[outcome].inc();
         });
     }
 
@@ -124,7 +126,7 @@ impl Orders {
         is_current.then_some(view)
     }
 
-    async fn carry_out(&self, view: &RegionView, order: Order, pd: &PdClient) {
+    async fn carry_out(&self, view: &RegionView, order: Order, pd: &PdClient) -> OrderOutcome {
         let region = view.descriptor.id;
         info!(self.logger, "an order of the placement driver"; "region_id" => region.0, "order" => ?order);
         let done = match order {
@@ -137,7 +139,7 @@ impl Orders {
             Order::Split(keys) => self.split(view, keys).await,
             Order::Merge(into) => self.merge(view, into, pd).await,
         };
-        let outcome = match done {
+        match done {
             Ok(()) => {
                 info!(self.logger, "an order is carried out"; "region_id" => region.0);
                 OrderOutcome::CarriedOut
@@ -147,8 +149,7 @@ impl Orders {
                 warn!(self.logger, "an order is not carried out"; "region_id" => region.0, "reason" => reason);
                 OrderOutcome::Failed
             }
-        };
-        self.metrics.orders[outcome].inc();
+        }
     }
 
     async fn transfer(&self, view: &RegionView, to: Vec<StoreId>) -> Result<(), String> {
