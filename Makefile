@@ -104,8 +104,8 @@ hunts: setup ## choose anew the seeds that find the planted bugs, after a change
 verify: setup ## check formatting, lints, documentation, layers and dependencies; changes nothing
 	cargo fmt --all --check
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
-	@# With the examples, the dependencies have the features of the tests, and clippy has checked them already.
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --examples --no-deps --document-private-items
+	@# With an example, the dependencies have the features of the tests, and clippy has checked them already.
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --example run-tests --no-deps --document-private-items
 	$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test tools
 	@if ! command -v cargo-deny >/dev/null; then \
 	  echo 'skipped: cargo-deny is not installed (cargo install --locked cargo-deny)'; \
@@ -140,4 +140,4 @@ setup:
 	@scripts/setup
 	@[ "$${ROCKSDB:-}" = none ] || scripts/rocksdb --tell >/dev/null
 	@[ -d "$${CARGO_TARGET_DIR:-target}/$(if $(RELEASE),release,debug)" ] || \
-	  echo 'Rust: a first build; on two cores the program takes about 6 minutes, the tests 10, and a release 12' >&2
+	  echo 'Rust: a first build; on two cores the program takes about 8 minutes, the tests 9 more, and a release longer' >&2
