@@ -139,6 +139,13 @@ groups:
           summary: "Run `raftyard ctl operator history`, and look at the stores whose operators take too long."
           runbook: docs/operations.md#operators-take-too-long
 
+      - alert: RaftyardCertificateEndsSoon
+        expr: (raftyard_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        labels: {severity: warning}
+        annotations:
+          summary: "Renew the certificate of {{ $labels.instance }}: it ends within 30 days."
+          runbook: docs/operations.md#a-certificate-ends
+
       - alert: RaftyardVersionsMixed
         expr: count by (cluster) (count by (cluster, version) (raftyard_build_info)) > 1
         for: 1d

@@ -175,10 +175,14 @@ impl TcpNetwork {
         let _in_runtime = self.runtime().enter();
         let (store, logger) = (member.store().clone(), self.options.logger.clone());
         let ident = store.ident();
+        // Members that name this one reach it at that address.
+        let address = self.book.find(ident.store).unwrap_or_else(|| self.address.clone());
+        let security = self.options.security.for_server(&address).map_err(io::Error::other)?;
+        security.show_in(&self.options.metrics, Some(ident.store));
         let inbox =
             Arc::new(Inbox { member: member.clone(), book: Arc::clone(&self.book), address: self.address.clone() });
         let transport = Arc::new(Transport::start(
-            TransportConfig { security: self.options.security.clone(), speech: Speech::Frames, ..Default::default() },
+            TransportConfig { security: security.clone(), speech: Speech::Frames, ..Default::default() },
             self.runtime().handle().clone(),
             StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
             Collaborators { receiver: inbox.clone(), resolver: self.book.clone(), instances: inbox },
@@ -188,8 +192,7 @@ impl TcpNetwork {
         let (clock, local): (Arc<dyn Clock>, _) = (Arc::new(StoreClock(store.clone())), LocalStore::default());
         local.set(&store);
         let listener = tokio::net::TcpListener::from_std(self.listener.try_clone()?)?;
-        let (metrics, security) =
-            (ConnectionMetrics::new(&self.options.metrics, Some(ident.store)), self.options.security.clone());
+        let metrics = ConnectionMetrics::new(&self.options.metrics, Some(ident.store));
         let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
         let incoming = Incoming { store: Arc::new(local), clock: Arc::clone(&clock) };
         let mut port = transport.serve(port, Arc::new(incoming));

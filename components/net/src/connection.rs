@@ -68,9 +68,11 @@ impl Connection {
         }
     }
 
-    /// Whether the other side has shown a certificate that is taken here.
-    pub fn has_shown_certificate(&self) -> bool {
-        matches!(&self.io, Io::Encrypted(stream) if stream.get_ref().1.peer_certificates().is_some())
+    /// Whether the other side has shown a certificate of one of the authorities, with a name that is allowed.
+    pub fn has_allowed_certificate(&self) -> bool {
+        let (Io::Encrypted(stream), Some(own)) = (&self.io, self.security.certificates()) else { return false };
+        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        shown.is_some_and(|certificate| own.files.allows(certificate))
     }
 
     /// Whether the connection begins with these bytes, which are read then. Otherwise they are still to be read.

@@ -1,17 +1,21 @@
 //! Opening connections.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::connection::Connection;
-use crate::explain;
 use crate::security::Security;
+use crate::{explain, limits, names};
 
 /// What will be spoken on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +89,8 @@ pub fn authority(address: &str) -> Option<String> {
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// Opens a connection to `host:port` within a limit, encrypted when `security` says so.
+/// Opens a connection to `host:port` within a limit, encrypted when `security` says so. The lookup of a host
+/// name comes before that, and has [its own limit](limits::LOOKUP_TIMEOUT).
 ///
 /// # Errors
 /// See [`DialError`].
@@ -99,18 +104,34 @@ pub async fn connect(
     if address.starts_with("https:") && !security.is_encrypted() {
         return Err(DialError::Unprotected(address.to_owned()));
     }
+    let unreachable = |cause: String| DialError::Unreachable { address: address.to_owned(), cause };
+    let addresses = names::SYSTEM.addresses(host, port).await.map_err(unreachable)?;
     let connecting = async {
-        let unreachable = |cause: std::io::Error| {
-            let (address, cause) = (address.to_owned(), cause.to_string());
-            DialError::Unreachable { address, cause }
-        };
-        let stream = TcpStream::connect((host, port)).await.map_err(unreachable)?;
+        let stream = first_to_answer(&addresses, limit).await.map_err(|error| unreachable(error.to_string()))?;
         // Small messages leave at once.
-        stream.set_nodelay(true).map_err(unreachable)?;
+        stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         encrypt(stream, address, host, protocol, security).await
     };
     let late = |_| DialError::Late { address: address.to_owned(), limit };
     timeout(limit, connecting).await.map_err(late)?
+}
+
+/// Tries the addresses in their order. A silent address does not hold up the next one: all have begun within half of `limit`.
+async fn first_to_answer(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
+    let delay = limits::ATTEMPT_DELAY.min(limit.div_f64(2.0 * addresses.len().max(1) as f64));
+    let (mut waiting, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    loop {
+        attempts.extend(waiting.next().map(|address| TcpStream::connect(*address)));
+        tokio::select! {
+            attempt = attempts.next() => match attempt {
+                Some(Ok(stream)) => return Ok(stream),
+                Some(Err(error)) => failure = error,
+                None => return Err(failure),
+            },
+            () = sleep(delay), if waiting.len() > 0 => {}
+        }
+    }
 }
 
 async fn encrypt(
@@ -136,7 +157,32 @@ async fn encrypt(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::net::{TcpListener, TcpSocket};
+
     use super::*;
+
+    #[tokio::test]
+    async fn silent_and_refusing_addresses_do_not_hide_a_good_one() {
+        // Linux does not answer for a listener whose queue is full.
+        let (full, closed) = (TcpSocket::new_v4().unwrap(), TcpSocket::new_v4().unwrap());
+        for socket in [&full, &closed] {
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        }
+        let full = full.listen(0).unwrap();
+        let (silent, refusing) = (full.local_addr().unwrap(), closed.local_addr().unwrap());
+        let mut queued = Vec::new();
+        while let Ok(stream) = timeout(limits::ATTEMPT_DELAY, TcpStream::connect(silent)).await {
+            queued.push(stream.unwrap());
+        }
+        let good = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = [silent, refusing, silent, good.local_addr().unwrap()];
+        let connected = timeout(Duration::from_secs(30), first_to_answer(&addresses, limits::CONNECT_TIMEOUT)).await;
+        assert_eq!(connected.unwrap().unwrap().peer_addr().unwrap(), addresses[3]);
+
+        let refused = first_to_answer(&[refusing, refusing], limits::CONNECT_TIMEOUT).await;
+        assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+    }
 
     #[test]
     fn addresses_have_a_host_and_a_port() {

@@ -19,16 +19,40 @@ pub(crate) fn pem(error: &pem::Error, wanted: &str) -> String {
     }
 }
 
+/// What `openssl x509 -req` makes when it gets no extensions.
+pub(crate) const VERSION_1: &str =
+    "is of X.509 version 1, which has no extensions: sign it again with a subjectAltName";
+
+/// Why others would refuse this side's certificate, when they need it for `purpose`.
+pub(crate) fn own_certificate(error: &Error, purpose: &str, files: &CertificateFiles) -> String {
+    match error {
+        Error::InvalidCertificate(
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
+        ) => {
+            format!("lacks {purpose} in its extended key usage: a process that listens needs serverAuth and clientAuth")
+        }
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, presented }) => {
+            let names = if presented.is_empty() { "none".to_owned() } else { presented.join(", ") };
+            format!(
+                "does not name {}, where others reach this process; its subjectAltName has: {names}",
+                expected.to_str()
+            )
+        }
+        Error::InvalidCertificate(error) => certificate(error, files),
+        other => format!("is refused: {other}"),
+    }
+}
+
 /// Why a key cannot be used with its certificate.
-pub(crate) fn own(error: &Error, cert: &Path) -> String {
+pub(crate) fn own_key(error: &Error, cert: &Path) -> String {
     match error {
         Error::InconsistentKeys(_) => format!("the key is not that of the certificate in {}", cert.display()),
-        other => format!("the key cannot be used: {other}"),
+        other => format!("the key cannot be used ({other}): take RSA with 2048 bits or more, P-256, P-384 or Ed25519"),
     }
 }
 
 /// Whether a certificate is wrong at this time of day, and since when.
-pub(crate) fn out_of_date(error: &CertificateError) -> Option<String> {
+fn out_of_date(error: &CertificateError) -> Option<String> {
     let day = |moment: &UnixTime| day(Duration::from_secs(moment.as_secs()));
     Some(match error {
         CertificateError::Expired => "is expired".to_owned(),
@@ -41,7 +65,7 @@ pub(crate) fn out_of_date(error: &CertificateError) -> Option<String> {
     })
 }
 
-/// What is wrong with the other side's certificate.
+/// What is wrong with a certificate.
 fn certificate(error: &CertificateError, files: &CertificateFiles) -> String {
     if let Some(problem) = out_of_date(error) {
         return problem;
@@ -60,6 +84,10 @@ fn certificate(error: &CertificateError, files: &CertificateFiles) -> String {
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "is not made for this side of a connection: see its extended key usage".to_owned()
+        }
+        // rustls has no variant for this verdict of its verifier.
+        CertificateError::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
+            "is that of an authority (CA:TRUE): let the authority sign another one for this process".to_owned()
         }
         other => format!("is refused: {other}"),
     }

@@ -68,6 +68,7 @@ pub fn server() -> Server {
         .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(limits::MAX_CALLS)
+        .http2_max_pending_accept_reset_streams(Some(limits::MAX_CANCELLED_CALLS))
         .http2_keepalive_interval(Some(limits::PROBE_INTERVAL))
         .http2_keepalive_timeout(Some(limits::PROBE_TIMEOUT))
 }

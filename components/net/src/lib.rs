@@ -12,16 +12,18 @@
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.
 //!
-//! Reading order: [`limits`], [`security`], `explain`, [`connection`], [`mod@dial`], [`port`], [`grpc`].
+//! Reading order: [`limits`], [`security`], `tls`, `explain`, [`connection`], `names`, [`mod@dial`], [`port`], [`grpc`].
 
-mod common_name;
 pub mod connection;
 pub mod dial;
 mod explain;
 pub mod grpc;
 pub mod limits;
+mod names;
 pub mod port;
 pub mod security;
+mod tls;
+mod x509;
 
 pub use connection::Connection;
 pub use dial::{DialError, Protocol, authority, connect, host_and_port};

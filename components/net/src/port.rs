@@ -54,7 +54,7 @@ pub struct Bounds {
     pub first_silence: Duration,
     /// How long any other may be silent; `None` for as long as the other side likes.
     pub silence: Option<Duration>,
-    /// Whether every client must show a certificate, where connections are encrypted.
+    /// Whether every client must show a certificate with an allowed name, where connections are encrypted.
     pub strict: bool,
 }
 

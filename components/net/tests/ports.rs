@@ -8,10 +8,14 @@ use std::time::{Duration, Instant};
 use net::{Bounds, CertificateFiles, Connection, DialError, Port, Protocol, Security, connect};
 use observe::{ConnectionMetrics, discard_logger};
 use rcgen::{CertificateParams, date_time_ymd};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use testkit::wait::{eventually, eventually_within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
 
 use crate::certificates::{Authority, open};
 
@@ -155,18 +159,45 @@ async fn those_without_encryption_are_told_why() {
 async fn a_port_for_people_asks_for_no_certificate_and_knows_who_has_one() {
     let (dir, authority) = (TempDir::new().unwrap(), Authority::new("ours"));
     let files = authority.issue(dir.path(), "server", |_| {});
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let mut port = Port::new(listener, Bounds::STATUS, open(&files), ConnectionMetrics::default(), discard_logger());
-    let known = open(&authority.issue(dir.path(), "known", |_| {}));
-    let client = tokio::spawn(async move {
-        let mut connection = connect(&address, Protocol::Http, PATIENCE, &known).await.unwrap();
-        connection.write_all(b"a").await.unwrap();
-        connection
-    });
-    let (connection, _) = port.next().await;
-    assert!(connection.has_shown_certificate());
-    drop(client);
+    let operator = vec!["operator".to_owned()];
+    for (allowed_names, name, is_allowed) in [
+        (Vec::new(), Some("known"), true),
+        (Vec::new(), None, false),
+        (operator.clone(), Some("operator"), true),
+        (operator.clone(), Some("prometheus"), false),
+        (operator, None, false),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let security = open(&CertificateFiles { allowed_names, ..files.clone() });
+        let mut port = Port::new(listener, Bounds::STATUS, security, ConnectionMetrics::default(), discard_logger());
+        let client = async {
+            match name {
+                Some(name) => {
+                    let security = open(&authority.issue(dir.path(), name, |_| {}));
+                    let connection = connect(&address.to_string(), Protocol::Http, PATIENCE, &security).await;
+                    (Some(connection.unwrap()), None)
+                }
+                None => (None, Some(connect_as_a_probe(address, &files).await)),
+            }
+        };
+        let both = tokio::time::timeout(PATIENCE, async { tokio::join!(port.next(), client) }).await;
+        let ((connection, _), _client) = both.unwrap_or_else(|_| panic!("{name:?} is kept out"));
+        assert_eq!(connection.has_allowed_certificate(), is_allowed, "{name:?}");
+    }
+}
+
+/// Trusts the authority, and shows no certificate.
+async fn connect_as_a_probe(
+    address: SocketAddr,
+    files: &CertificateFiles,
+) -> tokio_rustls::client::TlsStream<TcpStream> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&files.ca).unwrap()).unwrap();
+    #[expect(deprecated, reason = "the process has one provider of cryptography")]
+    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let stream = TcpStream::connect(address).await.unwrap();
+    TlsConnector::from(Arc::new(config)).connect(address.ip().into(), stream).await.unwrap()
 }
 
 #[tokio::test]

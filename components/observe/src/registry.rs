@@ -137,6 +137,11 @@ impl Scope {
         self.register(Gauge::new(name, help))
     }
 
+    /// A gauge whose value is asked for each time when metrics are collected.
+    pub fn pulled_gauge(&self, name: &str, help: &str, value: impl Fn() -> f64 + Send + Sync + 'static) {
+        self.register(prometheus::PullingGauge::new(name, help, Box::new(value)));
+    }
+
     /// A histogram of durations in seconds; the name ends in `_seconds`.
     pub fn durations(&self, name: &str, help: &str) -> Histogram {
         self.histogram(name, help, buckets::seconds())

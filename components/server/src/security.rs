@@ -18,7 +18,7 @@ pub struct SecurityConfig {
     pub cert_path: PathBuf,
     /// Its private key: a PEM file.
     pub key_path: PathBuf,
-    /// The common names of those that may connect; empty for all with a certificate.
+    /// The common names of those that may connect, and give orders at the status port; empty for all with a certificate.
     pub cert_allowed_cn: Vec<String>,
 }
 
@@ -41,8 +41,8 @@ impl SecurityConfig {
         Err(ConfigError::Value { key: format!("security.{}", problem.0), problem: problem.1.to_owned() })
     }
 
-    /// Reads the files.
-    pub(crate) fn open(&self, logger: &Logger) -> Result<Security, SecurityError> {
+    /// Reads the files of a process that others reach at `address`.
+    pub(crate) fn open(&self, address: &str, logger: &Logger) -> Result<Security, SecurityError> {
         if self.ca_path.as_os_str().is_empty() {
             return Ok(Security::plain());
         }
@@ -52,6 +52,6 @@ impl SecurityConfig {
             key: self.key_path.clone(),
             allowed_names: self.cert_allowed_cn.clone(),
         };
-        Security::open(files, logger.clone())
+        Security::open(files, logger.clone())?.for_server(address)
     }
 }

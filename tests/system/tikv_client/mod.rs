@@ -332,6 +332,16 @@ fn clients_speak_tls_and_show_certificates() {
         let words = String::from_utf8_lossy(&told.stderr).into_owned() + &String::from_utf8_lossy(&told.stdout);
         assert!(!told.status.success() && words.contains("this port speaks TLS alone"), "{words}");
 
+        for process in [&cluster.stores[1], &cluster.coordinator] {
+            let text = async |path| {
+                let answer = cluster.ask(&process.status_address, Method::Get, path).await.unwrap();
+                String::from_utf8_lossy(&answer.body).into_owned()
+            };
+            let end = open(&cluster.client).expires_at().unwrap();
+            assert!(text("/status").await.contains(&format!("\"certificate_expires_at\":{end}")));
+            assert!(text("/metrics").await.contains(&format!("raftyard_certificate_expiry_timestamp_seconds {end}")));
+        }
+
         // A status port answers every client, and takes orders from those alone that show a certificate.
         let status = cluster.stores[1].status_address.clone();
         let order = cluster.ask(&status, Method::Post, "/regions/1/split").await.unwrap();

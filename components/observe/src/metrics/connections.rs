@@ -41,3 +41,17 @@ impl ConnectionMetrics {
         }
     }
 }
+
+/// Registers the end of the certificate of an embedded store, or of the process. `end` gives `None` without a certificate.
+pub fn certificate_expiry(
+    registry: &Registry,
+    store: Option<StoreId>,
+    end: impl Fn() -> Option<u64> + Send + Sync + 'static,
+) {
+    let labels = store.map(store::labels).into_iter().flatten().collect::<Vec<_>>();
+    registry.scope("certificate", &labels).pulled_gauge(
+        "certificate_expiry_timestamp_seconds",
+        "When the certificate in use or its authority ends, since the Unix epoch. Infinite without a certificate.",
+        move || end().map_or(f64::INFINITY, |end| end as f64),
+    );
+}

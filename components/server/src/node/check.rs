@@ -18,11 +18,13 @@ use crate::config::Config;
 /// then in use by right, and are not looked at.
 pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let (server, coordinator) = (&config.server, &config.coordinator);
-    let (data_dir, addresses) = match role {
-        NodeRole::Store => (&server.data_dir, [&server.addr, &server.status_addr]),
-        NodeRole::Coordinator => (&coordinator.data_dir, [&coordinator.addr, &coordinator.status_addr]),
+    let (data_dir, advertised, addresses) = match role {
+        NodeRole::Store => (&server.data_dir, server.advertised(), [&server.addr, &server.status_addr]),
+        NodeRole::Coordinator => {
+            (&coordinator.data_dir, coordinator.advertised(), [&coordinator.addr, &coordinator.status_addr])
+        }
     };
-    let security = config.security.open(&discard_logger()).map(drop).map_err(Into::into);
+    let security = config.security.open(advertised, &discard_logger()).map(drop).map_err(Into::into);
     let mut problems: Vec<NodeError> =
         [security, self::data_dir(data_dir, role)].into_iter().filter_map(Result::err).collect();
     if !is_running(data_dir) {

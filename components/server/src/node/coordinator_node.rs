@@ -128,7 +128,8 @@ async fn start(
 ) -> Result<Started, NodeError> {
     let settings = &config.coordinator;
     let started = unix_seconds();
-    let security = config.security.open(logger)?;
+    let security = config.security.open(settings.advertised(), logger)?;
+    security.show_in(registry, None);
     check::data_dir(&settings.data_dir, NodeRole::Coordinator)?;
     let main = listen(&settings.addr, settings.advertised()).await?;
     let side = listen(&settings.status_addr, &settings.advertised_status()).await?;

@@ -134,7 +134,8 @@ async fn start(
 ) -> Result<Started, NodeError> {
     let server = &config.server;
     let started = unix_seconds();
-    let security = config.security.open(logger)?;
+    let security = config.security.open(server.advertised(), logger)?;
+    security.show_in(registry, None);
     check::data_dir(&server.data_dir, NodeRole::Store)?;
     let main = listen(&server.addr, server.advertised()).await?;
     let side = listen(&server.status_addr, &server.advertised_status()).await?;

@@ -48,7 +48,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use net::{Bounds, Connection, Port, Security};
 use observe::ConnectionMetrics;
 use parking_lot::RwLock;
@@ -96,18 +96,20 @@ impl StatusPort {
     }
 
     /// Answers at `listener` for as long as that stands. Where connections are encrypted, orders are taken from those alone who
-    /// show a certificate; probes and Prometheus need none.
+    /// show a certificate with an allowed name; probes and Prometheus need none.
     ///
     /// # Errors
     /// When the listener fails for good.
     pub async fn serve(self, listener: TcpListener, security: Security, logger: Logger) -> io::Result<()> {
         let guard = self.guard.clone();
-        let knows_all = !security.is_encrypted();
-        let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, request: Request| -> Response {
+        let (knows_all, own) = (!security.is_encrypted(), security.clone());
+        let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
             let is_order = !matches!(*request.method(), Method::GET | Method::HEAD);
-            let mut response = if is_order && !knows_all && !caller.has_certificate {
-                Refused::from(refuse(StatusCode::FORBIDDEN, "show a certificate to give orders")).into_response()
+            let mut response = if is_order && !knows_all && !caller.may_order {
+                let reason = "show a certificate to give orders, with one of the names in security.cert-allowed-cn if that has any";
+                Refused::from(refuse(StatusCode::FORBIDDEN, reason)).into_response()
             } else {
+                request.extensions_mut().insert(own.clone());
                 let mut shown = self.shown.read().clone();
                 shown.call(request).await.unwrap_or_else(|never| match never {})
             };
@@ -141,12 +143,12 @@ impl Listener for Doors {
 /// The other side of a connection.
 #[derive(Clone, Copy)]
 struct Caller {
-    has_certificate: bool,
+    may_order: bool,
 }
 
 impl Connected<IncomingStream<'_, Doors>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Doors>) -> Self {
-        Self { has_certificate: stream.io().has_shown_certificate() }
+        Self { may_order: stream.io().has_allowed_certificate() }
     }
 }
 
@@ -165,7 +167,7 @@ fn first_ids(regions: &[RegionId]) -> Value {
 fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/status", get(async |State(source): Source| Json(source.status())))
+        .route("/status", get(status))
         .route("/livez", get(async || Json(json!({ "live": true }))))
         .route("/readyz", get(ready))
         .route("/config", get(async |State(source): Source| Json(source.config())))
@@ -178,6 +180,14 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .method_not_allowed_fallback(async || -> Refused { refuse(StatusCode::METHOD_NOT_ALLOWED, "use GET") })
         .merge(others)
         .fallback(async || -> Refused { refuse(StatusCode::NOT_FOUND, "no such path") })
+}
+
+async fn status(State(source): Source, Extension(security): Extension<Security>) -> Json<Value> {
+    let mut status = source.status();
+    if let Some(end) = security.expires_at() {
+        status["certificate_expires_at"] = end.into();
+    }
+    Json(status)
 }
 
 async fn metrics(State(source): Source) -> Response {

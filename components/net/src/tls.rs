@@ -1,0 +1,202 @@
+//! What certificate files mean to TLS, and whether other processes would take them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
+    SignatureScheme,
+};
+
+use crate::explain;
+use crate::security::{CertificateFiles, SecurityError};
+use crate::x509::Fields;
+
+/// What the files mean to TLS.
+#[derive(Clone)]
+pub(crate) struct Configs {
+    pub(crate) client: Arc<ClientConfig>,
+    /// For ports that take no client without a certificate and an allowed name.
+    pub(crate) strict: Arc<ServerConfig>,
+    /// For ports that people, probes and Prometheus look at. A client needs no certificate, and may have any name.
+    pub(crate) lenient: Arc<ServerConfig>,
+    /// The last second in which all certificates up to the authority are valid, since the Unix epoch.
+    pub(crate) expires_at: u64,
+}
+
+/// Reads the files of a client, or of a process that is also a server at `host`.
+pub(crate) fn load(files: &CertificateFiles, host: Option<&str>) -> Result<Configs, SecurityError> {
+    let wrong = |path: &Path, problem: String| SecurityError::File { path: path.to_owned(), problem };
+    let authorities = read_certificates(&files.ca)?;
+    let mut roots = RootCertStore::empty();
+    for authority in &authorities {
+        roots.add(authority.clone()).map_err(|error| wrong(&files.ca, error.to_string()))?;
+    }
+    let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
+    let chain = read_certificates(&files.cert)?;
+    let key = PrivateKeyDer::from_pem_file(&files.key);
+    let key = key.map_err(|error| wrong(&files.key, explain::pem(&error, "a private key")))?;
+
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+    let optional = verifier.clone().allow_unauthenticated();
+    let built = verifier.build().and_then(|strict| Ok((strict, optional.build()?)));
+    let (strict, lenient) = built.map_err(|error| wrong(&files.ca, error.to_string()))?;
+
+    // Before the key is tried: rustls blames the key for a certificate that it cannot parse.
+    let refused = |problem: String| wrong(&files.cert, format!("the certificate {problem}"));
+    if Fields::of(&chain[0]).is_some_and(|fields| fields.is_version_1) {
+        return Err(refused(explain::VERSION_1.to_owned()));
+    }
+    match strict.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()) {
+        Ok(_) => {}
+        // The servers of a mere client may trust other authorities than their own.
+        Err(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
+            if host.is_none() => {}
+        Err(error) => return Err(refused(explain::own_certificate(&error, "clientAuth", files))),
+    }
+    if let Some(host) = host {
+        let name = ServerName::try_from(host).map_err(|_| refused(format!("cannot name the host {host:?}")))?;
+        verify_as_server(&chain, &name, &roots, &provider)
+            .map_err(|error| refused(explain::own_certificate(&error, "serverAuth", files)))?;
+    }
+
+    let mismatch = |error: rustls::Error| wrong(&files.key, explain::own_key(&error, &files.cert));
+    let server = |verifier: Arc<dyn ClientCertVerifier>| {
+        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .map_err(mismatch)?
+            .with_client_cert_verifier(verifier);
+        let mut config = config.with_single_cert(chain.clone(), key.clone_key()).map_err(mismatch)?;
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        // Connections last. One that went on from an older one would not show its certificate again.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config))
+    };
+    let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .map_err(mismatch)?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain.clone(), key.clone_key())
+        .map_err(mismatch)?;
+    Ok(Configs {
+        client: Arc::new(client),
+        strict: server(Arc::new(NameCheck { inner: strict, allowed: files.allowed_names.clone() }))?,
+        lenient: server(lenient)?,
+        expires_at: expiry(&chain, &authorities).ok_or_else(|| refused("has no last day".to_owned()))?,
+    })
+}
+
+/// Judges a chain as a client does that connects to `name`.
+fn verify_as_server(
+    chain: &[CertificateDer<'_>],
+    name: &ServerName<'_>,
+    roots: &RootCertStore,
+    provider: &CryptoProvider,
+) -> Result<(), rustls::Error> {
+    let (own, algorithms) = (ParsedCertificate::try_from(&chain[0])?, provider.signature_verification_algorithms.all);
+    verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], UnixTime::now(), algorithms)?;
+    verify_server_name(&own, name)
+}
+
+/// The first end on the way from a certificate to its authority. rustls ignores the end of an authority, but other libraries do not.
+fn expiry(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<u64> {
+    let issuers: Vec<_> = chain[1..].iter().chain(authorities).filter_map(|issuer| Fields::of(issuer)).collect();
+    let mut link = &Fields::of(&chain[0])?;
+    let mut end = link.not_after()?;
+    // The bound ends the walk at an authority, which is its own issuer.
+    for _ in 0..issuers.len() {
+        // An authority that was renewed may stand there twice.
+        let same = issuers.iter().filter(|issuer| issuer.subject == link.issuer);
+        let Some(issuer) = same.max_by_key(|issuer| issuer.not_after()) else { break };
+        (link, end) = (issuer, issuer.not_after().map_or(end, |last| last.min(end)));
+    }
+    Some(end)
+}
+
+/// How connections are encrypted.
+#[expect(deprecated, reason = "the one that withstands quantum computers needs more tools than a C compiler to build")]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+/// The certificates of a file; one at least.
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let problem = match read {
+        Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
+        Ok(_) => "it holds no certificate".to_owned(),
+        Err(error) => explain::pem(&error, "a certificate"),
+    };
+    Err(SecurityError::File { path: path.to_owned(), problem })
+}
+
+/// Whether a certificate's common name is one of `allowed`. An empty list allows all.
+pub(crate) fn has_name_among(certificate: &[u8], allowed: &[String]) -> bool {
+    let name = Fields::of(certificate).and_then(|fields| fields.common_name());
+    allowed.is_empty() || allowed.iter().any(|allowed| Some(allowed.as_str()) == name)
+}
+
+/// Takes clients by the common names of their certificates, once their authority is right.
+#[derive(Debug)]
+struct NameCheck {
+    inner: Arc<dyn ClientCertVerifier>,
+    allowed: Vec<String>,
+}
+
+impl ClientCertVerifier for NameCheck {
+    fn offer_client_auth(&self) -> bool {
+        self.inner.offer_client_auth()
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.inner.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.inner.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        let verified = self.inner.verify_client_cert(certificate, intermediates, now)?;
+        if has_name_among(certificate, &self.allowed) {
+            return Ok(verified);
+        }
+        // The client hears "access denied".
+        Err(CertificateError::ApplicationVerificationFailure.into())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.inner.supported_verify_schemes()
+    }
+}
