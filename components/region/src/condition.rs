@@ -1,9 +1,10 @@
 //! How a region does, as its peer sees the region: for metrics, and for the people who operate the store.
 
-use types::LogIndex;
+use types::{LogIndex, PeerRole};
 
 use crate::effect::Role;
 use crate::machine::Region;
+use crate::sleep::Pace;
 
 /// Election timeouts without a leader's word after which a region counts as leaderless. An ordinary election takes one to three.
 const LEADERLESS_TIMEOUTS: u32 = 10;
@@ -19,6 +20,21 @@ pub struct Condition {
     pub missing_entries: u64,
 }
 
+/// What a peer waits for at this moment. Waiting is normal: the store, which has a clock, notices waits that last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waits {
+    /// Whether the peer leads.
+    pub leads: bool,
+    /// Whether the region is frozen for a merge.
+    pub is_frozen: bool,
+    /// Whether the peer has applied no entry of its present term.
+    pub is_new_in_term: bool,
+    /// The applied index, while a leader or a voter has writes that are not applied, or lacks its state.
+    pub applied_so_far: Option<LogIndex>,
+    /// On a leader: whether a voter is among the [lagging members](Condition::lagging_members).
+    pub has_lagging_voter: bool,
+}
+
 /// What a leader knows of its members' lag, as of the last look.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
@@ -26,6 +42,7 @@ pub(crate) struct Lag {
     last_index: LogIndex,
     members: u32,
     entries: u64,
+    has_voter: bool,
 }
 
 impl Region {
@@ -36,6 +53,23 @@ impl Region {
             is_leaderless: self.is_leaderless(),
             lagging_members: lag.map_or(0, |lag| lag.members),
             missing_entries: lag.map_or(0, |lag| lag.entries),
+        }
+    }
+
+    /// What the peer waits for.
+    pub fn waits(&self) -> Waits {
+        let (state, leader) = (self.node.store().apply_state(), self.leader());
+        let has_writes = state.applied < self.last_index() || leader.is_some_and(|leader| leader.gathered.count() > 0);
+        let votes = self.descriptor.peer(self.peer.id).is_some_and(|peer| peer.role != PeerRole::Learner);
+        // A dozing follower puts apply off on purpose (Q6).
+        let is_waiting =
+            leader.is_some() && has_writes || votes && (self.is_fenced() || has_writes && self.pace() > Pace::Dozing);
+        Waits {
+            leads: leader.is_some(),
+            is_frozen: self.freeze.is_some(),
+            is_new_in_term: state.applied_term < self.standing.term,
+            applied_so_far: is_waiting.then_some(state.applied),
+            has_lagging_voter: leader.is_some_and(|leader| leader.lag.has_voter),
         }
     }
 
@@ -65,6 +99,7 @@ impl Region {
             let missing = before.get().saturating_sub(self.matched(member.id).get());
             lag.members += u32::from(missing > 0);
             lag.entries += missing;
+            lag.has_voter |= missing > 0 && member.role != PeerRole::Learner;
         }
         if let Some(leader) = self.leader_mut() {
             leader.lag = lag;

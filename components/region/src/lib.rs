@@ -115,7 +115,7 @@ mod validate;
 mod waiting;
 
 pub use bond::Bond;
-pub use condition::Condition;
+pub use condition::{Condition, Waits};
 pub use config::RegionConfig;
 pub use effect::{
     Absorbed, Apply, ApplySnapshot, BuildSnapshot, CancelSnapshot, Decline, DeclineSnapshot, Destroy, Drain, Effect,

@@ -12,6 +12,7 @@ use crate::error::StoreError;
 use crate::panic::catch;
 use crate::raft_poller::RaftMessage;
 use crate::shared::Shared;
+use crate::watchdog::Watched;
 
 /// A region's apply state, in its mailbox.
 pub(crate) struct ApplyActor {
@@ -40,6 +41,7 @@ pub(crate) struct ApplyHandler {
     writer: WriterId,
     round: ApplyRound,
     started: Instant,
+    watched: Watched,
     current: RegionId,
     /// Whether a round ends right after its write. For a driver that lets other things happen before the report.
     pub(crate) stops_halfway: bool,
@@ -54,6 +56,7 @@ impl ApplyHandler {
             .with_arbiter(shared.lifecycle.claims.clone())
             .planting(shared.config.planted);
         Self {
+            watched: shared.delays.apply.watch(),
             shared,
             writer,
             round,
@@ -125,6 +128,7 @@ impl ApplyHandler {
 
 impl Handler<ApplyActor> for ApplyHandler {
     fn begin(&mut self) {
+        self.watched.set_busy(true);
         self.started = self.shared.around.clock.now();
     }
 
@@ -136,5 +140,6 @@ impl Handler<ApplyActor> for ApplyHandler {
 
     fn end(&mut self, _: &mut [Box<ApplyActor>]) {
         self.guard(Self::write);
+        self.watched.set_busy(false);
     }
 }

@@ -49,8 +49,9 @@ pub(crate) fn tick(shared: &Shared) -> bool {
         let passed = now.since(std::mem::replace(&mut ticked_at.lock(), now));
         (1..passed.as_nanos() / shared.config.tick.as_nanos()).for_each(|_| _ = neighbours.tick());
     }
-    let is_stuck =
-        watchdog.tick() > neighbours.timing().promise_ticks() / 2 && !planted.has(PlantedBug::StuckStoreBeats);
+    let round_ticks = watchdog.tick();
+    shared.delays.tick(round_ticks);
+    let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted.has(PlantedBug::StuckStoreBeats);
     if neighbours.tick() && !is_stuck {
         patrol(shared);
         send_beats(shared);

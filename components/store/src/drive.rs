@@ -64,6 +64,7 @@ impl Store {
             table: RegionTable::default(),
             ticks: Ticks::default(),
             beats: Beats::new(&config, ident, around.clock.uptime()),
+            delays: Default::default(),
             region_config: Arc::new(config.region.clone()),
             clean_up: CleanUpQueue::default(),
             status: Status::new(replay_targets(&recovered.peers), Arc::clone(&around.metrics)),

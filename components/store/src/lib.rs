@@ -25,7 +25,7 @@
 //!
 //! Reading order: [`handle`], [`mod@bootstrap`], `recovery`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
 //! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
-//! `ticks`, `beats` with `watchdog`, [`mod@survey`].
+//! `ticks`, `beats` with `watchdog`, `vitals` with `trouble`, [`mod@survey`].
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -62,7 +62,9 @@ mod table;
 pub mod threads;
 mod ticks;
 mod totals;
+mod trouble;
 mod upkeep;
+mod vitals;
 mod watchdog;
 
 pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapped};
@@ -85,3 +87,5 @@ pub use split::ids::{SplitIds, SplitIdsAnswer};
 pub use split::size::RegionSize;
 pub use survey::{Survey, survey};
 pub use threads::{RunningStore, StopProgress};
+pub use trouble::Trouble;
+pub use vitals::Vitals;

@@ -157,6 +157,7 @@ fn write_synced(shared: &Arc<Shared>, round: RaftRound) -> Result<Vec<Written>, 
     shared.engines.log.write(batch, if unsynced { Durability::Buffered } else { Durability::Synced })?;
     let took = clock.now().since(started);
     metrics.log_write_duration.observe(took.as_secs_f64());
+    shared.note_log_write(took);
     if took > SLOW_WRITE {
         warn!(shared.around.logger, "the log engine stalled";
             "took_ms" => took.as_millis() as u64, "regions" => written.len(), "bytes" => bytes);

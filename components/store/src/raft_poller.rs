@@ -29,6 +29,7 @@ use crate::rebuild::{Machine, Next, RebuildResponder, Rest};
 use crate::recovery::restore_region;
 use crate::shared::{Shared, Surroundings};
 use crate::totals::Share;
+use crate::trouble::Stopwatch;
 use crate::watchdog::Watched;
 
 /// Why a region's machine has ended.
@@ -69,6 +70,7 @@ pub(crate) struct RaftActor {
     pub(crate) campaigning: Option<Instant>,
     /// What the store's sums hold of it.
     counted: Share,
+    stopwatch: Stopwatch,
     /// The kind of tick that the region has ordered and not got yet.
     ordered: Pace,
     /// Whether the region has ordered a slow tick and not got it yet.
@@ -83,6 +85,7 @@ impl RaftActor {
             id,
             campaigning: None,
             counted: Share::default(),
+            stopwatch: Stopwatch::default(),
             ordered: Pace::Asleep,
             awaits_slow_tick: false,
             deferred: Deferred::default(),
@@ -119,8 +122,8 @@ impl RaftActor {
     }
 
     /// Brings the store's sums up to date.
-    fn count(&mut self, shared: &Shared) {
-        let share = self.machine.share();
+    fn count(&mut self, shared: &Shared, now: Instant) {
+        let share = self.machine.share(&mut self.stopwatch, now);
         if share != self.counted {
             shared.totals.change(self.id, self.counted, share, &shared.around.metrics);
             self.counted = share;
@@ -551,7 +554,7 @@ impl Handler<RaftActor> for RaftHandler {
         match catch(|| self.write(actors)) {
             Ok(Ok(())) => {
                 for actor in actors {
-                    actor.count(&self.shared);
+                    actor.count(&self.shared, self.started);
                     actor.order_tick(&self.shared);
                 }
                 self.watched.set_busy(false);

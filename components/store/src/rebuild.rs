@@ -12,11 +12,12 @@
 
 use engine::ChangeKind;
 use region::{Absorbed, Bond, DeclineSnapshot, Effect, Input, MessageType, Pace, Region, Split, Yielded};
-use types::{Generation, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
+use types::{Generation, Instant, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
 
 use crate::lifecycle::Task;
 use crate::lifecycle::births::TakeOver;
 use crate::totals::Share;
+use crate::trouble::Stopwatch;
 
 /// Told the new `RawNode`'s generation; `None` when the region is not here, or the store stops before it begins.
 pub type RebuildResponder = Responder<Option<Generation>>;
@@ -67,12 +68,13 @@ impl Machine {
     }
 
     /// What the store adds up over its regions. A peer that rests counts for nothing.
-    pub(crate) fn share(&self) -> Share {
+    pub(crate) fn share(&self, stopwatch: &mut Stopwatch, now: Instant) -> Share {
         match self {
             Self::Runs(region) => Share {
                 cached_bytes: region.cached_bytes(),
                 is_awake: region.pace() != Pace::Asleep,
                 condition: region.condition(),
+                trouble: stopwatch.look(region.waits(), now),
             },
             Self::Rests(_) => Share::default(),
         }

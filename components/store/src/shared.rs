@@ -35,6 +35,7 @@ use crate::table::RegionTable;
 use crate::ticks::Ticks;
 use crate::totals::Totals;
 use crate::upkeep::CleanUpQueue;
+use crate::vitals::Delays;
 
 /// The two engines of a store, and what they lie on.
 #[derive(Clone)]
@@ -92,6 +93,7 @@ pub(crate) struct Shared {
     pub(crate) table: RegionTable,
     pub(crate) ticks: Ticks,
     pub(crate) beats: Beats,
+    pub(crate) delays: Delays,
     pub(crate) clean_up: CleanUpQueue,
     pub(crate) status: Status,
     pub(crate) splits: Splits,

@@ -161,6 +161,11 @@ impl RegionTable {
         views
     }
 
+    /// The regions that are led here. Walks over all regions.
+    pub(crate) fn led(&self) -> Vec<RegionId> {
+        self.inner.read().by_id.iter().filter(|(_, view)| view.role == Role::Leader).map(|(id, _)| *id).collect()
+    }
+
     /// How many regions are led here.
     pub(crate) fn leaders(&self) -> usize {
         self.inner.read().leaders

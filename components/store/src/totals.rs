@@ -1,12 +1,14 @@
 //! Sums over all regions of a store. Each region's share is changed where the region changes, so that no sum needs a walk over all
 //! regions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use observe::StoreMetrics;
 use parking_lot::Mutex;
 use region::Condition;
 use types::RegionId;
+
+use crate::trouble::Trouble;
 
 /// What a region adds to the sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,12 +19,15 @@ pub(crate) struct Share {
     pub(crate) is_awake: bool,
     /// How the region does.
     pub(crate) condition: Condition,
+    /// A wait that has lasted too long.
+    pub(crate) trouble: Option<Trouble>,
 }
 
 /// What no gauge can hold. The metrics hold the rest.
 #[derive(Default)]
 pub(crate) struct Totals {
     leaderless: Mutex<BTreeSet<RegionId>>,
+    troubles: Mutex<BTreeMap<RegionId, Trouble>>,
 }
 
 impl Totals {
@@ -31,6 +36,15 @@ impl Totals {
         let difference = |old: u64, new: u64| new.cast_signed() - old.cast_signed();
         metrics.entry_cache_bytes.add(difference(old.cached_bytes, new.cached_bytes));
         metrics.awake_regions.add(difference(old.is_awake.into(), new.is_awake.into()));
+        if old.trouble != new.trouble {
+            let change = |trouble| i64::from(new.trouble == Some(trouble)) - i64::from(old.trouble == Some(trouble));
+            metrics.frozen_regions.add(change(Trouble::Frozen));
+            metrics.stalled_regions.add(change(Trouble::Stalled));
+            match new.trouble {
+                Some(trouble) => self.troubles.lock().insert(region, trouble),
+                None => self.troubles.lock().remove(&region),
+            };
+        }
         let (old, new) = (old.condition, new.condition);
         metrics.lagging_members.add(difference(old.lagging_members.into(), new.lagging_members.into()));
         metrics.missing_entries.add(difference(old.missing_entries, new.missing_entries));
@@ -44,6 +58,11 @@ impl Totals {
             // Under the lock: two pollers must not set the gauge in the wrong order.
             metrics.leaderless_regions.set(leaderless.len() as i64);
         }
+    }
+
+    /// Regions in trouble.
+    pub(crate) fn troubles(&self) -> BTreeMap<RegionId, Trouble> {
+        self.troubles.lock().clone()
     }
 
     /// Regions without a leader.

@@ -209,6 +209,10 @@ pub struct StoreMetrics {
 
     /// Peers whose region has had no leader for long.
     pub leaderless_regions: IntGauge,
+    /// Regions led here that have been frozen for long.
+    pub frozen_regions: IntGauge,
+    /// Regions led here whose writes have stood still for long.
+    pub stalled_regions: IntGauge,
     /// Members of regions led here that are behind.
     pub lagging_members: IntGauge,
     /// Entries that they lack.
@@ -293,6 +297,14 @@ impl StoreMetrics {
             leaderless_regions: scope.gauge(
                 "regions_without_leader",
                 "Regions with a peer on the store that have had no leader for ten election timeouts.",
+            ),
+            frozen_regions: scope.gauge(
+                "regions_frozen",
+                "Regions led by the store that have been frozen for a merge for five seconds.",
+            ),
+            stalled_regions: scope.gauge(
+                "regions_stalled",
+                "Regions led by the store in which writes wait, and none was applied for five seconds.",
             ),
             lagging_members: scope.gauge(
                 "followers_behind",
