@@ -23,7 +23,7 @@
 //! way as the checkers.
 //!
 //! Reading order: [`region`], [`store`], [`members`], [`step`], [`operator`], `plan`, [`controller`], [`obstacle`],
-//! `checker`, [`merges`], [`machine`], [`drain`].
+//! `checker`, [`merges`], [`machine`], [`drain`], `repairs`.
 
 mod candidates;
 mod checker;
@@ -42,6 +42,7 @@ pub mod operator;
 pub mod order;
 mod plan;
 pub mod region;
+mod repairs;
 mod scatter;
 mod score;
 pub mod step;

@@ -8,3 +8,4 @@ mod common;
 mod merges;
 mod model;
 mod operators;
+mod repairs;

@@ -1,0 +1,53 @@
+//! Whether repairs can proceed: answers for people, by the rules that the checkers use.
+
+use std::time::Duration;
+
+use types::{Instant, StoreId};
+
+use crate::candidates::Unfit;
+use crate::drain::Drain;
+use crate::machine::Placement;
+use crate::obstacle::Obstacle;
+use crate::operator::{Ending, Operator};
+
+/// An operator that is made so soon after another one timed out is a new try of the same work. A region reports once a minute.
+const RETRY_WITHIN: Duration = Duration::from_secs(120);
+
+impl Obstacle {
+    /// Whether the obstacle stays until people act. The other obstacles only set the pace of the work.
+    pub fn needs_people(self) -> bool {
+        match self {
+            Self::Halted | Self::Quorum | Self::NoSuccessor => true,
+            Self::NoStore(unfit) => unfit <= Unfit::Disconnected,
+            Self::Unprepared | Self::Operators | Self::RemovalLimit | Self::Sending | Self::NoIds | Self::Learner => {
+                false
+            }
+        }
+    }
+}
+
+impl Placement {
+    /// Whether a store gets no new peer for lack of space.
+    pub fn is_low_on_space(&self, store: StoreId) -> bool {
+        self.cluster().store(store).is_some_and(|store| store.is_low_on_space(self.config().low_space_percent))
+    }
+
+    /// How the replacement of a store's peers stands, if the store has been silent for so long that it counts as lost.
+    pub fn replacement(&self, now: Instant, store: StoreId) -> Option<Drain> {
+        let known = self.cluster().store(store)?;
+        let is_lost = !known.is_leaving && known.silence(now) > self.config().max_store_down_time;
+        (is_lost && self.cluster().counts(store).regions > 0).then(|| self.drain(now, store))
+    }
+
+    /// For how long an operator has finished no step. An operator that repeats one that timed out inherits its wait.
+    pub fn standstill(&self, now: Instant, operator: &Operator) -> Duration {
+        let earlier = self.records().rev().find(|record| record.operator.region == operator.region);
+        let repeated = earlier.filter(|record| {
+            matches!(record.ending, Ending::TimedOut(_))
+                && record.operator.name == operator.name
+                && operator.current == 0
+                && operator.created.since(record.ended) <= RETRY_WITHIN
+        });
+        now.since(repeated.map_or(operator, |record| &record.operator).step_began)
+    }
+}
