@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use net::{CertificateFiles, Security};
+use overview::Ailment;
 
 use super::data::DataCommand;
 use super::error::CtlError;
@@ -31,6 +33,9 @@ pub struct CtlArgs {
     /// Keys and values are written as hex, in and out, instead of as escaped text.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
+    /// Do not ask before an order that lowers the number of copies. Without a terminal, there is no question anyway.
+    #[arg(long, short, global = true, help_heading = EVERYWHERE)]
+    pub yes: bool,
     /// How long an answer is waited for. Compactions are waited for to their end; `health` and `top` wait two seconds for each answer.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value = "30",
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
@@ -187,6 +192,9 @@ pub struct RegionArgs {
     /// Begin the list with the region that holds this key.
     #[arg(long, value_name = "KEY", conflicts_with = "region")]
     pub from: Option<String>,
+    /// List only the regions that are unwell in this way.
+    #[arg(long, value_name = "AILMENT", value_parser = ailment(), conflicts_with = "region")]
+    pub only: Option<Ailment>,
     /// Most regions of the list.
     #[arg(long, value_name = "N", default_value_t = LIST_LIMIT, value_parser = one_or_more, conflicts_with = "region")]
     pub limit: usize,
@@ -216,6 +224,11 @@ pub enum RegionBy {
         #[arg(long, value_enum, default_value_t = Measure::Size)]
         by: Measure,
     },
+}
+
+fn ailment() -> impl TypedValueParser<Value = Ailment> {
+    let named = |name: String| Ailment::ALL.into_iter().find(|ailment| ailment.name() == name).ok_or("no such ailment");
+    PossibleValuesParser::new(Ailment::ALL.map(Ailment::name)).try_map(named)
 }
 
 fn one_or_more(text: &str) -> Result<usize, &'static str> {

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 
 use super::args::ConfigOrder;
 use super::cluster::Cluster;
+use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, Side, table};
 
@@ -14,8 +15,8 @@ const MAX_REPLICAS: &str = "replication.max-replicas";
 /// Where settings are found.
 const LIST: &str = "`raftyard ctl config` lists them";
 
-/// Shows or sets how regions are placed.
-pub async fn run(cluster: &Cluster, output: Output, order: Option<&ConfigOrder>) -> Result<(), CtlError> {
+/// Shows or sets how regions are placed. `yes` answers the question before fewer replicas.
+pub async fn run(cluster: &Cluster, output: Output, order: Option<&ConfigOrder>, yes: bool) -> Result<(), CtlError> {
     match order {
         None | Some(ConfigOrder::Show { name: None }) => {
             let answer = cluster.pd(Method::Get, "/config", None).await?;
@@ -28,15 +29,19 @@ pub async fn run(cluster: &Cluster, output: Output, order: Option<&ConfigOrder>)
         }
         Some(ConfigOrder::Set { name, value }) => {
             let before = match name.strip_prefix("replication.").unwrap_or(name) {
-                "max-replicas" => Some(cluster.pd(Method::Get, "/config", None).await?),
+                "max-replicas" => {
+                    setting(&cluster.pd(Method::Get, "/config", None).await?, MAX_REPLICAS).and_then(Value::as_u64)
+                }
                 _ => None,
             };
+            let change = before.zip(value.trim().parse().ok());
+            if let Some((before, now)) = change.filter(|(before, now)| (1..*before).contains(now)) {
+                confirm(yes, &format!("This deletes replicas: each region keeps {now} of {before}."))?;
+            }
             let body = Map::from_iter([(name.clone(), typed(value))]);
             let answer = cluster.pd(Method::Post, "/config", Some(Value::Object(body))).await?;
             output.show(&answer, || format!("{name} is {value}"))?;
-            let before = before.and_then(|before| setting(&before, MAX_REPLICAS)?.as_u64());
-            if let Some(warning) = before.zip(value.parse().ok()).and_then(|(before, now)| fewer_replicas(before, now))
-            {
+            if let Some(warning) = change.and_then(|(before, now)| fewer_replicas(before, now)) {
                 eprintln!("warning: {warning}");
             }
         }

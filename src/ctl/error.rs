@@ -36,6 +36,9 @@ pub enum CtlError {
     /// The placement driver or a store gave no answer that can be used.
     #[error(transparent)]
     Ask(#[from] AskError),
+    /// A person did not agree to an order.
+    #[error("nothing was changed: answer y to go on, or give --yes")]
+    Declined,
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
     Problems,
@@ -54,6 +57,7 @@ impl CtlError {
             Self::Usage(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
             Self::Problems => "RY-CTL-015",
+            Self::Declined => "RY-CTL-017",
         })
     }
 }
@@ -65,6 +69,7 @@ impl From<CtlError> for Failure {
             CtlError::Key(_) | CtlError::Usage(_) => Self::configuration(&error, code),
             CtlError::Data(error) => error.failure(),
             CtlError::Io(_) => Self::failed(&error, code),
+            CtlError::Declined => Self::with_status(&error, code, STATUS_REFUSED),
             CtlError::Problems => Self::with_status(&error, code, STATUS_PROBLEMS),
             CtlError::Ask(asked) => match asked.first() {
                 AskError::NoPd | AskError::Address { .. } => Self::configuration(&error, code),

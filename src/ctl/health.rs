@@ -1,6 +1,6 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
-use overview::{Problem, Watch};
+use overview::{Ailment, Overview, Problem, Watch};
 use serde_json::json;
 
 use super::cluster::Cluster;
@@ -10,18 +10,21 @@ use super::output::Output;
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let problems = &overview.problems;
-    output.show(&json!({ "problems": problems }), || told(problems))?;
-    let (checked, all) = (overview.regions_checked, overview.region_count);
-    if checked < all {
-        eprintln!("the first {checked} of {all} regions were looked at one by one; the stores told of the others");
-    }
+    let Overview { problems, region_count, unwell_regions, .. } = &*overview;
+    let answer = json!({ "problems": problems, "region_count": region_count, "unwell_regions": unwell_regions });
+    output.show(&answer, || told(&overview))?;
     if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
 }
 
-/// A line for each problem.
-pub fn told(problems: &[Problem]) -> String {
+/// A line for each problem, then a line for each count of unwell regions.
+pub fn told(overview: &Overview) -> String {
     let line = |problem: &Problem| format!("{} {}", if problem.grave { "!!" } else { " !" }, problem.text);
-    let lines: Vec<String> = problems.iter().map(line).collect();
+    let count = |ailment: Ailment| {
+        let (count, all, name) = (overview.unwell_regions.of(ailment), overview.region_count, ailment.name());
+        (count > 0)
+            .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
+    };
+    let lines: Vec<String> =
+        overview.problems.iter().map(line).chain(Ailment::ALL.into_iter().filter_map(count)).collect();
     if lines.is_empty() { "the cluster is well".to_owned() } else { lines.join("\n") }
 }

@@ -9,6 +9,7 @@
 
 mod args;
 mod config;
+mod confirm;
 mod data;
 pub mod error;
 mod everywhere;
@@ -73,6 +74,7 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
 
 async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
+    let yes = args.yes;
     let output = Output { cluster: if args.command.is_order() { cluster_id(cluster).await? } else { None }, ..output };
     match &args.command {
         CtlCommand::Health => health::run(cluster, output).await,
@@ -80,7 +82,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Data(command) => data::run(args, output, command).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
-        CtlCommand::Operator(args) => operator::run(cluster, output, args.order.as_ref(), now_ms).await,
+        CtlCommand::Operator(args) => operator::run(cluster, output, args.order.as_ref(), yes, now_ms).await,
         CtlCommand::Split { keys } => split(cluster, output, keys).await,
         CtlCommand::Transfer { region, store } => {
             let answer = cluster.order(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
@@ -92,7 +94,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Snapshots { stores } => everywhere::snapshots(cluster, output, stores).await,
         CtlCommand::ConsistencyCheck { regions } if regions.is_empty() => everywhere::differing(cluster, output).await,
         CtlCommand::ConsistencyCheck { regions } => check(cluster, output, regions).await,
-        CtlCommand::Config(args) => config::run(cluster, output, args.order.as_ref()).await,
+        CtlCommand::Config(args) => config::run(cluster, output, args.order.as_ref(), yes).await,
     }
 }
 

@@ -9,15 +9,17 @@ use types::range::HexKey;
 use super::answers::{Operator, OperatorRecord, OperatorState};
 use super::args::{NewOperator, OperatorOrder, SplitBy};
 use super::cluster::{Cluster, read};
+use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, card, duration, table};
 
-/// Shows operators, asks for one or ends one. `now_ms` is the time of day.
+/// Shows operators, asks for one or ends one. `yes` answers the question before a removal. `now_ms` is the time of day.
 pub async fn run(
     cluster: &Cluster,
     output: Output,
     order: Option<&OperatorOrder>,
+    yes: bool,
     now_ms: u64,
 ) -> Result<(), CtlError> {
     match order {
@@ -44,6 +46,14 @@ pub async fn run(
         }
         Some(OperatorOrder::Add(new)) => {
             let (region, wish) = wish(new, output.keys)?;
+            if let NewOperator::RemovePeer { store, .. } = new {
+                confirm(
+                    yes,
+                    &format!(
+                        "This deletes the replica of region {region} on store {store}, before another one exists."
+                    ),
+                )?;
+            }
             let answer = cluster.add_operator(wish).await?;
             output.show(&answer, || {
                 format!("the placement driver takes it up; `raftyard ctl operator show {region}` tells how it goes")

@@ -1,10 +1,11 @@
 //! `raftyard ctl region`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use overview::AskError;
-use overview::quorum::mark;
+use overview::hearing::{annotate, mark_regions};
+use overview::{Ailment, AskError, Watch};
 use serde_json::{Value, json};
 use types::{RegionId, StoreId};
 
@@ -27,7 +28,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         (Some(RegionBy::Top { limit, by }), _) => {
             let regions = cluster.regions_json(&[], usize::MAX).await?;
             let mut regions = top(regions, *limit, *by)?;
-            mark(cluster, &mut regions).await;
+            mark_regions(cluster, &mut regions).await;
             show_many(output, regions, usize::MAX)
         }
         (None, Some(region)) => {
@@ -37,16 +38,38 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         }
         (None, None) => {
             let from = output.keys.parse(args.from.as_deref().unwrap_or_default())?;
+            if let Some(ailment) = args.only {
+                return unwell(cluster, output, &from, ailment, args.limit).await;
+            }
             // One more than is shown tells whether there are more.
             let mut regions = cluster.regions_json(&from, args.limit.saturating_add(1)).await?;
-            mark(cluster, &mut regions).await;
+            mark_regions(cluster, &mut regions).await;
             show_many(output, regions, args.limit)
         }
     }
 }
 
+/// Lists the regions that `raftyard ctl health` counts.
+async fn unwell(
+    cluster: &Cluster,
+    output: Output,
+    from: &[u8],
+    ailment: Ailment,
+    limit: usize,
+) -> Result<(), CtlError> {
+    let overview = Watch::new(cluster, Vec::new).overview().await;
+    let ids: BTreeSet<u64> = overview.regions_from(from, Some(ailment)).map(|region| region.id).collect();
+    let mut regions = cluster.regions_json(from, usize::MAX).await?;
+    regions.retain(|region| region["id"].as_u64().is_some_and(|id| ids.contains(&id)));
+    if regions.is_empty() {
+        return Ok(output.show(&json!({ "count": 0, "regions": [] }), || "there is no such region".to_owned())?);
+    }
+    annotate(&mut regions, &overview);
+    show_many(output, regions, limit)
+}
+
 async fn marked(cluster: &Cluster, mut region: Value) -> Value {
-    mark(cluster, std::slice::from_mut(&mut region)).await;
+    mark_regions(cluster, std::slice::from_mut(&mut region)).await;
     region
 }
 
@@ -161,7 +184,9 @@ fn members(region: &Region) -> Vec<&Peer> {
 
 fn leader(region: &Region) -> String {
     // The placement driver remembers a leader that is gone.
-    let leader = region.leader_store().filter(|_| region.has_quorum != Some(false));
+    let leader = region
+        .leader_store()
+        .filter(|store| region.has_quorum != Some(false) && !region.missing_stores.contains(&store.0));
     leader.map_or_else(|| "none".to_owned(), |StoreId(store)| store.to_string())
 }
 
@@ -181,11 +206,21 @@ fn health(region: &Region) -> String {
     } else if region.leader_store().is_none() {
         wrong.push("no leader is known".to_owned());
     }
+    for (ailment, words) in
+        [(Ailment::Frozen, "frozen"), (Ailment::Stalled, "takes no write"), (Ailment::LacksReplica, "lacks a replica")]
+    {
+        wrong.extend(region.ailments.contains(&ailment).then(|| words.to_owned()));
+    }
+    let is_down = |store: u64| region.down_peers.iter().any(|down| down.peer.store_id == store);
+    for store in region.missing_stores.iter().filter(|store| !is_down(**store)) {
+        wrong.push(format!("store {store} is out of reach"));
+    }
     for down in &region.down_peers {
         let silent = duration(Duration::from_secs(down.down_seconds));
         wrong.push(format!("store {} silent for {silent}", down.peer.store_id));
     }
-    for pending in &region.pending_peers {
+    let is_there = |peer: &&Peer| !is_down(peer.store_id) && !region.missing_stores.contains(&peer.store_id);
+    for pending in region.pending_peers.iter().filter(is_there) {
         wrong.push(format!("store {} catches up", pending.store_id));
     }
     if wrong.is_empty() { "ok".to_owned() } else { wrong.join("; ") }
@@ -244,6 +279,16 @@ mod tests {
         assert_eq!((leader(&empty_leader).as_str(), health(&empty_leader).as_str()), ("none", "no leader is known"));
         let lost = Region { has_quorum: Some(false), ..region() };
         assert_eq!((leader(&lost).as_str(), health(&lost).as_str()), ("none", "no quorum"));
+    }
+
+    #[test]
+    fn a_dead_store_neither_leads_nor_catches_up() {
+        let short = Region { ailments: vec![Ailment::LacksReplica], missing_stores: vec![1], ..region() };
+        let short = Region { pending_peers: short.peers[..1].to_vec(), ..short };
+        assert_eq!(
+            (leader(&short).as_str(), health(&short).as_str()),
+            ("none", "lacks a replica; store 1 is out of reach")
+        );
     }
 
     #[test]

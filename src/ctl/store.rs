@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::http::Method;
+use overview::hearing::mark_stores;
 use types::StoreId;
 
 use super::answers::{Draining, Store, StoreStatus, Stores};
@@ -25,13 +26,17 @@ pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, now_ms: u6
             output.show(&answer, || format!("store {store} stays"))?;
         }
         (None, Some(store)) => {
-            let answer = cluster.pd(Method::Get, &format!("/store/{store}"), None).await?;
+            let mut answer = cluster.pd(Method::Get, &format!("/store/{store}"), None).await?;
+            mark_stores(cluster, std::slice::from_mut(&mut answer)).await;
             let store: Store = read(Whom::Pd, answer.clone())?;
             let directory = if output.json { None } else { data_directory(cluster, &store).await };
             output.show(&answer, || one(&store, directory, now_ms))?;
         }
         (None, None) => {
-            let answer = cluster.pd(Method::Get, "/stores", None).await?;
+            let mut answer = cluster.pd(Method::Get, "/stores", None).await?;
+            if let Some(stores) = answer.get_mut("stores").and_then(|stores| stores.as_array_mut()) {
+                mark_stores(cluster, stores).await;
+            }
             let stores: Stores = read(Whom::Pd, answer.clone())?;
             output.show(&answer, || all(&stores.stores, now_ms))?;
         }
@@ -113,6 +118,9 @@ fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {
     ];
     if let Some(drain) = &store.draining {
         rows.push(("draining", draining(drain)));
+    }
+    if let Some(replacement) = &store.replacing {
+        rows.push(("replacing", draining(replacement)));
     }
     card(&rows)
 }
@@ -201,7 +209,8 @@ mod tests {
             assert!(shown.contains(part), "{part} is missing in\n{shown}");
         }
         assert!(!shown.contains("draining"));
-        let waiting = vec![DrainWait { regions: 4, because: "the other stores are low on space".to_owned() }];
+        let waiting =
+            vec![DrainWait { regions: 4, because: "the other stores are low on space".to_owned(), needs_people: None }];
         let leaving = Store { draining: Some(Draining { regions: 7, moving: 2, waiting }), ..store() };
         let expected = "2 of 7 regions on their way; 4 wait: the other stores are low on space";
         assert!(one(&leaving, None, 63_000).ends_with(expected), "{}", one(&leaving, None, 63_000));

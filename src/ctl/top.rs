@@ -61,7 +61,7 @@ pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
 /// Problems, then stores, then the busiest regions.
 fn picture(overview: &Overview, keys: Notation) -> String {
     let regions = regions(&overview.busiest(REGIONS), keys);
-    [told(&overview.problems), stores(&overview.stores), regions].join("\n\n")
+    [told(overview), stores(&overview.stores), regions].join("\n\n")
 }
 
 fn stores(stores: &[StoreRow]) -> String {
@@ -186,7 +186,7 @@ fn quit_key() -> io::Result<oneshot::Receiver<()>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use overview::overview::Told;
+    use overview::Told;
 
     use super::*;
 

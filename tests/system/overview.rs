@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::support;
 use crate::support::program::run;
+use crate::support::program::terminal::Terminal;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, http};
 
@@ -23,6 +24,8 @@ fn a_cluster_tells_what_is_wrong_with_it() {
         a_well_cluster_has_no_grave_problem(&cluster).await;
         foreign_pages_are_refused(&cluster).await;
         keys_stay_text_in_a_browser(&cluster).await;
+        fewer_copies_are_asked_for_on_a_terminal(&cluster);
+        missing_replicas_are_told(&mut cluster).await;
         lost_quorums_are_told(&mut cluster).await;
         stores_tell_without_the_placement_driver(&mut cluster).await;
         cluster.assert_no_panic();
@@ -106,8 +109,66 @@ async fn keys_stay_text_in_a_browser(cluster: &Cluster) {
     assert!(!shown.contains("<title>taken"), "{shown}");
 }
 
-async fn lost_quorums_are_told(cluster: &mut Cluster) {
+fn ctl(cluster: &Cluster, words: &[&str]) -> String {
+    run(&[&["ctl", "--pd", &cluster.coordinator.address], words].concat(), "").1
+}
+
+/// The JSON of an answer, which an error may follow.
+fn ctl_json(cluster: &Cluster, words: &[&str]) -> Value {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftyard"));
+    let output = command.args(["ctl", "--json", "--pd", &cluster.coordinator.address]).args(words).output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+}
+
+fn fewer_copies_are_asked_for_on_a_terminal(cluster: &Cluster) {
+    let start =
+        |words: &[&str]| Terminal::start(&[&["ctl", "--pd", &cluster.coordinator.address], words].concat(), 24, 200);
+    let answer = |words: &[&str], keys: &str| {
+        let mut terminal = start(words);
+        terminal.wait_for("[y/N]");
+        terminal.press(keys);
+        terminal.end().0
+    };
+    let replicas = || ctl_json(cluster, &["config"])["replication"]["max-replicas"].as_u64();
+    // Three stores have no room for more than three replicas, so nothing moves.
+    assert_eq!(start(&["config", "set", "replication.max-replicas", "5"]).end().0, Some(0));
+    assert_eq!((answer(&["config", "set", "replication.max-replicas", "1"], "\n"), replicas()), (Some(4), Some(5)));
+    assert_eq!((answer(&["config", "set", "max-replicas", "4"], "y\n"), replicas()), (Some(0), Some(4)));
+    assert_eq!(
+        (start(&["config", "set", "replication.max-replicas", "3", "--yes"]).end().0, replicas()),
+        (Some(0), Some(3))
+    );
+    assert_eq!(answer(&["operator", "add", "remove-peer", "1", "1"], "n\n"), Some(4));
+}
+
+/// Waits until `ctl health`, the list, both pages and the metrics count so many regions with an ailment.
+async fn all_count(cluster: &Cluster, ailment: &str, count: u64) {
+    until(&format!("all count {count} regions as {ailment}"), async || {
+        let (_, metrics) =
+            http::get(&cluster.coordinator.status_address, "/metrics").await.map_err(|error| error.to_string())?;
+        let gauge = format!("raftyard_health_unwell_regions{{ailment=\"{ailment}\"}} ");
+        let page = http::json(&cluster.stores[0].status_address, &format!("/overview?only={ailment}")).await?;
+        let counts = [
+            metrics.lines().find_map(|line| line.strip_prefix(&gauge)?.parse().ok()),
+            page["unwell_regions"][ailment].as_u64(),
+            page["regions"].as_array().map(|regions| regions.len() as u64),
+            ctl_json(cluster, &["health"])["unwell_regions"][ailment].as_u64(),
+            ctl_json(cluster, &["region", "--only", ailment])["count"].as_u64(),
+        ];
+        if counts == [Some(count); 5] { Ok(()) } else { Err(format!("{counts:?}")) }
+    })
+    .await;
+}
+
+async fn missing_replicas_are_told(cluster: &mut Cluster) {
+    all_count(cluster, "lacks-replica", 0).await;
     cluster.stores[1].kill();
+    all_count(cluster, "lacks-replica", 3).await;
+    let said = ctl(cluster, &["region"]);
+    assert!(said.matches("lacks a replica").count() == 3 && !said.contains("catches up"), "{said}");
+}
+
+async fn lost_quorums_are_told(cluster: &mut Cluster) {
     cluster.stores[2].kill();
     let status_address = &cluster.stores[0].status_address;
     until("the regions are known to have no quorum", async || {
@@ -117,6 +178,13 @@ async fn lost_quorums_are_told(cluster: &mut Cluster) {
         let silent = grave(&seen).iter().filter(|kind| **kind == "store-silent").count();
         let is_told = lost == 3 && silent == 2 && grave(&seen)[0] == "no-quorum";
         if is_told { Ok(()) } else { Err(format!("{}", seen["problems"])) }
+    })
+    .await;
+    all_count(cluster, "no-quorum", 3).await;
+    until("no store leads a region", async || {
+        let stores = ctl_json(cluster, &["store"]);
+        let leads = stores["stores"].as_array().unwrap().iter().any(|store| store["status"]["leader_count"] != 0);
+        if leads { Err(stores.to_string()) } else { Ok(()) }
     })
     .await;
     let pd = &cluster.coordinator.address;

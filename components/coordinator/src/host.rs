@@ -169,12 +169,7 @@ fn set_gauges(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
     metrics.operators_running.set(placement.map_or(0, |placement| placement.operators().len() as i64));
     metrics.regions_waiting.set(placement.map_or(0, |placement| placement.waiting() as i64));
     let mut stores = [0; StoreCondition::ALL.len()];
-    let mut with_leader = regions.with_leader as u64;
     for store in view.iter().flat_map(|view| view.stores(false)) {
-        if store.health != StoreHealth::Up {
-            let leaders = view.map_or(0, |view| view.store_counts(store.record.description.id).leaders);
-            with_leader = with_leader.saturating_sub(leaders);
-        }
         let condition = match store.health {
             _ if !store.record.is_live() => StoreCondition::Tombstone,
             StoreHealth::Up if store.record.is_leaving() => StoreCondition::Offline,
@@ -184,7 +179,6 @@ fn set_gauges(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
         };
         stores[condition as usize] += 1;
     }
-    metrics.regions_with_leader.set(with_leader as i64);
     for condition in StoreCondition::ALL {
         metrics.stores[*condition].set(stores[*condition as usize]);
     }

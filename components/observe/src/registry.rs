@@ -132,6 +132,11 @@ impl Scope {
         ByLabel::new(|label: L| family.with_label_values(&[label.value()]))
     }
 
+    /// A family of gauges by labels whose values another crate defines.
+    pub fn gauge_family(&self, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+        self.register(IntGaugeVec::new(Opts::new(name, help), labels))
+    }
+
     /// A gauge of seconds; the name ends in `_seconds`.
     pub fn seconds_gauge(&self, name: &str, help: &str) -> Gauge {
         self.register(Gauge::new(name, help))

@@ -3,11 +3,15 @@
 
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::range::HexKey;
 use types::{RegionId, StoreId, hex};
+
+use crate::census::Ailment;
 
 /// Stores.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -27,6 +31,8 @@ pub struct Store {
     pub status: StoreStatus,
     /// How its emptying stands, if it was told to leave.
     pub draining: Option<Draining>,
+    /// How the replacement of its peers stands, if it counts as lost.
+    pub replacing: Option<Draining>,
 }
 
 impl Store {
@@ -54,6 +60,8 @@ pub struct Draining {
 pub struct DrainWait {
     pub regions: u64,
     pub because: String,
+    /// Whether the wait lasts until people act. An earlier release does not say.
+    pub needs_people: Option<bool>,
 }
 
 /// Who a store is.
@@ -105,6 +113,9 @@ pub struct StoreStatus {
     pub receiving_snap_count: u64,
     pub applying_snap_count: u64,
     pub is_busy: bool,
+    pub slow_score: u64,
+    /// Whether placement gives it no new peer for lack of space.
+    pub is_low_on_space: bool,
 }
 
 impl StoreStatus {
@@ -129,6 +140,7 @@ impl StoreStatus {
 #[serde(default)]
 pub struct StoreNow {
     pub version: String,
+    pub store_id: Option<u64>,
     pub state: String,
     pub regions: Option<u64>,
     pub leaders: Option<u64>,
@@ -137,6 +149,52 @@ pub struct StoreNow {
     pub regions_without_leader: Vec<u64>,
     pub regions_without_leader_count: u64,
     pub differing_regions: Vec<Differing>,
+    /// In seconds since the Unix epoch.
+    pub certificate_expires_at: Option<u64>,
+    /// An earlier release tells none, and neither does a store that has not opened its data yet.
+    pub vitals: Option<Vitals>,
+}
+
+impl StoreNow {
+    /// Whether the store says that it serves, or does not say.
+    pub fn is_serving(&self) -> bool {
+        ["", "serving"].contains(&self.state.as_str())
+    }
+}
+
+/// A store's evidence for the health of the cluster. The sets hold ids of regions, and are complete.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// The store leads them.
+    pub led: BTreeSet<u64>,
+    /// Led, and not serving at this moment.
+    pub unproven: BTreeSet<u64>,
+    /// Led, and frozen for long.
+    pub frozen: BTreeSet<u64>,
+    /// Led, and their writes have waited for long.
+    pub stalled: BTreeSet<u64>,
+    /// Led, and a voter has lagged for long.
+    pub lagging: BTreeSet<u64>,
+    /// The store's voter follows, and has applied nothing for long.
+    pub behind: BTreeSet<u64>,
+    /// The store has known no leader for long.
+    pub leaderless: BTreeSet<u64>,
+    /// For how long each store has been silent that shares a region with this one; zero for a store that is not missed.
+    pub silence_ms: BTreeMap<u64, u64>,
+    /// The age of the oldest unfinished round of a poller or of the log writer.
+    pub hangs_ms: u64,
+    /// The mean of the recent writes of the log.
+    pub log_write_ms: u64,
+}
+
+/// How the coordinator's process is.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct CoordinatorNow {
+    pub disk_full: bool,
+    /// In seconds since the Unix epoch.
+    pub certificate_expires_at: Option<u64>,
 }
 
 /// A region as a store knows it.
@@ -168,6 +226,10 @@ pub struct Region {
     pub approximate_keys: u64,
     /// Whether it can have a leader, as far as the stores were asked.
     pub has_quorum: Option<bool>,
+    /// What is wrong with it, as far as the stores were asked.
+    pub ailments: Vec<Ailment>,
+    /// The stores of the members that the region has to do without.
+    pub missing_stores: Vec<u64>,
 }
 
 impl Region {
@@ -200,6 +262,18 @@ pub struct Peer {
     pub role_name: String,
 }
 
+impl Peer {
+    /// Whether the peer has a role, which is given in small letters: the placement driver writes `IncomingVoter`, a store
+    /// `incoming_voter`.
+    pub fn is(&self, role: &str) -> bool {
+        self.role_name
+            .bytes()
+            .filter(|letter| *letter != b'_')
+            .map(|letter| letter.to_ascii_lowercase())
+            .eq(role.bytes())
+    }
+}
+
 /// A peer that its leader has not heard of for a while.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -221,6 +295,8 @@ pub struct Operator {
     /// Counted from 0.
     pub current_step: usize,
     pub age_seconds: Option<f64>,
+    /// For how long it has finished no step.
+    pub standstill_seconds: Option<f64>,
 }
 
 /// A region's operator and how it stands.

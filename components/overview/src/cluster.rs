@@ -11,8 +11,9 @@ use tokio::time::sleep;
 use types::range::HexKey;
 use types::{RegionId, StoreId};
 
-use crate::answers::{Region, Store, Stores};
+use crate::answers::{CoordinatorNow, Region, Store, Stores};
 use crate::error::{AskError, Whom};
+use crate::told::Settings;
 
 /// Where the placement driver has its paths for people.
 const PD_PREFIX: &str = "/pd/api/v1";
@@ -64,10 +65,13 @@ impl Cluster {
     /// # Errors
     /// When nobody can be reached, or it refuses.
     pub async fn pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let path = format!("{PD_PREFIX}{path}");
+        self.at_pd(method, &format!("{PD_PREFIX}{path}"), body).await
+    }
+
+    async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
         let mut last = AskError::NoPd;
         for address in &self.pd {
-            match self.ask(Whom::Pd, address, method, &path, body.as_ref()).await {
+            match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
                 Err(error @ AskError::Unreachable { .. }) => last = error,
                 // An order may have been carried out: another address must not get it, too.
                 Err(error @ AskError::NoAnswer { .. }) if method == Method::Get => last = error,
@@ -126,6 +130,20 @@ impl Cluster {
         Ok(stores.stores)
     }
 
+    /// The settings of placement that matter for health.
+    pub(crate) async fn settings(&self) -> Result<Settings, AskError> {
+        Ok(settings(&self.pd(Method::Get, "/config", None).await?))
+    }
+
+    /// How the coordinator's process is.
+    pub(crate) async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
+        match self.at_pd(Method::Get, "/status", None).await {
+            // An earlier release does not tell that on this port.
+            Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(CoordinatorNow::default()),
+            answer => read(Whom::Pd, answer?),
+        }
+    }
+
     /// A store.
     ///
     /// # Errors
@@ -177,19 +195,31 @@ impl Cluster {
     /// # Errors
     /// See [`pd`](Self::pd).
     pub async fn regions_json(&self, from: &[u8], limit: usize) -> Result<Vec<Value>, AskError> {
-        let mut regions: Vec<Value> = Vec::new();
+        self.regions_as(from, limit, Ok).await
+    }
+
+    /// The same in another form. Each page is converted at once, because JSON takes many times the memory.
+    pub(crate) async fn regions_as<T>(
+        &self,
+        from: &[u8],
+        limit: usize,
+        convert: impl Fn(Value) -> Result<T, AskError>,
+    ) -> Result<Vec<T>, AskError> {
+        let mut regions: Vec<T> = Vec::new();
         let mut from = HexKey(from).to_string();
         while regions.len() < limit {
             let rest = limit - regions.len();
             let mut page = self.regions_page(&from, rest.min(PAGE_REGIONS)).await?;
             let Some(page) = page["regions"].as_array_mut().filter(|page| !page.is_empty()) else { break };
-            regions.append(page);
-            let end = regions.last().and_then(|region| region["end_key"].as_str()).unwrap_or_default();
+            let end = page.last().and_then(|region| region["end_key"].as_str()).unwrap_or_default().to_owned();
+            for region in page.drain(..) {
+                regions.push(convert(region)?);
+            }
             // Behind the last there is nothing; and a list that does not go on would never end.
-            if end.is_empty() || *end <= *from {
+            if end.is_empty() || end <= from {
                 break;
             }
-            end.clone_into(&mut from);
+            from = end;
         }
         Ok(regions)
     }
@@ -272,6 +302,17 @@ impl Cluster {
     }
 }
 
+fn settings(config: &Value) -> Settings {
+    let schedule = &config["schedule"];
+    // TiKV's placement driver writes switches as text.
+    let halted_by = if schedule["halt-scheduling"] == true || schedule["halt-scheduling"] == "true" {
+        Some("schedule.halt-scheduling")
+    } else {
+        (schedule["replica-schedule-limit"] == 0).then_some("schedule.replica-schedule-limit")
+    };
+    Settings { replicas: config["replication"]["max-replicas"].as_u64().map(|count| count as usize), halted_by }
+}
+
 /// A region, or null. TiKV's placement driver tells one without an id where there is none.
 fn known_region(answer: Value) -> Value {
     if answer["id"] == 0 { Value::Null } else { answer }
@@ -322,7 +363,7 @@ mod tests {
     }
 
     /// Answers questions over HTTP by their paths, one after the other.
-    async fn serve(listener: TcpListener, answer: fn(&str) -> (u16, Value)) {
+    async fn serve(listener: TcpListener, answer: impl Fn(&str) -> (u16, Value)) {
         while let Ok((mut socket, _)) = listener.accept().await {
             let mut question = Vec::new();
             while !question.ends_with(b"\r\n\r\n") {
@@ -362,6 +403,49 @@ mod tests {
             assert_eq!(regions.iter().map(|region| region["id"].as_u64()).collect::<Vec<_>>(), [Some(7), Some(8)]);
             server.abort();
         }
+    }
+
+    /// A cluster of one store and one region, whose processes answer as this function says.
+    async fn kinds(answer: fn(&str) -> (u16, Value)) -> Vec<&'static str> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let own = address.clone();
+        let server = tokio::spawn(serve(listener, move |path| match path {
+            "/pd/api/v1/stores" => (200, json!({ "stores": [{ "store": { "id": 1, "status_address": address } }] })),
+            _ => answer(path),
+        }));
+        let overview = crate::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new).overview().await;
+        server.abort();
+        overview.problems.iter().map(|problem| problem.kind.name()).collect()
+    }
+
+    fn released(path: &str) -> (u16, Value) {
+        match path.split('?').next().unwrap() {
+            "/pd/api/v1/regions/key" => (200, json!({ "regions": [{ "id": 7, "peers": [{ "store_id": 1 }] }] })),
+            "/pd/api/v1/operators" => (200, json!([])),
+            "/pd/api/v1/config" => (200, json!({ "replication": { "max-replicas": 1 } })),
+            "/status" if path.ends_with("vitals") => (200, json!({ "store_id": 1, "state": "serving" })),
+            _ => (404, json!(NO_PATH)),
+        }
+    }
+
+    #[tokio::test]
+    async fn an_earlier_release_is_well_and_a_question_without_an_answer_is_not() {
+        assert_eq!(kinds(released).await, [""; 0]);
+        let no_operators = |path: &str| if path.contains("operators") { (500, json!("no")) } else { released(path) };
+        assert_eq!(kinds(no_operators).await, ["not-checked"]);
+        let no_sense = |path: &str| if path.contains("vitals") { (200, json!({ "state": 1 })) } else { released(path) };
+        assert_eq!(kinds(no_sense).await, ["status-silent"]);
+        let other = |path: &str| if path.contains("vitals") { (200, json!({ "store_id": 2 })) } else { released(path) };
+        assert_eq!(kinds(other).await, ["status-silent"]);
+    }
+
+    #[test]
+    fn settings_that_stop_repairs_are_noticed() {
+        let halted_by = |schedule: Value| settings(&json!({ "schedule": schedule })).halted_by;
+        assert_eq!(halted_by(json!({ "halt-scheduling": false, "replica-schedule-limit": 64 })), None);
+        assert_eq!(halted_by(json!({ "halt-scheduling": true })), Some("schedule.halt-scheduling"));
+        assert_eq!(halted_by(json!({ "replica-schedule-limit": 0 })), Some("schedule.replica-schedule-limit"));
     }
 
     #[test]

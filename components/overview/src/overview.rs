@@ -7,22 +7,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::answers::{HexBytes, Operator, Region, Store};
+use crate::census::{Ailment, Census, Counts, is_missing};
 use crate::problem::{Problem, find};
 use crate::quorum::Voices;
+use crate::told::Told;
 
-/// All answers of the placement driver and the stores.
-#[derive(Clone, Debug, Default)]
-pub struct Told {
-    /// Why the placement driver gave no answer.
-    pub pd_error: Option<String>,
-    pub stores: Vec<Store>,
-    pub voices: Voices,
-    /// By key; the first of them where there are many.
-    pub regions: Vec<Region>,
-    /// How many there are.
-    pub region_count: usize,
-    pub operators: Vec<Operator>,
-}
+/// Most operators that are shown.
+const MAX_OPERATORS: usize = 100;
 
 /// A cluster at a glance.
 #[derive(Clone, Debug, Serialize)]
@@ -37,6 +28,7 @@ pub struct Overview {
     /// How many regions there are, and how many of them problems were looked for in.
     pub region_count: usize,
     pub regions_checked: usize,
+    pub unwell_regions: Counts,
     /// Those that were looked at, by key.
     #[serde(skip)]
     pub regions: Vec<RegionRow>,
@@ -69,6 +61,7 @@ pub struct RegionRow {
     pub start_key: HexBytes,
     pub end_key: HexBytes,
     pub has_quorum: bool,
+    pub ailments: Vec<Ailment>,
     /// The store that leads it.
     pub leader: Option<u64>,
     pub members: Vec<Member>,
@@ -87,6 +80,13 @@ pub struct Member {
     pub state: &'static str,
 }
 
+impl Member {
+    /// Whether the region has to do without this member.
+    pub fn is_missing(&self) -> bool {
+        ["no answer", "down"].contains(&self.state)
+    }
+}
+
 /// Something that is being done with a region.
 #[derive(Clone, Debug, Serialize)]
 pub struct OperatorRow {
@@ -100,7 +100,8 @@ pub struct OperatorRow {
 impl Overview {
     /// Makes an overview of the answers that came at a time of day.
     pub fn new(told: &Told, unix_ms: u64) -> Self {
-        let regions: Vec<RegionRow> = told.regions.iter().map(|region| region_row(&told.voices, region)).collect();
+        let census = Census::take(told);
+        let regions: Vec<RegionRow> = told.regions.iter().map(|region| region_row(told, &census, region)).collect();
         let mut flows: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for region in &regions {
             let (written, read) = flows.entry(region.leader.unwrap_or(0)).or_default();
@@ -114,13 +115,20 @@ impl Overview {
         Self {
             unix_ms,
             placement_driver: told.pd_error.is_none(),
-            problems: find(told),
+            problems: find(told, &census, unix_ms),
             stores: told.stores.iter().map(store).collect(),
             region_count: told.region_count.max(regions.len()),
             regions_checked: regions.len(),
+            unwell_regions: census.counts(),
             regions,
-            operators: told.operators.iter().map(operator_row).collect(),
+            operators: told.operators.iter().take(MAX_OPERATORS).map(operator_row).collect(),
         }
+    }
+
+    /// The regions by key, from the one that holds a key on; with an ailment, only those that have it.
+    pub fn regions_from(&self, key: &[u8], only: Option<Ailment>) -> impl Iterator<Item = &RegionRow> {
+        let first = self.regions.partition_point(|region| !region.end_key.0.is_empty() && region.end_key.0[..] <= *key);
+        self.regions[first..].iter().filter(move |region| only.is_none_or(|only| region.ailments.contains(&only)))
     }
 
     /// The busiest regions, by bytes written and read since their last reports.
@@ -160,13 +168,15 @@ fn store_row(voices: &Voices, store: &Store) -> StoreRow {
     }
 }
 
-fn region_row(voices: &Voices, region: &Region) -> RegionRow {
-    let has_quorum = voices.loss(region).is_none();
+fn region_row(told: &Told, census: &Census, region: &Region) -> RegionRow {
+    let (voices, has_quorum) = (&told.voices, !census.lost.contains_key(&region.id));
+    // The last report of a silent store would stay for ever.
+    let is_current = has_quorum && !region.leader_store().is_some_and(|store| voices.silent.contains(&store));
     let member = |peer: &crate::answers::Peer| {
         let store = peer.store_id;
         let state = if voices.silent.contains(&store.into()) {
             "no answer"
-        } else if region.down_peers.iter().any(|down| down.peer.store_id == store) {
+        } else if is_missing(told, region, peer) {
             "down"
         } else if region.pending_peers.iter().any(|pending| pending.store_id == store) {
             "pending"
@@ -182,13 +192,13 @@ fn region_row(voices: &Voices, region: &Region) -> RegionRow {
         start_key: region.start_key.clone(),
         end_key: region.end_key.clone(),
         has_quorum,
-        // The placement driver remembers a leader that is gone.
-        leader: region.leader_store().filter(|store| has_quorum && !voices.silent.contains(store)).map(|store| store.0),
+        ailments: census.ailments(region.id),
+        leader: voices.leader(region).filter(|_| has_quorum).map(|store| store.0),
         members,
         approximate_size: region.approximate_size,
         approximate_keys: region.approximate_keys,
-        written_bytes: region.written_bytes,
-        read_bytes: region.read_bytes,
+        written_bytes: if is_current { region.written_bytes } else { 0 },
+        read_bytes: if is_current { region.read_bytes } else { 0 },
     }
 }
 

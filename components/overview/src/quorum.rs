@@ -3,16 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::http::Method;
-use serde::Deserialize;
-use serde_json::Value;
 use types::{RegionId, StoreId};
 
-use crate::answers::{Peer, Region, Store, StoreNow};
-use crate::cluster::{Cluster, read};
-use crate::error::{AskError, Whom};
-use crate::gathered::Gathered;
-use crate::watch::PATIENCE;
+use crate::answers::{Peer, Region, Store, StoreNow, Vitals};
 
 /// A store reports every 10 s. One whose last report is at most so much older than the newest report of all stores runs, even if its
 /// status port cannot be reached from here.
@@ -25,7 +18,7 @@ pub struct Voices {
     pub answers: BTreeMap<StoreId, StoreNow>,
     /// Those whose status port gave no answer, and why.
     pub unanswered: BTreeMap<StoreId, String>,
-    /// Those of them that the placement driver has not heard of lately either.
+    /// Those of them that the other stores miss too, or that the placement driver has not heard of lately.
     pub silent: BTreeSet<StoreId>,
 }
 
@@ -39,43 +32,40 @@ pub enum Loss {
 }
 
 impl Voices {
-    /// Asks all stores. Which of the others are silent is for `judge` to say.
-    pub(crate) async fn hear(cluster: &Cluster, stores: &[Store]) -> Self {
-        let gathered = Gathered::ask(cluster, stores.to_vec(), Method::Get, "/status").await;
-        let mut voices = Self::default();
-        for (store, answer) in gathered.answers {
-            // Another version may tell it in another shape, and runs all the same.
-            voices.answers.insert(store, read(Whom::Store(store), answer).unwrap_or_default());
-        }
-        for (store, error) in gathered.failed {
-            match error {
-                AskError::Answer { .. } | AskError::Refused { .. } | AskError::Stranger { .. } => {
-                    voices.answers.insert(store, StoreNow::default());
-                }
-                other => {
-                    voices.unanswered.insert(store, other.cause());
-                }
-            }
-        }
-        voices
+    /// A store's evidence, if the store gave some.
+    pub fn vitals(&self, store: StoreId) -> Option<&Vitals> {
+        self.answers.get(&store)?.vitals.as_ref()
     }
 
-    /// Whether a store was asked.
-    pub(crate) fn has_asked(&self, store: StoreId) -> bool {
-        self.answers.contains_key(&store) || self.unanswered.contains_key(&store)
+    /// The evidence of all stores that gave some.
+    pub(crate) fn all_vitals(&self) -> impl Iterator<Item = (StoreId, &Vitals)> {
+        self.answers.iter().filter_map(|(store, now)| Some((*store, now.vitals.as_ref()?)))
     }
 
-    /// Adds the answers of other stores.
-    pub(crate) fn add(&mut self, others: Self) {
-        self.answers.extend(others.answers);
-        self.unanswered.extend(others.unanswered);
+    /// The stores of a region's members that say that they lead it. A deposed leader may still say so for a moment.
+    pub(crate) fn claimants(&self, region: &Region) -> impl Iterator<Item = (StoreId, &Vitals)> {
+        let members = region.peers.iter().map(|peer| StoreId(peer.store_id));
+        members.filter_map(|store| Some((store, self.vitals(store).filter(|vitals| vitals.led.contains(&region.id))?)))
+    }
+
+    /// The store that leads a region. The placement driver remembers a leader that is gone.
+    pub(crate) fn leader(&self, region: &Region) -> Option<StoreId> {
+        let reported = region.leader_store();
+        let claimant = self.claimants(region).map(|(store, _)| store).max_by_key(|store| Some(*store) == reported);
+        claimant.or(reported.filter(|store| !self.silent.contains(store)))
+    }
+
+    /// Whether all stores that share a region with a store miss that store.
+    fn is_missed(&self, store: StoreId) -> bool {
+        let silences = self.all_vitals().filter_map(|(_, vitals)| vitals.silence_ms.get(&store.0));
+        silences.min().is_some_and(|shortest| *shortest > 0)
     }
 
     /// Finds the silent stores among those that did not answer. When the placement driver answers, its word on them counts, too.
-    pub(crate) fn judge(&mut self, stores: &[Store], has_pd: bool) {
+    pub fn judge(&mut self, stores: &[Store], has_pd: bool) {
         // Only the placement driver's clock is in this: clocks differ.
         let newest = stores.iter().map(|store| store.store.last_heartbeat).max().unwrap_or(0);
-        let is_heard = |store: &Store| has_pd && is_heard(store, newest);
+        let is_heard = |store: &Store| has_pd && is_heard(store, newest) && !self.is_missed(store.id());
         let is_silent = |store: &&Store| self.unanswered.contains_key(&store.id()) && !is_heard(store);
         self.silent = stores.iter().filter(is_silent).map(Store::id).collect();
     }
@@ -85,7 +75,7 @@ impl Voices {
         let is_silent = |peer: &&Peer| self.silent.contains(&StoreId(peer.store_id));
         // While members are replaced, the old and the new voters must both agree.
         for leaves_out in ["incomingvoter", "demotingvoter"] {
-            let voters = region.peers.iter().filter(|peer| ![leaves_out, "learner"].contains(&&*role(peer)));
+            let voters = region.peers.iter().filter(|peer| !peer.is(leaves_out) && !peer.is("learner"));
             let (count, missing) = (voters.clone().count(), voters.filter(is_silent).count());
             if missing > 0 && count - missing <= count / 2 {
                 let mut silent: Vec<StoreId> =
@@ -94,8 +84,14 @@ impl Voices {
                 return Some(Loss::Silent(silent));
             }
         }
+        if self.claimants(region).next().is_some() {
+            return None;
+        }
         let lacks = |store: &StoreId| {
-            self.answers.get(store).is_some_and(|now| now.regions_without_leader.contains(&region.id))
+            self.answers.get(store).is_some_and(|now| match &now.vitals {
+                Some(vitals) => vitals.leaderless.contains(&region.id),
+                None => now.regions_without_leader.contains(&region.id),
+            })
         };
         // A store that is cut off misses leaders that others have: the leader's own store knows better.
         let leader = region.leader_store().filter(|leader| self.answers.contains_key(leader));
@@ -116,34 +112,10 @@ impl Voices {
     }
 }
 
-/// Says of regions, as the placement driver tells them, whether they have a quorum: in the field `has_quorum`. It stays away when
-/// the placement driver does not name the stores.
-pub async fn mark(cluster: &Cluster, regions: &mut [Value]) {
-    let Ok(mut stores) = cluster.stores().await else { return };
-    // Other stores have no say in these regions.
-    let peers = regions.iter().filter_map(|region| region["peers"].as_array()).flatten();
-    let holders: BTreeSet<u64> = peers.filter_map(|peer| peer["store_id"].as_u64()).collect();
-    stores.retain(|store| holders.contains(&store.store.id));
-    let mut voices = Voices::hear(&cluster.patient(PATIENCE), &stores).await;
-    voices.judge(&stores, true);
-    for answer in regions {
-        if let Ok(region) = Region::deserialize(&*answer)
-            && let Some(fields) = answer.as_object_mut()
-        {
-            fields.insert("has_quorum".to_owned(), voices.loss(&region).is_none().into());
-        }
-    }
-}
-
 /// Whether the placement driver has heard of a store lately, when the newest report of all stores came at `newest`.
 fn is_heard(store: &Store, newest: u64) -> bool {
     let since = Duration::from_nanos(newest.saturating_sub(store.store.last_heartbeat));
     !["Disconnected", "Down"].contains(&&*store.store.state_name) && since < RECENT
-}
-
-/// The placement driver writes `IncomingVoter`, a store `incoming_voter`.
-pub(crate) fn role(peer: &Peer) -> String {
-    peer.role_name.replace('_', "").to_ascii_lowercase()
 }
 
 #[cfg(test)]

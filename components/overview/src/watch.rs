@@ -2,28 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::http::Method;
-use runtime::clock::{SystemWallClock, WallClock};
-use serde_json::Value;
+use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
+use tokio::time::sleep;
+use types::Instant;
 
 use crate::answers::{Operator, Region, Store, StoreRegion};
 use crate::cluster::{Cluster, read};
+use crate::doubts::Doubts;
 use crate::error::{AskError, Whom};
 use crate::gathered::Gathered;
-use crate::overview::{Overview, RegionRow, Told};
-use crate::quorum::Voices;
+use crate::overview::Overview;
+use crate::told::Told;
 
 /// How long each answer is waited for.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Most regions in which problems are looked for.
-const MAX_REGIONS: usize = 10_000;
+/// Most regions in which problems are looked for. A cluster with more is not proven to be well.
+const MAX_REGIONS: usize = 250_000;
 
-/// Most operators that are shown.
-const MAX_OPERATORS: usize = 100;
+/// The pause before another look at a doubt, at the least and for each region.
+const AGAIN: Duration = Duration::from_millis(300);
+const AGAIN_BY_REGION: Duration = Duration::from_micros(200);
 
 /// Stores whose lists of regions are asked for at a time.
 const LISTS_AT_A_TIME: usize = 4;
@@ -35,87 +38,84 @@ const FRESH_BY_REGION: Duration = Duration::from_millis(1);
 /// Where stores are found while the placement driver has not answered yet.
 type Acquaintances = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
 
-/// Looks at a cluster again and again. The cluster is asked once a second at most, by however many pages.
+/// Looks at a cluster again and again. An overview is made once a second at most, for however many pages.
 pub struct Watch {
     cluster: Cluster,
     acquaintances: Acquaintances,
+    clock: MonotonicClock,
     last: Mutex<Last>,
 }
 
 #[derive(Default)]
 struct Last {
     stores: Vec<Store>,
-    /// What the stores said for the overview.
-    voices: Voices,
+    doubts: Doubts,
     overview: Option<(Arc<Overview>, Instant)>,
 }
 
 impl Watch {
     /// Looks at a cluster. `acquaintances` are stores that are known without the placement driver.
     pub fn new(cluster: &Cluster, acquaintances: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
-        let cluster = cluster.patient(PATIENCE);
-        Self { cluster, acquaintances: Box::new(acquaintances), last: Mutex::default() }
+        let (cluster, acquaintances) = (cluster.patient(PATIENCE), Box::new(acquaintances));
+        Self { cluster, acquaintances, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 
-    /// How the cluster is now, or was a moment ago.
+    /// How the cluster is now, or was a moment ago. A new doubt delays the answer until the doubt has ended, at most for about
+    /// [`GRACE`](crate::doubts::GRACE).
     pub async fn overview(&self) -> Arc<Overview> {
         // Callers that come meanwhile wait here and get the same overview.
-        let mut last = self.last.lock().await;
+        let last = &mut *self.last.lock().await;
         if let Some((overview, until)) = &last.overview
-            && Instant::now() < *until
+            && self.clock.now() < *until
         {
             return Arc::clone(overview);
         }
-        let overview = Arc::new(self.look(&mut last).await);
-        let until = Instant::now() + FRESH.max(FRESH_BY_REGION * overview.regions_checked as u32);
+        let mut first = None;
+        let overview = loop {
+            let unix_ms = SystemWallClock.unix_ms();
+            let mut told = self.look(&mut last.stores).await;
+            let now = self.clock.now();
+            last.doubts.weigh(&mut told, now);
+            if !last.doubts.is_open(*first.get_or_insert(now)) {
+                break Arc::new(Overview::new(&told, unix_ms));
+            }
+            sleep(AGAIN.max(AGAIN_BY_REGION * told.regions.len() as u32)).await;
+        };
+        let until = self.clock.now() + FRESH.max(FRESH_BY_REGION * overview.regions_checked as u32);
         last.overview = Some((Arc::clone(&overview), until));
         overview
     }
 
-    /// The first regions from the one that holds a key, from an overview if it has them.
-    pub async fn regions(&self, overview: &Overview, from: &[u8], limit: usize) -> Vec<RegionRow> {
-        let first = overview.regions.partition_point(|region| {
-            let end = &region.end_key.0;
-            !end.is_empty() && end[..] <= *from
-        });
-        let known = &overview.regions[first..];
-        if known.len() >= limit || overview.regions.len() >= overview.region_count || !overview.placement_driver {
-            return known.iter().take(limit).cloned().collect();
-        }
-        let told = self.cluster.regions_json(from, limit).await.unwrap_or_default();
-        let regions = read(Whom::Pd, Value::Array(told)).unwrap_or_default();
-        let voices = self.last.lock().await.voices.clone();
-        Overview::new(&Told { voices, regions, ..Told::default() }, 0).regions
-    }
-
-    async fn look(&self, last: &mut Last) -> Overview {
-        let now_ms = SystemWallClock.unix_ms();
-        let known = &mut last.stores;
+    /// Asks everything once. `known` are the stores of the look before.
+    async fn look(&self, known: &mut Vec<Store>) -> Told {
         if known.is_empty() {
             *known = (self.acquaintances)();
         }
         let mut told = Told::default();
-        let (stores, regions, operators, voices) = tokio::join!(
+        let (stores, regions, operators, settings, coordinator, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
-            Voices::hear(&self.cluster, known)
+            self.cluster.settings(),
+            self.cluster.coordinator(),
+            told.voices.hear(&self.cluster, known)
         );
-        told.voices = voices;
         let regions = stores.and_then(|stores| {
             *known = stores;
             regions
         });
-        // Those that have joined since are asked now.
-        let is_new = |store: &&Store| !told.voices.has_asked(store.id());
-        let joined: Vec<Store> = known.iter().filter(is_new).cloned().collect();
-        told.voices.add(Voices::hear(&self.cluster, &joined).await);
+        // Those that have joined since are asked now. Those that have left have no say.
+        told.voices.hear(&self.cluster, known).await;
+        told.voices.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));
         told.voices.judge(known, regions.is_ok());
         told.stores.clone_from(known);
-        // An operator is news, and no reason to miss the rest.
-        told.operators = operators.unwrap_or_default();
         match regions {
-            Ok((regions, count)) => (told.regions, told.region_count) = (regions, count),
+            Ok((regions, count)) => {
+                (told.regions, told.region_count) = (regions, count);
+                told.operators = or_untold(operators, "its operators", &mut told);
+                told.settings = or_untold(settings, "its settings", &mut told);
+                told.coordinator = or_untold(coordinator, "its status", &mut told);
+            }
             Err(error) => {
                 told.pd_error = Some(error.cause());
                 // The placement driver's last word on these stores may be wrong by now.
@@ -128,14 +128,12 @@ impl Watch {
                 told.regions.truncate(MAX_REGIONS);
             }
         }
-        let overview = Overview::new(&told, now_ms);
-        last.voices = told.voices;
-        overview
+        told
     }
 
     /// The first regions by key, and how many there are.
     async fn regions_of_pd(&self) -> Result<(Vec<Region>, usize), AskError> {
-        let regions: Vec<Region> = read(Whom::Pd, Value::Array(self.cluster.regions_json(&[], MAX_REGIONS).await?))?;
+        let regions: Vec<Region> = self.cluster.regions_as(&[], MAX_REGIONS, |region| read(Whom::Pd, region)).await?;
         if regions.len() < MAX_REGIONS {
             let count = regions.len();
             return Ok((regions, count));
@@ -145,11 +143,9 @@ impl Watch {
     }
 
     async fn operators(&self) -> Result<Vec<Operator>, AskError> {
-        let mut answer = self.cluster.pd(Method::Get, "/operators?object", None).await?;
-        if let Some(operators) = answer.as_array_mut() {
-            operators.truncate(MAX_OPERATORS);
-        }
-        read(Whom::Pd, answer)
+        // TiKV's placement driver writes an empty list as null.
+        let operators: Option<_> = read(Whom::Pd, self.cluster.pd(Method::Get, "/operators?object", None).await?)?;
+        Ok(operators.unwrap_or_default())
     }
 
     /// The regions as the stores know them, while the placement driver tells nothing.
@@ -165,6 +161,14 @@ impl Watch {
         }
         merged.by_key()
     }
+}
+
+/// An answer, or a note that it is missing: one missing answer is no reason to hide the others.
+fn or_untold<T: Default>(answer: Result<T, AskError>, what: &'static str, told: &mut Told) -> T {
+    answer.unwrap_or_else(|error| {
+        told.untold.push((what, error.cause()));
+        T::default()
+    })
 }
 
 /// Regions of which several stores have told. The newest description counts, and the word of a leader.

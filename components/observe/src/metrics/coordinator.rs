@@ -90,7 +90,7 @@ pub struct CoordinatorMetrics {
     pub ids: IntCounter,
     /// Regions that are known.
     pub regions: IntGauge,
-    /// Those of them whose leader is known, and on a store that is up.
+    /// Those of them that have a quorum. The process sets it from the health of the cluster.
     pub regions_with_leader: IntGauge,
     /// Stores, by condition.
     pub stores: ByLabel<StoreCondition, IntGauge>,
@@ -126,7 +126,7 @@ impl CoordinatorMetrics {
             ids: scope.counter("pd_id_total", "Ids handed out."),
             regions: scope.gauge("pd_regions", "Regions that the coordinator knows."),
             regions_with_leader: scope
-                .gauge("pd_regions_with_leader", "Regions whose leader is known, and on a store that is up."),
+                .gauge("pd_regions_with_leader", "Regions that have a quorum, as `raftyard ctl health` counts them."),
             stores: scope.gauges("pd_stores", "Stores that the coordinator knows, by state."),
             operators: scope.counters("pd_operator_total", "Operators, by what became of them."),
             operator_duration: scope

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use coordinator::{Coordinator, Leadership, Recovery, StoreJournal, home_region};
 use engine::StoreIdent;
+use futures::future::BoxFuture;
 use net::{Bounds, Port, Security, grpc};
 use observe::metrics::coordinator::DiskPart;
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
@@ -34,6 +35,7 @@ use super::{check, engines};
 use crate::config::Config;
 use crate::http::Guard;
 use crate::pd::{Member, PdServices};
+use crate::status::health::HealthMetrics;
 use crate::status::{Starting, StatusPort, StatusSource, page, process};
 
 /// The store that holds the coordinator's region is the only one of its kind.
@@ -137,7 +139,8 @@ async fn start(
     let starting = Starting::new(registry.clone(), shown.clone(), started);
     let guard = Guard::new([&*settings.addr, &*settings.status_addr, &*main.advertised, &*side.advertised]);
     let own = Cluster::new(vec![main.advertised.clone()], PATIENCE).secured(security.clone());
-    let page = page::routes(Watch::new(&own, Vec::new));
+    let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
+    let page = page::routes(Arc::clone(&cluster_watch));
     let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());
     runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), &logger);
     starting.wait_for("the coordinator opens its data");
@@ -188,6 +191,7 @@ async fn start(
     let source: Arc<dyn StatusSource> = Arc::new(CoordinatorStatus {
         store: handle,
         coordinator: coordinator.clone(),
+        health: HealthMetrics::new(cluster_watch, registry.clone(), metrics.regions_with_leader.clone()),
         metrics,
         registry: registry.clone(),
         config: shown,
@@ -273,6 +277,7 @@ impl Outbox for Alone {
 struct CoordinatorStatus {
     store: StoreHandle,
     coordinator: Coordinator,
+    health: Arc<HealthMetrics>,
     metrics: Arc<CoordinatorMetrics>,
     registry: Registry,
     config: Value,
@@ -281,6 +286,10 @@ struct CoordinatorStatus {
 }
 
 impl StatusSource for CoordinatorStatus {
+    fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
+        Box::pin(Arc::clone(&self.health).refresh())
+    }
+
     fn metrics(&self) -> String {
         self.coordinator.refresh_gauges();
         let DiskStatus { capacity, available, .. } = self.store.disk();

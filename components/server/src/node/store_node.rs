@@ -150,11 +150,11 @@ async fn start(
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
     let met = Arc::new(Acquaintances::open(&server.data_dir, logger));
-    let page =
-        page::routes(Watch::new(&Cluster::new(server.pd_endpoints.clone(), PATIENCE).secured(security.clone()), {
-            let met = Arc::clone(&met);
-            move || met.to_ask()
-        }));
+    let cluster = Cluster::new(server.pd_endpoints.clone(), PATIENCE).secured(security.clone());
+    let page = page::routes(Arc::new(Watch::new(&cluster, {
+        let met = Arc::clone(&met);
+        move || met.to_ask()
+    })));
     status.show(starting.clone(), page.clone());
     let witness = StoreWitness::new(engines.clone(), description.store.clone(), Arc::clone(&met));
     // The placement driver may be waiting for this store's word.

@@ -3,7 +3,7 @@
 //! | path | answer |
 //! |---|---|
 //! | `/metrics` | every metric, in Prometheus' text format |
-//! | `/status` | who the process is and what it does, as JSON |
+//! | `/status` | who the process is and what it does, as JSON; with `?vitals` also a store's evidence for the cluster's health |
 //! | `/livez` | 200 for as long as the process answers at all |
 //! | `/readyz` | 200 while it serves, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
 //! | `/config` | its configuration, as JSON |
@@ -27,6 +27,7 @@
 
 mod config;
 mod differing;
+pub(crate) mod health;
 mod operations;
 pub(crate) mod page;
 pub(crate) mod process;
@@ -40,10 +41,11 @@ mod store;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -155,6 +157,9 @@ type Source = State<Arc<dyn StatusSource>>;
 /// What the regions without a leader are called in answers.
 const LEADERLESS: &str = "regions_without_leader";
 
+/// The longest wait for fresh metrics.
+const METRICS_PATIENCE: Duration = Duration::from_secs(8);
+
 /// Most ids of regions in an answer that is about something else.
 const MAX_IDS: usize = 100;
 
@@ -165,7 +170,7 @@ fn first_ids(regions: &[RegionId]) -> Value {
 fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/status", get(async |State(source): Source| Json(source.status())))
+        .route("/status", get(status))
         .route("/livez", get(async || Json(json!({ "live": true }))))
         .route("/readyz", get(ready))
         .route("/config", get(async |State(source): Source| Json(source.config())))
@@ -180,7 +185,21 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .fallback(async || -> Refused { refuse(StatusCode::NOT_FOUND, "no such path") })
 }
 
-async fn metrics(State(source): Source) -> Response {
+async fn status(State(source): Source, uri: Uri) -> Json<Value> {
+    let mut status = source.status();
+    if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
+        status["vitals"] = json!(vitals);
+    }
+    Json(status)
+}
+
+/// Waits for fresh values for half of the time that Prometheus gives. A scrape that fails would make the process look dead.
+pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Response {
+    let given =
+        headers.get("x-prometheus-scrape-timeout-seconds").and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+    let given = given.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let patience = given.map_or(METRICS_PATIENCE, |given| METRICS_PATIENCE.min(given / 2));
+    let _older_values_do = tokio::time::timeout(patience, source.refresh_metrics()).await;
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     (content_type, source.metrics()).into_response()
 }

@@ -3,22 +3,22 @@
 //! | path | answer |
 //! |---|---|
 //! | `/` | the page: one file that needs no other |
-//! | `/overview?from={hex}&limit={n}` | the data of the page: problems, stores, operators, and the regions from a key on |
+//! | `/overview?from={hex}&limit={n}&only={ailment}` | the data of the page: problems, stores, operators, and the regions from a key on |
 
 use std::sync::Arc;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::{HeaderName, HeaderValue, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use overview::Watch;
+use overview::{Ailment, Watch};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::refused::{Answer, from_hex};
+use super::refused::{Answer, from_hex, refuse};
 
 const PAGE: &str = include_str!("page.html");
 
@@ -30,8 +30,8 @@ const REGIONS: usize = 100;
 const MAX_REGIONS: usize = 1000;
 
 /// The paths of a cluster's page.
-pub(crate) fn routes(watch: Watch) -> Router {
-    Router::new().route("/", get(page)).route("/overview", get(overview)).with_state(Arc::new(watch))
+pub(crate) fn routes(watch: Arc<Watch>) -> Router {
+    Router::new().route("/", get(page)).route("/overview", get(overview)).with_state(watch)
 }
 
 /// The page. The browser runs the file's own script and takes the file's own styles, and nothing else: a foreign script in the page
@@ -56,13 +56,16 @@ struct Wanted {
     #[serde(default)]
     from: String,
     limit: Option<usize>,
+    only: Option<Ailment>,
 }
 
 async fn overview(State(watch): State<Arc<Watch>>, wanted: Result<Query<Wanted>, QueryRejection>) -> Answer {
-    let Wanted { from, limit } = wanted?.0;
+    let Wanted { from, limit, only } = wanted?.0;
     let from = from_hex(&from)?;
-    let overview = watch.overview().await;
-    let regions = watch.regions(&overview, &from, limit.unwrap_or(REGIONS).min(MAX_REGIONS)).await;
+    // The look at a large cluster goes on when the browser stops waiting, so that its next question has an answer.
+    let overview = tokio::spawn(async move { watch.overview().await }).await;
+    let overview = overview.map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    let regions: Vec<_> = overview.regions_from(&from, only).take(limit.unwrap_or(REGIONS).min(MAX_REGIONS)).collect();
     let mut answer = json!(&*overview);
     answer["regions"] = json!(regions);
     answer["age_ms"] = SystemWallClock.unix_ms().saturating_sub(overview.unix_ms).into();

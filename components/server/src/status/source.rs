@@ -1,6 +1,7 @@
 //! What there is to be told.
 
 use futures::future::BoxFuture;
+use overview::answers::Vitals;
 use serde_json::Value;
 use types::RegionId;
 
@@ -11,6 +12,16 @@ pub type RegionAnswer = BoxFuture<'static, Option<Value>>;
 pub trait StatusSource: Send + Sync + 'static {
     /// Every metric, in Prometheus' text format.
     fn metrics(&self) -> String;
+
+    /// Brings the metrics up to date that need answers of other processes.
+    fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
+    /// Its evidence for the health of the cluster; `None` when it is not a store at work.
+    fn vitals(&self) -> Option<Vitals> {
+        None
+    }
 
     /// Who the process is and what it does.
     fn status(&self) -> Value;

@@ -3,10 +3,11 @@
 use engine::{LogStatistics, StateStatistics};
 use futures::future::FutureExt;
 use observe::Registry;
+use overview::answers::Vitals;
 use parking_lot::Mutex;
 use prometheus::{Counter, IntCounter, IntGauge};
 use serde_json::{Value, json};
-use store::{StoreHandle, StoreState};
+use store::{StoreHandle, StoreState, Trouble};
 use types::{RegionId, StoreId};
 
 use super::differing::Differing;
@@ -47,6 +48,27 @@ impl StatusSource for StoreStatus {
         let engines = self.store.engines();
         self.engines.lock().update(engines.log.statistics(), engines.state.statistics());
         self.registry.gather_text()
+    }
+
+    fn vitals(&self) -> Option<Vitals> {
+        let vitals = self.store.vitals();
+        let ids = |trouble| vitals.regions(trouble).map(|region| region.0).collect();
+        Some(Vitals {
+            led: vitals.led.iter().map(|region| region.0).collect(),
+            unproven: ids(Trouble::Unproven),
+            frozen: ids(Trouble::Frozen),
+            stalled: ids(Trouble::Stalled),
+            lagging: ids(Trouble::Lagging),
+            behind: ids(Trouble::Behind),
+            leaderless: self.store.leaderless().iter().map(|region| region.0).collect(),
+            silence_ms: vitals
+                .neighbours
+                .iter()
+                .map(|(store, silence)| (store.0, silence.as_millis() as u64))
+                .collect(),
+            hangs_ms: vitals.hangs_for.as_millis() as u64,
+            log_write_ms: vitals.log_write.as_millis() as u64,
+        })
     }
 
     fn status(&self) -> Value {

@@ -64,7 +64,9 @@ async fn stores_are_listed_leave_and_stay() {
     assert_eq!((&draining["regions"], &first["draining"]), (&json!(3), &Value::Null));
     for wait in draining["waiting"].as_array().unwrap() {
         assert!(wait["regions"].as_u64() > Some(0) && !wait["because"].as_str().unwrap().is_empty(), "{draining}");
+        assert!(wait["needs_people"].is_boolean(), "{draining}");
     }
+    assert_eq!(first["status"]["is_low_on_space"], false);
     assert_eq!(get(&port, "/stores?state=offline").await["count"], 1);
     assert_eq!(get(&port, "/stores?state=0&state=1").await["count"], 4, "as TiKV's tools ask for two states");
     let (status, why) = call(&port, "DELETE", "/store/2", "").await;
@@ -158,6 +160,7 @@ async fn operators_are_asked_for_shown_cancelled_and_remembered() {
     assert!(text[0].as_str().unwrap().contains("admin-transfer-leader"), "{text}");
     let object = get(&port, "/operators?object").await;
     assert_eq!((&object[0]["region_id"], &object[0]["priority"]), (&json!(id), &json!("urgent")));
+    assert!(object[0]["standstill_seconds"].is_f64(), "{object}");
     let path = format!("/operators/{id}");
     assert_eq!(get(&port, &path).await["status"], "RUNNING");
     assert_eq!(call(&port, "DELETE", &path, "").await.0, 200);

@@ -68,6 +68,8 @@ async fn status_and_config() {
         "regions_without_leader": [], "regions_without_leader_count": 0,
     });
     assert_eq!((status.status, status.json()), (200, expected));
+    let vitals = get(&store, "/status?vitals").await.json()["vitals"].take();
+    assert_eq!((vitals["led"].as_array().map(Vec::len), &vitals["frozen"]), (Some(2), &json!([])), "{vitals}");
     let config = get(&store, "/config").await;
     assert_eq!((config.status, config.json()), (200, json!({ "raftstore": { "pollers": 1 } })));
 }

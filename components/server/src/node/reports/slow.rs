@@ -1,7 +1,7 @@
-//! How slow the store is, from 1 for well to 100, as the placement driver takes it: at 80 it sends leaders elsewhere.
+//! How slow the store is, from 1 for well to 100, as TiKV's placement driver takes it: at 100 it sends leaders elsewhere.
 //!
 //! What is measured is what every write waits for: the writes to the log engine, their fsync included. A store whose disk is
-//! idle is not slow as far as anybody can tell.
+//! idle is not known to be slow. A disk that hangs completes no write, so an unfinished round counts too.
 
 use std::time::Duration;
 
@@ -10,6 +10,9 @@ use prometheus::core::Metric;
 
 /// A write that takes longer than this is slow, about: the histogram's next bound counts.
 const SLOW_SECONDS: f64 = 0.25;
+
+/// An interval that ends in an unfinished round of this age counts as one with slow writes alone.
+const HANG: Duration = Duration::from_secs(1);
 
 /// The share of slow writes at which the score doubles with each interval.
 const DOUBLING_SHARE: f64 = 0.1;
@@ -56,17 +59,17 @@ impl Writes {
 }
 
 impl SlowScore {
-    /// The score after an interval, given how long writes took.
-    pub(super) fn after(&mut self, interval: Duration, durations: &Histogram) -> u64 {
-        self.update(interval, Writes::count(durations));
+    /// The score after an interval, given how long writes took, and the age of the store's oldest unfinished round.
+    pub(super) fn after(&mut self, interval: Duration, durations: &Histogram, hangs_for: Duration) -> u64 {
+        self.update(interval, Writes::count(durations), hangs_for >= HANG);
         self.score.round() as u64
     }
 
-    fn update(&mut self, interval: Duration, writes: Writes) {
+    fn update(&mut self, interval: Duration, writes: Writes, hangs: bool) {
         let slow = writes.slow.saturating_sub(self.seen.slow);
         let all = writes.all.saturating_sub(self.seen.all);
         self.seen = writes;
-        let share = if all == 0 { 0.0 } else { slow as f64 / all as f64 };
+        let share = if hangs { 1.0 } else { slow as f64 / all.max(1) as f64 };
         self.score = if share > 0.0 {
             self.score * (1.0 + (share / DOUBLING_SHARE).min(1.0))
         } else {
@@ -91,7 +94,7 @@ mod tests {
         let mut writes = Writes::default();
         let mut after = |all, slow| {
             writes = Writes { all: writes.all + all, slow: writes.slow + slow };
-            score.update(INTERVAL, writes);
+            score.update(INTERVAL, writes, false);
             score.score.round() as u64
         };
         assert_eq!(after(100, 0), 1);
@@ -105,6 +108,14 @@ mod tests {
         let falling: Vec<u64> = (0..30).map(|_| after(10, 0)).collect();
         assert!(falling.is_sorted_by(|earlier, later| earlier >= later) && falling[27] > 1, "{falling:?}");
         assert_eq!(falling[29], 1, "five minutes without a slow write");
+    }
+
+    #[test]
+    fn a_disk_that_hangs_raises_the_score_without_a_finished_write() {
+        let (mut score, metrics) = (SlowScore::default(), StoreMetrics::new(&Registry::new(), 1.into()));
+        let scores =
+            [1, 2, 3].map(|intervals| score.after(INTERVAL, &metrics.log_write_duration, INTERVAL * intervals));
+        assert_eq!(scores, [2, 4, 8]);
     }
 
     #[test]

@@ -63,7 +63,8 @@ impl StoreReports {
             beat.tick().await;
             now.at = unix_seconds();
             now.traffic.extend(self.traffic());
-            let slow_score = slow.after(self.config.store_interval, &self.metrics.log_write_duration);
+            let slow_score =
+                slow.after(self.config.store_interval, &self.metrics.log_write_duration, self.store.hangs_for());
             let stats = StoreStats { slow_score, ..self.stats(&told, &now) };
             self.metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
             self.metrics.size[StoreSize::Available].set(stats.available as i64);

@@ -1,16 +1,11 @@
 //! The cluster and its placement driver over HTTP: what tools ask before anything else.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::Answer;
 use crate::pd::bridge::Bridge;
-use crate::status::StatusSource;
 
 fn shown(bridge: &Bridge) -> Value {
     let member = bridge.member().to_pd();
@@ -58,8 +53,4 @@ pub(super) async fn health(State(bridge): State<Bridge>) -> Answer {
 
 pub(super) async fn version() -> Json<Value> {
     Json(json!({ "version": env!("CARGO_PKG_VERSION") }))
-}
-
-pub(super) async fn metrics(source: Arc<dyn StatusSource>) -> Response {
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], source.metrics()).into_response()
 }

@@ -20,7 +20,7 @@
 //! | `/operators/{region}` | GET, DELETE | a region's operator: its status, its end |
 //! | `/config`, `/config/replicate`, `/config/schedule` | GET, POST | how regions are placed |
 //!
-//! Outside of that prefix are `/health`, `/ping`, `/version` and Prometheus' `/metrics`.
+//! Outside of that prefix are `/health`, `/ping`, `/version`, the process's `/status` and Prometheus' `/metrics`.
 //!
 //! Keys are upper-case hex in answers. Errors are a JSON string that says what is wrong.
 
@@ -54,7 +54,7 @@ use crate::status::StatusSource;
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// The paths, to be served beside gRPC; `/metrics` where there is a source of them. Foreign web pages are kept out.
+/// The paths, to be served beside gRPC; `/metrics` and `/status` where there is a source of them. Foreign web pages are kept out.
 pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) -> Router {
     let paths = Router::new()
         .route("/cluster", get(cluster::cluster))
@@ -95,7 +95,9 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .with_state(bridge)
         .nest("/pd/api/v1", paths);
     let around = match metrics {
-        Some(source) => around.route("/metrics", get(async move || cluster::metrics(source).await)),
+        Some(source) => around
+            .route("/metrics", get(crate::status::metrics).with_state(Arc::clone(&source)))
+            .route("/status", get(async move || Json(source.status()))),
         None => around,
     };
     around.layer(from_fn_with_state(guard, keep_out::<Text>))

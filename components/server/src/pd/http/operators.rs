@@ -193,6 +193,7 @@ fn to_json(view: &View<'_>, operator: &Operator) -> Value {
         "steps": operator.steps().map(step_text).collect::<Vec<_>>(),
         "current_step": operator.current(),
         "age_seconds": view.now().since(operator.created()).as_secs_f64(),
+        "standstill_seconds": view.placement().standstill(view.now(), operator).as_secs_f64(),
     })
 }
 

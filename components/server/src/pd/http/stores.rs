@@ -124,11 +124,15 @@ fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
             "applying_snap_count": stats.applying_snapshots,
             "is_busy": stats.is_busy,
             "slow_score": stats.slow_score,
+            "is_low_on_space": view.placement().is_low_on_space(description.id),
             "start_time": stats.start_time_s,
         },
     });
     if let Some(drain) = view.drain(store) {
         shown["draining"] = draining(&drain);
+    }
+    if let Some(replacement) = view.placement().replacement(view.now(), description.id) {
+        shown["replacing"] = draining(&replacement);
     }
     shown
 }
@@ -152,7 +156,7 @@ fn rounded(bytes: u64) -> String {
 fn draining(drain: &Drain) -> Value {
     let mut waiting: Vec<(&Obstacle, &u64)> = drain.waiting.iter().collect();
     waiting.sort_by_key(|(_, regions)| Reverse(**regions));
-    let wait = |(obstacle, regions): (&Obstacle, &u64)| json!({ "regions": regions, "because": obstacle.why() });
+    let wait = |(obstacle, regions): (&Obstacle, &u64)| json!({ "regions": regions, "because": obstacle.why(), "needs_people": obstacle.needs_people() });
     json!({
         "regions": drain.regions,
         "moving": drain.moving,

@@ -1,0 +1,122 @@
+//! Regions that do not serve, or lack a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::StoreId;
+use types::range::HexKey;
+
+use super::{Kind, Problem, agree, capital, name};
+use crate::census::{Census, is_missing};
+use crate::doubts::{Doubt, gaps};
+use crate::quorum::Loss;
+use crate::told::Told;
+
+pub(super) fn find(told: &Told, census: &Census) -> Vec<Problem> {
+    let mut problems = without_quorum(census);
+    let (frozen, stalled) = (&census.frozen, &census.stalled);
+    problems.extend(of_regions(Kind::RegionsFrozen, frozen, || {
+        let is = agree(frozen, "is", "are");
+        format!("{is} frozen for a merge that does not end. The keys can be neither read nor written.")
+    }));
+    problems.extend(of_regions(Kind::RegionsStalled, stalled, || {
+        format!("{} no write: the leader's entries are not committed or not applied.", agree(stalled, "takes", "take"))
+    }));
+    problems.extend(without_region(told));
+    problems.extend(short_of_replicas(told, census));
+    problems.extend(members(told, census));
+    problems
+}
+
+/// A sentence that begins with the regions, if there are any.
+fn of_regions(kind: Kind, regions: &BTreeSet<u64>, rest: impl FnOnce() -> String) -> Option<Problem> {
+    let text = || format!("{} {}", capital(&name("region", regions)), rest());
+    (!regions.is_empty()).then(|| Problem::new(kind, text()).of_regions(regions))
+}
+
+/// One problem for all regions that lack a quorum for the same reason.
+fn without_quorum(census: &Census) -> Vec<Problem> {
+    let mut lost: BTreeMap<&Loss, BTreeSet<u64>> = BTreeMap::new();
+    for (region, loss) in &census.lost {
+        lost.entry(loss).or_default().insert(*region);
+    }
+    let problem = |(loss, regions): (&Loss, BTreeSet<u64>)| {
+        let (why, stores) = match loss {
+            Loss::Silent(stores) => {
+                let stores: BTreeSet<u64> = stores.iter().map(|store| store.0).collect();
+                (format!("{} {} not answer", name("store", &stores), agree(&stores, "does", "do")), stores)
+            }
+            Loss::NoLeader => ("the members elect no leader".to_owned(), BTreeSet::new()),
+        };
+        let have = agree(&regions, "has", "have");
+        let rest = || format!("{have} no quorum: {why}. The keys can be neither read nor written.");
+        Some(of_regions(Kind::NoQuorum, &regions, rest)?.of_stores(&stores))
+    };
+    lost.into_iter().filter_map(problem).collect()
+}
+
+fn without_region(told: &Told) -> Option<Problem> {
+    let mut gaps = gaps(told);
+    gaps.retain(|gap| told.lasting.contains(&Doubt::Gap(gap.start.clone())));
+    let first = gaps.first()?;
+    let key = |key: &[u8], end: &str| {
+        if key.is_empty() { format!("the {end} key") } else { format!("{} (hex)", HexKey(key)) }
+    };
+    let (from, to) = (key(&first.start, "first"), key(&first.end, "last"));
+    let more = if gaps.len() > 1 { format!(", and for {} more ranges", gaps.len() - 1) } else { String::new() };
+    let text = format!(
+        "The placement driver knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
+    );
+    Some(Problem::new(Kind::NoRegion, text))
+}
+
+fn short_of_replicas(told: &Told, census: &Census) -> Option<Problem> {
+    let short = told.regions.iter().filter(|region| census.short.contains(&region.id));
+    let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(told, region, peer)));
+    let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
+    let why = if stores.is_empty() {
+        "there are fewer voters than replication.max-replicas asks for".to_owned()
+    } else {
+        format!("the members on {} are out of reach", name("store", &stores))
+    };
+    let rest = || format!("{} a replica: {why}.", agree(&census.short, "lacks", "lack"));
+    Some(of_regions(Kind::ReplicasMissing, &census.short, rest)?.of_stores(&stores))
+}
+
+/// One problem for all members on a store that are in the same trouble.
+fn members(told: &Told, census: &Census) -> Vec<Problem> {
+    let mut found: BTreeMap<(Kind, StoreId), BTreeSet<u64>> = BTreeMap::new();
+    let mut lagging = BTreeSet::new();
+    for region in &told.regions {
+        // Every member of a region that does not serve waits, and the region's problem says why.
+        let is_explained = !census.ailments(region.id).is_empty();
+        let mut is_named = false;
+        for peer in &region.peers {
+            let store = StoreId(peer.store_id);
+            let is_behind = told.voices.vitals(store).is_some_and(|vitals| vitals.behind.contains(&region.id));
+            let is_pending = told.lasting.contains(&Doubt::Pending(region.id, store)) || is_behind && !is_explained;
+            let kind = if region.down_peers.iter().any(|down| down.peer.store_id == store.0) {
+                Kind::MembersDown
+            } else if is_pending && !is_missing(told, region, peer) {
+                Kind::MembersPending
+            } else {
+                continue;
+            };
+            found.entry((kind, store)).or_default().insert(region.id);
+            is_named = true;
+        }
+        if !is_named
+            && !is_explained
+            && told.voices.claimants(region).any(|(_, vitals)| vitals.lagging.contains(&region.id))
+        {
+            lagging.insert(region.id);
+        }
+    }
+    let problem = |((kind, store), regions): ((Kind, StoreId), BTreeSet<u64>)| {
+        let (members, is) = (agree(&regions, "member", "members"), agree(&regions, "is", "are"));
+        let trouble = if kind == Kind::MembersDown { "down" } else { "not up to date yet" };
+        let text = format!("The {members} of {} on store {store} {is} {trouble}.", name("region", &regions));
+        Problem::of_store(kind, store, text).of_regions(&regions)
+    };
+    let lag = || format!("{} a voter that does not catch up with the leader.", agree(&lagging, "has", "have"));
+    found.into_iter().map(problem).chain(of_regions(Kind::MembersPending, &lagging, lag)).collect()
+}

@@ -1,0 +1,129 @@
+//! Processes, their disks, and the wires between them.
+
+use std::collections::BTreeSet;
+
+use super::{Kind, NAMED, Problem, name};
+use crate::answers::Store;
+use crate::doubts::Doubt;
+use crate::told::Told;
+
+/// A disk with less than this part of it free is nearly full. The room that a store keeps back for itself does not count as free.
+const NEARLY_FULL: f64 = 0.05;
+
+/// A disk is slow when the log's writes take so long on average.
+const SLOW_WRITE_MS: u64 = 100;
+
+/// The same for a store of an earlier release, which tells its slow score alone: four reports in a row had slow writes.
+const SLOW_SCORE: u64 = 16;
+
+/// A certificate that ends within so many days is a problem.
+const CERTIFICATE_DAYS: u64 = 30;
+
+const DAY_SECONDS: u64 = 86_400;
+
+pub(super) fn find(told: &Told, unix_ms: u64) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = told.stores.iter().flat_map(|store| of_store(told, store, unix_ms)).collect();
+    problems.extend(cuts(told));
+    let expiry = certificate("the coordinator", told.coordinator.certificate_expires_at, unix_ms);
+    problems.extend(expiry.map(|text| Problem::new(Kind::CertificateExpires, text)));
+    if told.coordinator.disk_full {
+        let text = "The disk of the coordinator is full: the coordinator works in its reserve.";
+        problems.push(Problem::new(Kind::DiskNearlyFull, text.to_owned()));
+    }
+    problems
+}
+
+fn of_store(told: &Told, store: &Store, unix_ms: u64) -> Vec<Problem> {
+    let (id, identity, status) = (store.id(), &store.store, &store.status);
+    let mut problems = Vec::new();
+    let mut add = |kind, text| problems.push(Problem::of_store(kind, id, text));
+    let now = told.voices.answers.get(&id);
+    let state = identity.state_name.as_str();
+    if let Some(cause) = told.voices.unanswered.get(&id) {
+        if told.voices.silent.contains(&id) {
+            add(Kind::StoreSilent, format!("Store {id} ({}) does not answer: {cause}.", identity.address));
+        } else {
+            let text = format!(
+                "The status port of store {id} does not answer ({cause}). The placement driver heard from the store a moment ago."
+            );
+            add(Kind::StatusSilent, text);
+        }
+    } else if ["Disconnected", "Down"].contains(&state) {
+        let text = format!("Store {id} ({}) is {state}: the placement driver does not hear from it.", identity.address);
+        add(Kind::StoreSilent, text);
+    }
+    let is_full = status.capacity() > 0 && status.available() == 0;
+    if is_full || now.is_some_and(|now| now.disk_full) {
+        add(Kind::DiskFull, format!("The disk of store {id} is full: the store takes no writes until there is room."));
+    } else if (status.available() as f64) < status.capacity() as f64 * NEARLY_FULL {
+        let percent = status.available() * 100 / status.capacity();
+        add(Kind::DiskNearlyFull, format!("The disk of store {id} is nearly full: {percent} % of it is free."));
+    }
+    let Some(now) = now else { return problems };
+    match &now.vitals {
+        Some(vitals) if told.lasting.contains(&Doubt::Hang(id)) => {
+            let seconds = vitals.hangs_ms / 1000;
+            add(
+                Kind::StoreHangs,
+                format!("Store {id} hangs: a round of its work has not ended for {seconds} s. Look at its disk."),
+            );
+        }
+        Some(vitals) if vitals.log_write_ms >= SLOW_WRITE_MS => {
+            let ms = vitals.log_write_ms;
+            add(Kind::StoreSlow, format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more."));
+        }
+        None if status.slow_score >= SLOW_SCORE => {
+            add(Kind::StoreSlow, format!("The disk of store {id} is slow: its slow score is {}.", status.slow_score));
+        }
+        Some(_) | None => {}
+    }
+    if let Some(text) = certificate(&format!("store {id}"), now.certificate_expires_at, unix_ms) {
+        add(Kind::CertificateExpires, text);
+    }
+    if !now.is_serving() {
+        add(Kind::StoreNotServing, format!("Store {id} does not serve: its state is \"{}\".", now.state));
+    }
+    let differing: BTreeSet<u64> = now.differing_regions.iter().map(|found| found.region_id).collect();
+    if !differing.is_empty() {
+        let text =
+            format!("On store {id} the replicas of {} differ from those of the leaders.", name("region", &differing));
+        problems.push(Problem::of_store(Kind::ReplicasDiffer, id, text).of_regions(&differing));
+    }
+    // An earlier release names only the first of these regions.
+    let more = now.regions_without_leader_count.saturating_sub(now.regions_without_leader.len() as u64);
+    // One store alone may only be cut off from leaders that the others have.
+    if now.vitals.is_none()
+        && more > 0
+        && (!told.voices.silent.is_empty() || told.voices.leaderless().values().any(|stores| *stores > 1))
+    {
+        let text = format!("Store {id} knows no leader of {} regions.", now.regions_without_leader_count);
+        problems.push(Problem::of_store(Kind::NoQuorum, id, text));
+    }
+    problems
+}
+
+/// One problem for all pairs of stores that do not hear each other.
+fn cuts(told: &Told) -> Option<Problem> {
+    let pair = |doubt: &Doubt| match doubt {
+        Doubt::Cut(one, other) => Some([one.0, other.0]),
+        _ => None,
+    };
+    let pairs: Vec<[u64; 2]> = told.lasting.iter().filter_map(pair).collect();
+    let mut named: Vec<String> = pairs.iter().take(NAMED).map(|[one, other]| format!("{one} and {other}")).collect();
+    named.extend((pairs.len() > NAMED).then(|| format!("{} more pairs", pairs.len() - NAMED)));
+    let text = format!("Stores {} are cut off from each other: check the network between them.", named.join("; "));
+    (!pairs.is_empty()).then(|| Problem::new(Kind::StoresCutOff, text).of_stores(&pairs.concat().into_iter().collect()))
+}
+
+/// What is to be said of a certificate that ends at a time, in seconds since the Unix epoch.
+fn certificate(owner: &str, expires_at: Option<u64>, unix_ms: u64) -> Option<String> {
+    let left = expires_at?.saturating_sub(unix_ms / 1000);
+    let when = match left / DAY_SECONDS {
+        _ if left == 0 => "has expired".to_owned(),
+        0 => "expires within a day".to_owned(),
+        1 => "expires in 1 day".to_owned(),
+        days @ ..CERTIFICATE_DAYS => format!("expires in {days} days"),
+        _ => return None,
+    };
+    Some(format!("The certificate of {owner} {when}: renew it."))
+}

@@ -1,0 +1,65 @@
+//! The health of the cluster as metrics: the same overview that `raftyard ctl health` and the page show.
+
+use std::sync::{Arc, OnceLock};
+
+use observe::Registry;
+use overview::problem::Kind;
+use overview::{Ailment, Overview, Watch};
+use prometheus::{IntGauge, IntGaugeVec};
+use tokio::sync::Mutex;
+
+/// Examines the cluster when metrics are asked for. A cluster without Prometheus pays nothing.
+pub(crate) struct HealthMetrics {
+    watch: Arc<Watch>,
+    registry: Registry,
+    with_leader: IntGauge,
+    /// Registered with the first overview: zeros before it would say that the cluster is well.
+    gauges: OnceLock<Gauges>,
+    /// Held during a refresh, so that impatient scrapes do not pile refreshes up.
+    turn: Arc<Mutex<()>>,
+}
+
+struct Gauges {
+    problems: IntGaugeVec,
+    regions: IntGaugeVec,
+}
+
+impl HealthMetrics {
+    /// `with_leader` is the coordinator's gauge of the regions that have a quorum.
+    pub(crate) fn new(watch: Arc<Watch>, registry: Registry, with_leader: IntGauge) -> Arc<Self> {
+        Arc::new(Self { watch, registry, with_leader, gauges: OnceLock::new(), turn: Arc::default() })
+    }
+
+    /// Sets the gauges. A refresh that has begun goes on when the caller stops waiting, for the sake of the next scrape.
+    pub(crate) async fn refresh(self: Arc<Self>) {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let refresh = tokio::spawn(async move {
+            self.set(&*self.watch.overview().await);
+            drop(turn);
+        });
+        let _ended_with_the_runtime = refresh.await;
+    }
+
+    fn set(&self, overview: &Overview) {
+        let gauges = self.gauges.get_or_init(|| Gauges::new(&self.registry));
+        for kind in Kind::ALL {
+            let count = overview.problems.iter().filter(|problem| problem.kind == *kind).count();
+            gauges.problems.with_label_values(&[kind.name()]).set(count as i64);
+        }
+        let unwell = overview.unwell_regions;
+        for ailment in Ailment::ALL {
+            gauges.regions.with_label_values(&[ailment.name()]).set(unwell.of(ailment) as i64);
+        }
+        self.with_leader.set(overview.region_count.saturating_sub(unwell.of(Ailment::NoQuorum)) as i64);
+    }
+}
+
+impl Gauges {
+    fn new(registry: &Registry) -> Self {
+        let scope = registry.scope("health", &[]);
+        Self {
+            problems: scope.gauge_family("health_problems", "Problems that `raftyard ctl health` shows.", &["kind"]),
+            regions: scope.gauge_family("health_unwell_regions", "Regions that are unwell, by ailment.", &["ailment"]),
+        }
+    }
+}
