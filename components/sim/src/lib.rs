@@ -28,6 +28,7 @@ mod delivery;
 mod engines;
 mod faults;
 pub mod guests;
+mod health;
 pub mod history;
 pub mod ledger;
 mod losses;

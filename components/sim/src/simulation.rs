@@ -17,6 +17,7 @@ use crate::clock::Timepiece;
 use crate::coordinating::ToCoordinator;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
+use crate::health::HealthCheck;
 use crate::moves::Moves;
 use crate::node::{HOME, Node, Part, Process, Running, Turn, draw_cpu};
 use crate::observation::{Event, Observation};
@@ -156,6 +157,7 @@ pub(crate) struct Simulation {
     pub(crate) met: BTreeSet<(usize, usize)>,
     pub(crate) stores_watch: Watch,
     home_watch: Watch,
+    pub(crate) health: HealthCheck,
     seen: Vec<Observation>,
     wishes: Wishes,
     pub(crate) probe_replies: Vec<(CallId, Reply)>,
@@ -248,6 +250,7 @@ impl Simulation {
             met: BTreeSet::new(),
             stores_watch: Watch::new(checkers()),
             home_watch: Watch::new(checkers()),
+            health: HealthCheck::default(),
             seen: Vec::new(),
             wishes: Wishes::default(),
             probe_replies: Vec::new(),
@@ -308,7 +311,8 @@ impl Simulation {
                 self.ask_clients(|workload, now, wishes| workload.on_wake(now, client, wishes));
             }
         }
-        self.look()
+        self.look()?;
+        self.check_health()
     }
 
     /// Lets the checkers look at what happened.
