@@ -37,6 +37,83 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRegionsWithoutLeader"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: the count of the coordinator comes before those of the stores
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_unwell_regions{ailment="no-quorum"}', values: 400x10}
+      - {series: 'raftyard_regions_without_leader{store="1"}', values: 200x10}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: RaftyardRegionsWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "Start the stores that are down: 400 regions can be neither read nor written."
+              runbook: docs/operations.md#regions-have-no-leader
+  - name: RaftyardRegionsStandStill
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_unwell_regions{ailment="frozen"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRegionsStandStill"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardKeysWithoutRegion
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="no-region"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardKeysWithoutRegion"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardReplicasMissing
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_unwell_regions{ailment="lacks-replica"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardReplicasMissing"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardStoresCutOff
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="stores-cut-off"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoresCutOff"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="store-hangs"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardDiskSlow"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardLowOnSpace
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="low-on-space"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardLowOnSpace"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardRepairsStandStill
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="repairs-stalled"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRepairsStandStill"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
+  - name: RaftyardHealthUnknown
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="status-silent"}', values: 0x4 3x10 0x5}
+    promql_expr_test:
+      - {eval_time: 0m, expr: *firing, exp_samples: []}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardHealthUnknown"}', value: 1}]}
+      - {eval_time: 20m, expr: *firing, exp_samples: []}
   - name: RaftyardRequestsFail
     interval: 1m
     input_series:

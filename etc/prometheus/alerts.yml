@@ -27,12 +27,74 @@ groups:
           runbook: docs/operations.md#a-process-does-not-answer
 
       - alert: RaftyardRegionsWithoutLeader
-        expr: max by (cluster) (raftyard_regions_without_leader) > 0
+        # Without the coordinator, the store that misses the most leaders gives a lower bound.
+        expr: >-
+          (sum by (cluster) (raftyard_health_unwell_regions{ailment="no-quorum"})
+          or max by (cluster) (raftyard_regions_without_leader)) > 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "Start the stores that are down: {{ $value }} regions or more can be neither read nor written."
+          summary: "Start the stores that are down: {{ $value }} regions can be neither read nor written."
           runbook: docs/operations.md#regions-have-no-leader
+      - alert: RaftyardRegionsStandStill
+        expr: >-
+          (sum by (cluster) (raftyard_health_unwell_regions{ailment=~"frozen|stalled"})
+          or sum by (cluster) (raftyard_regions_frozen + raftyard_regions_stalled)) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`: {{ $value }} regions are frozen or take no write."
+          runbook: docs/operations.md#regions-stand-still
+      - alert: RaftyardKeysWithoutRegion
+        expr: sum by (cluster) (raftyard_health_problems{kind="no-region"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`, and start the stores of the keys that it names: clients cannot find these keys."
+          runbook: docs/operations.md#regions-stand-still
+
+      - alert: RaftyardReplicasMissing
+        expr: sum by (cluster) (raftyard_health_unwell_regions{ailment="lacks-replica"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start or replace the stores that `raftyard ctl health` names: {{ $value }} regions lack a replica."
+          runbook: docs/operations.md#regions-lack-a-replica
+      - alert: RaftyardStoresCutOff
+        expr: sum by (cluster) (raftyard_health_problems{kind="stores-cut-off"}) > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "Repair the network between the stores that `raftyard ctl health` names."
+          runbook: docs/operations.md#regions-lack-a-replica
+      - alert: RaftyardDiskSlow
+        expr: sum by (cluster) (raftyard_health_problems{kind=~"store-slow|store-hangs"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Look at the disk of the store that `raftyard ctl health` names: the disk is slow or hangs."
+          runbook: docs/operations.md#requests-are-slow
+      - alert: RaftyardLowOnSpace
+        expr: sum by (cluster) (raftyard_health_problems{kind="low-on-space"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Make room on the stores that `raftyard ctl health` names, or add a store: no repair can place a replica there."
+          runbook: docs/operations.md#repairs-cannot-proceed
+      - alert: RaftyardRepairsStandStill
+        expr: sum by (cluster) (raftyard_health_problems{kind="repairs-stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`: a drain, a replacement or an operator stands still, or repairs are switched off."
+          runbook: docs/operations.md#repairs-cannot-proceed
+      - alert: RaftyardHealthUnknown
+        expr: sum by (cluster) (raftyard_health_problems{kind=~"status-silent|not-checked|pd-silent"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Let the coordinator reach all status ports: the alerts miss what `raftyard ctl health` cannot examine."
+          runbook: docs/operations.md#health-is-not-known
 
       - alert: RaftyardRequestsFail
         expr: >-

@@ -53,6 +53,8 @@ fn every_panel_says_what_to_do_and_has_a_unit() {
             assert!(text("/description").ends_with('.'), "{panel:#}");
             assert!(!text("/fieldConfig/defaults/unit").is_empty(), "{panel:#}");
             assert_eq!(text("/datasource/uid"), "$datasource", "{panel:#}");
+            // A range query would show the last value long after the data have stopped.
+            assert!(panel["type"] != "stat" || panel["targets"][0]["instant"] == true, "{panel:#}");
         }
     }
 }
