@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use types::{Instant, RegionId, StoreId};
+use types::{Instant, Peer, RegionId, StoreId};
 
 use crate::cluster::Cluster;
 use crate::config::PlacementConfig;
@@ -275,6 +275,19 @@ impl Controller {
                 region
             })
             .collect()
+    }
+
+    /// Ends the operators whose present step needs stores that have fallen silent, and gives their regions.
+    pub(crate) fn give_up_silent(&mut self, now: Instant, cluster: &Cluster) -> Vec<RegionId> {
+        let is_there = |peer: &Peer| cluster.store(peer.store_id).is_some_and(|store| store.is_connected(now));
+        let lacks = |operator: &Operator| {
+            Some((operator.region, operator.stages.get(operator.current)?.lacks_stores(is_there)?))
+        };
+        let stuck: Vec<(RegionId, &str)> = self.running.values().filter_map(lacks).collect();
+        for (region, why) in &stuck {
+            self.end(now, *region, Ending::Cancelled((*why).to_owned()));
+        }
+        stuck.into_iter().map(|(region, _)| region).collect()
     }
 
     /// The regions of operators whose order was given some time ago. It may have been lost.

@@ -9,7 +9,8 @@
 //! - A region has one operator at a time. Only a more urgent one replaces it.
 //! - A plan is complete before it begins: the membership after each step, with its conf_ver, is known. If the region's
 //!   members change in another way, the operator ends, with the reason.
-//! - No plan goes through a membership in which fewer voters than a quorum are known to be healthy.
+//! - No plan goes through a membership in which fewer voters than a quorum are known to be healthy. An operator ends
+//!   when its present step needs stores that have fallen silent since.
 //! - New replicas are added before old ones are removed. A new replica votes only after it has caught up.
 //! - A merge occupies both of its regions: neither has another operator.
 //! - The checkers' load on a store is bounded: operators, snapshots, and peers added and removed per minute.

@@ -174,6 +174,7 @@ impl Placement {
             known.load = Some(load);
         }
         self.waiting.extend(self.controller.expire(&self.config, now));
+        self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
         self.order_again(now, orders);
         self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, orders);
     }

@@ -205,6 +205,22 @@ impl Stage {
         }
     }
 
+    /// Why the step cannot succeed while only some stores are there, if it cannot. The region's leader refuses such a step
+    /// each time, and another plan may need only these stores.
+    pub(crate) fn lacks_stores(&self, is_there: impl Fn(&Peer) -> bool) -> Option<&'static str> {
+        match &self.step {
+            Step::Promote { .. } | Step::Demote { .. } | Step::EnterJoint { .. }
+                if !self.after.has_quorum(&is_there) =>
+            {
+                Some("too many of the voters that would stay are on silent stores")
+            }
+            Step::TransferLeader { to } if !to.iter().any(&is_there) => {
+                Some("all peers that could take the leadership are on silent stores")
+            }
+            _ => None,
+        }
+    }
+
     /// The region reports, so it is still there. That it is gone, its neighbour says.
     fn merge_progress(&self, source: &RegionDescriptor, region: &RegionState) -> Progress {
         let now = &region.descriptor;

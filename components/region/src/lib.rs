@@ -61,7 +61,7 @@
 //! - elections: `elections` with `backlog`;
 //! - leases and sleep: `bond`, `permit`, `follower_reads`, `sleep`;
 //! - the log: `compaction`, `progress`, `room`, `status`, `condition`; below raft, `storage`, `cache` and `log_reads`;
-//! - changes of the region: `admin`, `splits`, `merges` and `absorb`, `membership` with `plan` and `joint`,
+//! - changes of the region: `admin`, `splits`, `merges` and `absorb`, `membership` with `plan`, `roll_call` and `joint`,
 //!   `consistency`;
 //! - the life of a peer: `snapshots` and `restore`, `newcomer`, `removal`, `unapplied`, `fence`.
 //!
@@ -103,6 +103,7 @@ mod removal;
 mod requests;
 mod restore;
 mod role;
+mod roll_call;
 mod room;
 mod sleep;
 mod snapshots;

@@ -13,7 +13,8 @@
 //! 4. Learners that must go are removed.
 //!
 //! A leader that will no longer vote first transfers the leadership, and its successor gets the request. The leader
-//! takes no step after which a quorum would need voters that do not answer.
+//! takes no step after which a quorum would need voters that do not answer: a majority of the remaining voters must answer
+//! a `roll_call` right before step 3. The end of a joint configuration needs no call, because both halves commit it.
 
 use std::sync::Arc;
 
@@ -139,6 +140,8 @@ impl Region {
         let raft = &self.node.raft;
         let waits = raft.has_pending_conf() || raft.lead_transferee.is_some() || !raft.apply_to_current_term();
         if waits || self.leader().is_none_or(|leader| leader.in_flight.is_some()) {
+            // The answers would be old when the step is due again.
+            self.close_roll_call();
             return Ok(());
         }
         if self.descriptor.is_joint() {
@@ -149,11 +152,11 @@ impl Region {
         }
         let Some(plan) = self.leader().and_then(|leader| leader.plan.as_ref()) else { return Ok(()) };
         match next_step(&self.descriptor, &plan.wanted, |peer| self.has_caught_up(peer)) {
-            Step::Change(changes) => match self.check_quorum(&changes) {
-                Ok(()) => self.take_step(changes, effects),
-                Err(reason) => self.roll_back(reason, effects),
-            },
-            Step::CatchUp(_) => Ok(()),
+            Step::Change(changes) => self.try_step(changes, effects),
+            Step::CatchUp(_) => {
+                self.close_roll_call();
+                Ok(())
+            }
             Step::Done => {
                 let result = match &plan.refusal {
                     None => Ok((*self.descriptor).clone()),
@@ -169,7 +172,28 @@ impl Region {
         RequestError::ChangeRefused { region: self.descriptor.id, reason }
     }
 
+    /// Takes a step as soon as the voters that it needs have answered, or gives the change up.
+    fn try_step(&mut self, changes: Vec<MemberChange>, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
+        let is_fit = |member| self.is_healthy(member) && !self.needs_snapshot(member);
+        if let Err(reason) = self.check_quorum(&changes, is_fit, "were silent lately or need a snapshot") {
+            return self.roll_back(reason, effects);
+        }
+        let is_there = |member| is_fit(member) && self.has_answered_roll_call(member);
+        match self.check_quorum(&changes, is_there, "did not answer in time") {
+            Ok(()) => self.take_step(changes, effects),
+            Err(_) if self.call_roll() => Ok(()),
+            Err(reason) => self.roll_back(reason, effects),
+        }
+    }
+
+    fn close_roll_call(&mut self) {
+        if let Some(leader) = self.leader_mut() {
+            leader.roll_call.close();
+        }
+    }
+
     fn take_step(&mut self, changes: Vec<MemberChange>, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
+        self.close_roll_call();
         let newcomer = match changes[..] {
             [change] if self.descriptor.peer(change.peer).is_none() => Some(change),
             _ => None,
@@ -327,9 +351,14 @@ impl Region {
         early || (self.is_healthy(member) && !self.needs_snapshot(member) && lag <= MAX_PROMOTION_LAG)
     }
 
-    /// Checks that a majority, wherever one is needed behind these changes, is of voters that are heard of and can
-    /// acknowledge what comes next. Gives the reason if not.
-    fn check_quorum(&self, changes: &[MemberChange]) -> Result<(), String> {
+    /// Checks that a majority, wherever one is needed behind these changes, is of voters that count. Gives the
+    /// reason if not, with the `fault` of the other voters.
+    fn check_quorum(
+        &self,
+        changes: &[MemberChange],
+        counts: impl Fn(PeerId) -> bool,
+        fault: &str,
+    ) -> Result<(), String> {
         let next = self.descriptor.change_members(changes).map_err(|error| error.to_string())?;
         let voters = |region: &RegionDescriptor, votes: fn(PeerRole) -> bool| -> Vec<PeerId> {
             region.peers.iter().filter(|peer| votes(peer.role)).map(|peer| peer.id).collect()
@@ -341,13 +370,9 @@ impl Region {
         }
         let halves = if next.is_joint() { vec![before, after] } else { vec![after] };
         for voters in halves {
-            let unfit = |id: &PeerId| !self.is_healthy(*id) || self.needs_snapshot(*id);
-            let unfit: Vec<PeerId> = voters.iter().copied().filter(unfit).collect();
+            let unfit: Vec<PeerId> = voters.iter().copied().filter(|id| !counts(*id)).collect();
             if (voters.len() - unfit.len()) * 2 <= voters.len() {
-                return Err(format!(
-                    "of the voters {voters:?}, {unfit:?} were silent lately or need a snapshot: the region would lose \
-                     its quorum"
-                ));
+                return Err(format!("of the voters {voters:?}, {unfit:?} {fault}: the region would lose its quorum"));
             }
         }
         Ok(())
@@ -369,6 +394,7 @@ impl Region {
 
     /// Answers the change on its way, if there is one.
     pub(crate) fn end_plan(&mut self, result: Result<RegionDescriptor, RequestError>, effects: &mut Vec<Effect>) {
+        self.close_roll_call();
         if let Some(plan) = self.leader_mut().and_then(|leader| leader.plan.take()) {
             info!(self.logger, "change of members ended"; "result" => ?result.as_ref().map(|region| &region.peers));
             effects.push(Effect::MembersEnded(plan.responder, result));
@@ -394,6 +420,7 @@ impl Region {
         let Some(leader) = self.leader_mut() else { return Ok(()) };
         leader.heard.values_mut().for_each(|ticks| *ticks = ticks.saturating_add(1));
         self.tick_joint();
+        self.tick_roll_call();
         self.drive_members(effects)?;
         let Some(reason) = self.tick_newcomers() else { return Ok(()) };
         self.roll_back(reason, effects)

@@ -17,6 +17,7 @@ use crate::permit::Lease;
 use crate::proposals::Gathered;
 use crate::reads::AskedReads;
 use crate::removal::Removed;
+use crate::roll_call::RollCall;
 use crate::room::FullDisks;
 use crate::snapshots::Outgoing;
 
@@ -33,6 +34,8 @@ pub(crate) struct Leader {
     pub(crate) levelling: Option<Levelling>,
     /// The change of members on its way.
     pub(crate) plan: Option<MembersPlan>,
+    /// Which members are there for the plan's change of voters.
+    pub(crate) roll_call: RollCall,
     /// Ticks that it has led a joint configuration.
     pub(crate) joint_ticks: u32,
     /// Ticks since each member last answered in this leadership.

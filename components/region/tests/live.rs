@@ -298,6 +298,7 @@ fn what_is_true_already_counts_as_done() {
 fn every_leader_ends_a_joint_configuration_that_it_finds() {
     let mut cluster = cluster(&[1, 2, 3], &[4]);
     change(&mut cluster, 1, vec![vote(4), learn(3)], "members");
+    cluster.answer_roll_call();
     // The joint entry reaches everyone, and its commit nobody.
     let appends: Vec<_> = cluster.network.drain(..).collect();
     for append in appends {
@@ -363,6 +364,7 @@ fn a_joint_configuration_may_wait_for_its_end_to_be_ordered() {
 fn a_demoting_leader_does_not_end_the_joint_configuration_itself() {
     let mut cluster = cluster(&[1, 2, 3], &[4]);
     change(&mut cluster, 1, vec![vote(4), learn(3)], "members");
+    cluster.answer_roll_call();
     let appends: Vec<_> = cluster.network.drain(..).collect();
     for append in appends {
         cluster.deliver(append);

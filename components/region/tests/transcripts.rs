@@ -13,7 +13,8 @@
 //! - `split M KEY=REGION…`: asks M to split its region at keys; the new regions' members are numbered 21, 22 and so on for
 //!   region 2.
 //! - `members M CHANGE…`: asks M for other members: `+4` votes, `~4` learns, `-4` leaves. A newcomer lives on the store of
-//!   its number, `+7@3` on store 3.
+//!   its number, `+7@3` on store 3. If M calls the roll at once, the call and its answers are delivered. `order M CHANGE…` is the same
+//!   request, and delivers nothing.
 //! - `merge M`: asks M to end its region in a neighbour 9, which is on the same stores and of no concern here. `decline M INDEX`: tells M
 //!   that this neighbour never absorbs the region that entry INDEX froze. `yield M`: the region has ended in the neighbour.
 //! - `absorb M`: the neighbour 9 is frozen, and asks M to take its keys over. `drained M`: the neighbour's peer beside M has ended.
@@ -149,11 +150,14 @@ impl Script {
                 let input = cluster.split(&region, &cuts, true, "split");
                 cluster.round(number(id), vec![input]);
             }
-            ["members", id, ref changes @ ..] => {
+            ["members" | "order", id, ref changes @ ..] => {
                 let region = cluster.region_of(number(id));
                 let changes = changes.iter().map(|word| change(&region, word)).collect();
                 let input = cluster.change_members(&region, changes, "members");
                 cluster.round(number(id), vec![input]);
+                if words[0] == "members" {
+                    cluster.answer_roll_call();
+                }
             }
             ["merge", id] => {
                 let region = cluster.region_of(number(id));

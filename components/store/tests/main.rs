@@ -11,6 +11,7 @@ mod merge_races;
 mod merges;
 mod reads;
 mod rebuild;
+mod roll_call;
 mod skipped_split;
 mod slow_split;
 mod splits;

@@ -485,6 +485,14 @@ impl Cluster {
         panic!("the members never fall silent");
     }
 
+    /// Delivers a roll call and its answers. All other messages stay on their way.
+    pub fn answer_roll_call(&mut self) {
+        while let Some(place) = self.network.iter().position(|message| describe::is_roll_call(&message.raft)) {
+            let message = self.network.remove(place).unwrap();
+            self.deliver(message);
+        }
+    }
+
     pub fn tick(&mut self, id: u64) {
         self.round(id, vec![Input::Tick]);
     }

@@ -132,6 +132,11 @@ pub fn message(message: &RegionMessage) -> String {
     }
 }
 
+/// Whether a message is a roll call, or the answer to one.
+pub fn is_roll_call(message: &Message) -> bool {
+    message.context.starts_with(b"roll")
+}
+
 fn raft_message(message: &Message) -> String {
     let Message { term, index, log_term, commit, .. } = *message;
     let yes = if message.reject { "no" } else { "yes" };
@@ -148,6 +153,8 @@ fn raft_message(message: &Message) -> String {
             format!("append refused (term {term}) after {index}, try {}@{log_term}", message.reject_hint)
         }
         MessageType::MsgAppendResponse => format!("appended (term {term}) up to {index}"),
+        MessageType::MsgHeartbeat if is_roll_call(message) => format!("roll call (term {term}) commit {commit}"),
+        MessageType::MsgHeartbeatResponse if is_roll_call(message) => format!("here (term {term})"),
         MessageType::MsgHeartbeat => format!("heartbeat (term {term}) commit {commit}{read}"),
         MessageType::MsgHeartbeatResponse => format!("heartbeat answer (term {term}){read}"),
         MessageType::MsgRequestPreVote => format!("pre-vote? (term {term}) last entry {index}@{log_term}"),
