@@ -269,3 +269,13 @@ async fn what_is_too_large_is_refused_here_or_there() {
     assert!(matches!(&here, ClientError::Refused { reason } if reason.contains("bound of 16777216")), "{here}");
     assert_eq!(cluster.state.lock().asked.len(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reverse_scan_misses_no_region_that_merges_during_the_lookup() {
+    let (cluster, writer) = start().await;
+    writer.batch_put([("a", "1"), ("h", "2"), ("q", "3")]).await.unwrap();
+    cluster.state.lock().regions_at_prev = Some(vec![region(1, "", "g", 1, 1), region(3, "g", "", 2, 3)]);
+    let reverse = ScanOptions { reverse: true, ..ScanOptions::default() };
+    let pairs = cluster.client(quick()).await.scan(KeyRange::new("", "p"), 10, reverse).await.unwrap();
+    assert_eq!(pairs.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), ["h", "a"]);
+}

@@ -30,7 +30,8 @@ pub(crate) enum Seek {
 }
 
 impl Seek {
-    fn fits(&self, range: &KeyRange) -> bool {
+    /// Whether a region with this range is the one that is looked for.
+    pub(crate) fn fits(&self, range: &KeyRange) -> bool {
         match self {
             Self::At(key) => range.contains(key),
             Self::Before(end) if end.is_empty() => range.end.is_empty(),

@@ -86,6 +86,8 @@ impl Router {
             error => Failure::Fatal(error.into()),
         })?;
         let none = || Failure::NotServed("the placement driver knows no such region yet".to_owned());
+        // A merge between two questions gives a region that ends too early. A scan would leave out the keys behind it.
+        let found = found.filter(|found| seek.fits(&found.descriptor.range));
         self.regions.learn(found.ok_or_else(none)?).ok_or_else(none)
     }
 

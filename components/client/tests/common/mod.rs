@@ -59,6 +59,8 @@ pub struct State {
     pub faults: VecDeque<Fault>,
     /// Regions that were looked up.
     pub lookups: usize,
+    /// The regions as they are from the next question for a previous region on.
+    pub regions_at_prev: Option<Vec<Region>>,
     /// What stores were asked, as `store command`.
     pub asked: Vec<String>,
     /// Writes that took effect.

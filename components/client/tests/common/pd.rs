@@ -186,6 +186,9 @@ impl Pd for FakePd {
         self.check(request.header)?;
         let mut state = self.state.lock();
         state.lookups += 1;
+        if let Some(regions) = state.regions_at_prev.take() {
+            state.set_regions(regions);
+        }
         let after = state.pd_regions.iter().position(|region| region.descriptor.range.contains(&request.region_key));
         let region = after.and_then(|after| state.pd_regions.get(after.checked_sub(1)?));
         Ok(self.answer(region.cloned()))

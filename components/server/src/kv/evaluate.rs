@@ -13,6 +13,7 @@ use types::{ClusterId, RegionId, RequestError, RequestHeader, Responder, StoreId
 use super::KvConfig;
 use super::admission::{Admission, Ticket};
 use super::answers::{Answers, Place};
+use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
 use super::plan::{Plan, RawRequest, RawResponse, Target};
 
@@ -85,7 +86,11 @@ impl Evaluator {
             Plan::Read(query, answer) => {
                 let place = self.answers.place();
                 let room: Arc<dyn AnswerRoom> = place.clone();
+                let entry = EntryKey::of(&query);
                 let responder = Responder::new(move |result: Result<ReadAnswer, RequestError>| {
+                    // Only the answer has the range under which the data were read.
+                    let result =
+                        result.and_then(|read| entry.map_or(Ok(()), |key| key.check(&read.region)).map(|()| read));
                     let response = match result {
                         Ok(read) => asked.served(answer(read.found)),
                         Err(error) => asked.refuse(&read_elsewhere(header.region_id, error)),

@@ -9,7 +9,7 @@
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan`, `batch`, `split`; then `intake`, `answers` with
+//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`; then `intake`, `answers` with
 //! `outgoing`, `forward`.
 
 mod admission;
@@ -17,6 +17,7 @@ mod answers;
 mod batch;
 mod config;
 mod deadline;
+mod entry;
 mod evaluate;
 mod forward;
 mod grpc;

@@ -1,0 +1,46 @@
+//! Where a read of ranges enters its region.
+//!
+//! A read ends at the region's far border, and the client continues there. The near border must not cut the read: the
+//! client would take the keys before it for read. A client gets such a region when regions merge between two of its
+//! questions to the placement driver. After the refusal the client looks the region up again.
+
+use bytes::Bytes;
+use store::Query;
+use types::{RegionDescriptor, RequestError};
+
+/// The outermost key at which a read begins. An open bound means the region's own border, and does not count.
+#[derive(Debug)]
+pub(super) enum EntryKey {
+    /// The lowest start of a forward read.
+    Start(Bytes),
+    /// The highest end of a reverse scan.
+    End(Bytes),
+}
+
+impl EntryKey {
+    /// `None` for a read that names no such key.
+    pub(super) fn of(query: &Query) -> Option<Self> {
+        let (ranges, reverse) = match query {
+            Query::Scan(scan) => (&scan.ranges, scan.reverse),
+            Query::Checksum { ranges } => (ranges, false),
+            Query::Get { .. } | Query::MultiGet { .. } | Query::Snapshot => return None,
+        };
+        let ranges = ranges.iter().filter(|range| !range.is_empty());
+        let keys = ranges.map(|range| if reverse { &range.end } else { &range.start }).filter(|key| !key.is_empty());
+        if reverse { keys.max().cloned().map(Self::End) } else { keys.min().cloned().map(Self::Start) }
+    }
+
+    /// Checks the key against the region that has served the read.
+    ///
+    /// # Errors
+    /// `KeyNotInRegion` when the read begins before the region.
+    pub(super) fn check(self, region: &RegionDescriptor) -> Result<(), RequestError> {
+        let range = &region.range;
+        let key = match self {
+            Self::Start(key) if key < range.start => key,
+            Self::End(key) if !range.end.is_empty() && key > range.end => key,
+            Self::Start(_) | Self::End(_) => return Ok(()),
+        };
+        Err(RequestError::KeyNotInRegion { key, region: region.id, range: range.clone() })
+    }
+}
