@@ -6,6 +6,9 @@
 //! only grows, so each block is given once. A member needs to remember nothing (D16): it only keeps a guess of the
 //! counter's value, and the unused ids of its own block. If a member does not know whether it got a block, no one uses
 //! the block, because there are enough ids.
+//!
+//! Ids from blocks are unique, but not in order. That is enough for the peers of a new region. A later peer of a region
+//! needs an id above those of its earlier peers (D7), so it gets the first id of a block that is taken for it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +23,7 @@ use slog::{Logger, debug, error, info};
 use store::layout::FIRST_STATIC_ID;
 use store::{SplitIds, SplitIdsAnswer, StoreHandle, WeakStoreHandle};
 use types::reserved::RESERVED_KEY;
-use types::{CommandOutput, Instant, NewRegionIds, RegionDescriptor, RequestError, Responder};
+use types::{CommandOutput, Instant, NewRegionIds, PeerId, RegionDescriptor, RequestError, Responder};
 
 use crate::network::Network;
 use crate::request::{RegionRequest, RegionResponder, RegionResponse, execute};
@@ -83,6 +86,9 @@ struct Wanted {
     responder: Responder<Option<SplitIdsAnswer>>,
 }
 
+/// Gets a block of ids, or the reason why there is none.
+type Taken = Box<dyn FnOnce(&Arc<Shared>, Result<Range<u64>, &str>) + Send>;
+
 impl Wanted {
     fn ids(&self) -> u64 {
         self.regions as u64 * (1 + self.peers as u64)
@@ -125,6 +131,11 @@ impl State {
         id
     }
 
+    /// Takes the rest of a new block in place of older ids.
+    fn renew(&mut self, block: Range<u64>) {
+        self.own = VecDeque::from([block]);
+    }
+
     fn give(&mut self, wanted: &Wanted) -> SplitIdsAnswer {
         let mut region = || NewRegionIds {
             region: self.next().into(),
@@ -165,6 +176,23 @@ impl SplitIds for IdAllocator {
             None => self.shared.serve(),
         }
     }
+
+    fn ask_peer(&self, region: &RegionDescriptor, responder: Responder<Option<PeerId>>) {
+        if self.shared.is_alone_without_counter(region) {
+            let mut state = self.shared.state.lock();
+            let id = (state.available() > 0).then(|| PeerId(state.next()));
+            drop(state);
+            return responder.respond(id);
+        }
+        let taken = move |shared: &Arc<Shared>, block: Result<Range<u64>, &str>| match block {
+            Ok(block) => {
+                shared.state.lock().renew(block.start + 1..block.end);
+                responder.respond(Some(PeerId(block.start)));
+            }
+            Err(reason) => debug!(shared.logger, "no id could be taken for a peer"; "reason" => reason),
+        };
+        self.shared.take_block(BLOCK_IDS, MAX_SWAPS, Box::new(taken));
+    }
 }
 
 /// The first id above all of a region's.
@@ -190,29 +218,47 @@ impl Shared {
             responder.respond(Some(ids));
         }
         if let Some((number, missing)) = missing {
-            self.take_block(number, missing.max(BLOCK_IDS), MAX_SWAPS);
+            let taken = move |shared: &Arc<Self>, block: Result<Range<u64>, &str>| match block {
+                Ok(block) => shared.keep(number, block),
+                Err(reason) => shared.give_up(number, reason),
+            };
+            self.take_block(missing.max(BLOCK_IDS), MAX_SWAPS, Box::new(taken));
         }
     }
 
-    fn take_block(self: &Arc<Self>, number: Try, ids: u64, swaps: u32) {
-        let Some(store) = self.store.upgrade() else { return self.give_up(number, "the store is stopped") };
+    fn keep(self: &Arc<Self>, number: Try, block: Range<u64>) {
+        let mut state = self.state.lock();
+        state.own.push_back(block);
+        state.end(number);
+        drop(state);
+        self.serve();
+    }
+
+    /// Whether this store was its cluster's only member, and has given the counter's region away. No other member can
+    /// lead its remaining regions, and it cannot reach the counter. Its own block is the newest one that it could take.
+    fn is_alone_without_counter(&self, region: &RegionDescriptor) -> bool {
+        region.peers.len() == 1 && self.store.upgrade().is_some_and(|store| store.region_at(&RESERVED_KEY).is_none())
+    }
+
+    fn take_block(self: &Arc<Self>, ids: u64, swaps: u32, taken: Taken) {
+        let Some(store) = self.store.upgrade() else { return taken(self, Err("the store is stopped")) };
         let Some(view) = store.region_at(&RESERVED_KEY) else {
-            return self.give_up(number, "the counter's region is not here");
+            return taken(self, Err("the counter's region is not here"));
         };
-        let Some(leader) = view.leader else { return self.give_up(number, "the counter's region has no leader") };
+        let Some(leader) = view.leader else { return taken(self, Err("the counter's region has no leader")) };
         let guess = self.state.lock().guess.clone();
         let first = match guess.as_ref().map(|guess| IdCounter::decode(guess)).transpose() {
             Ok(found) => found.map_or_else(|| self.first_id(&store), |counter| counter.0),
             Err(error) => {
                 error!(self.logger, "the counter of ids does not read: no region can be split"; "error" => %error);
-                return self.give_up(number, "the counter does not read");
+                return taken(self, Err("the counter does not read"));
             }
         };
         let block = first..first + ids;
         let value = IdCounter(block.end).encode();
         let request = RegionRequest::SwapReserved { expected: guess, value: value.clone() };
         let shared = Arc::clone(self);
-        let answer = RegionResponder::new(move |answer| shared.answered(number, answer, block, value, swaps));
+        let answer = RegionResponder::new(move |answer| shared.answered(answer, block, value, swaps, taken));
         if leader.store_id == store.ident().store {
             execute(&store, header(&view, leader), request, answer);
         } else {
@@ -230,31 +276,27 @@ impl Shared {
 
     fn answered(
         self: &Arc<Self>,
-        number: Try,
         answer: Result<RegionResponse, RequestError>,
         block: Range<u64>,
         value: Bytes,
         swaps: u32,
+        taken: Taken,
     ) {
         match answer {
             Ok(RegionResponse::Written(CommandOutput::Compared { swapped: true, .. })) => {
                 info!(self.logger, "ids taken"; "first" => block.start, "behind" => block.end);
-                let mut state = self.state.lock();
-                state.guess = Some(value);
-                state.own.push_back(block);
-                state.end(number);
-                drop(state);
-                self.serve();
+                self.state.lock().guess = Some(value);
+                taken(self, Ok(block));
             }
             Ok(RegionResponse::Written(CommandOutput::Compared { swapped: false, previous })) => {
                 self.state.lock().guess = previous;
                 match swaps.checked_sub(1) {
-                    Some(swaps) if swaps > 0 => self.take_block(number, block.end - block.start, swaps),
-                    _ => self.give_up(number, "others take ids all the time"),
+                    Some(swaps) if swaps > 0 => self.take_block(block.end - block.start, swaps, taken),
+                    _ => taken(self, Err("others take ids all the time")),
                 }
             }
-            Ok(_) => self.give_up(number, "the counter's region gave an answer of another kind"),
-            Err(error) => self.give_up(number, &error.to_string()),
+            Ok(_) => taken(self, Err("the counter's region gave an answer of another kind")),
+            Err(error) => taken(self, Err(&error.to_string())),
         }
     }
 

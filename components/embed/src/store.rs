@@ -378,7 +378,11 @@ impl Store {
             loop {
                 let build = |_: &RegionDescriptor| Ok(RegionRequest::Replace { from, to });
                 let asked = routing.request(Place::At(&next), routing.deadline(), Unknown::Repeat, build).await?;
-                let (region, RegionResponse::Replaced(_)) = asked else { return Err(unexpected(&asked.1)) };
+                let (_, RegionResponse::Replaced(region)) = asked else { return Err(unexpected(&asked.1)) };
+                // The answer has the range of the region after the change. A part that was split off before is still to do.
+                if !region.range.contains(&next) {
+                    continue;
+                }
                 if region.range.end.is_empty() {
                     return Ok(());
                 }

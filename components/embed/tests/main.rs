@@ -6,6 +6,7 @@ mod ids;
 mod lost_disks;
 mod members;
 mod merges;
+mod peer_ids;
 mod reads;
 mod snapshots;
 mod splits;

@@ -1,10 +1,9 @@
 //! Replacing a region's member on one store by a new member on another.
 
 use region::MembersResponder;
-use types::{MemberChange, NewRegionIds, PeerId, PeerRole, RegionEpoch, RegionId, RequestError, Responder, StoreId};
+use types::{MemberChange, PeerId, PeerRole, RegionEpoch, RegionId, RequestError, Responder, StoreId};
 
 use crate::handle::StoreHandle;
-use crate::split::ids::SplitIdsAnswer;
 
 impl StoreHandle {
     /// Has a region live on store `to` instead of store `from`, under a peer id that the store asks for by itself. Only on the
@@ -38,18 +37,21 @@ impl StoreHandle {
                     let reason = "this store is given no ids for new peers".to_owned();
                     return responder.respond(Err(RequestError::Invalid { reason }));
                 };
+                let has_successor =
+                    descriptor.peers.iter().any(|peer| peer.store_id != from && peer.role == PeerRole::Voter);
                 // The source of ids may keep the responder for long: the responder must not keep the store open.
                 let store = self.downgrade();
-                let answer =
-                    Responder::new(move |ids: Option<SplitIdsAnswer>| match (store.upgrade(), ids.as_deref()) {
-                        // Regions and peers share one space of ids.
-                        (Some(store), Some([NewRegionIds { region: RegionId(id), .. }])) => {
-                            store.change_members(region, epoch, changes(old, PeerId(*id)), responder);
-                        }
-                        _ => responder
-                            .respond(Err(RequestError::ServerIsBusy { reason: "there are no ids for new peers now" })),
-                    });
-                ids.ask(&descriptor, 1, answer);
+                let answer = Responder::new(move |id: Option<PeerId>| match (store.upgrade(), id, old) {
+                    (Some(store), Some(id), _) => store.change_members(region, epoch, changes(old, id), responder),
+                    // A store that leaves may have lost its way to the ids with an earlier region. A leader never removes
+                    // itself: this request only hands the leadership over, and sends the caller to the successor.
+                    (Some(store), None, Some(old)) if from == store.ident().store && has_successor => {
+                        store.change_members(region, epoch, vec![MemberChange::remove(old, from)], responder);
+                    }
+                    _ => responder
+                        .respond(Err(RequestError::ServerIsBusy { reason: "there are no ids for new peers now" })),
+                });
+                ids.ask_peer(&descriptor, answer);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The source of ids for new regions.
 
-use types::{NewRegionIds, RegionDescriptor, Responder};
+use types::{NewRegionIds, PeerId, RegionDescriptor, Responder};
 
 /// The ids of all regions that a split makes.
 pub type SplitIdsAnswer = Vec<NewRegionIds>;
@@ -17,4 +17,14 @@ pub trait SplitIds: Send + Sync + 'static {
     /// at once or much later; nothing (also by dropping the responder) means that there are none now, and the store asks
     /// again later. Ids that are not used in the end are lost.
     fn ask(&self, region: &RegionDescriptor, count: usize, responder: Responder<Option<SplitIdsAnswer>>);
+
+    /// Asks for the id of a new peer of `region`. Answers like [`ask`](Self::ask).
+    ///
+    /// The id must be larger than all ids that any store has got before: a store refuses a peer whose id is not above
+    /// those of the region's earlier peers there (D7). The default fits a source that gives all ids in order.
+    fn ask_peer(&self, region: &RegionDescriptor, responder: Responder<Option<PeerId>>) {
+        // Regions and peers share one space of ids.
+        let first = |ids: Option<SplitIdsAnswer>| Some(PeerId(ids?.first()?.region.0));
+        self.ask(region, 1, Responder::new(move |ids| responder.respond(first(ids))));
+    }
 }
