@@ -310,6 +310,7 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
     coordinator.split_keys = keys::split_keys(plan.regions);
+    coordinator.encodes_split_keys = true;
     // Without split keys the number of regions counts.
     coordinator.initial_regions = 1;
     config
@@ -366,6 +367,7 @@ mod tests {
             let laid_out = config.coordinator.coordinator_config(types::ClusterId(1));
             assert_eq!((laid_out.split_keys.len() + 1, laid_out.replicas), (regions, replicas));
             assert_eq!(laid_out.expected_stores, stores);
+            assert!(laid_out.split_keys.iter().all(|border| coordinator::borders::short_key(border).is_some()));
         }
     }
 

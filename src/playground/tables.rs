@@ -71,7 +71,12 @@ pub fn parts(parts: &[(RegionId, KeyRange)]) -> Table {
 }
 
 fn bound(key: &[u8], unbounded: &str) -> String {
-    if key.is_empty() { unbounded.to_owned() } else { Readable(key).to_string() }
+    match coordinator::borders::short_key(key) {
+        _ if key.is_empty() => unbounded.to_owned(),
+        // The padding of the first borders says nothing to a reader.
+        Some(beginning) => format!("{}…", Readable(beginning)),
+        None => Readable(key).to_string(),
+    }
 }
 
 fn peers(peers: &[(StoreId, bool)]) -> String {

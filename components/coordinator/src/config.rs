@@ -4,6 +4,7 @@ use bytes::Bytes;
 use placement::PlacementConfig;
 use types::{ClusterId, PlantedBugs, limits};
 
+use crate::borders::encode;
 use crate::error::CoordinatorError;
 
 /// Most regions that a cluster can be born with; their records are one write.
@@ -85,7 +86,7 @@ impl CoordinatorConfig {
 }
 
 /// Split keys that cut the space of all keys into `regions` parts of about the same width, by the first two bytes.
-/// Fits keys that begin with evenly spread bytes, such as hashes.
+/// Fits keys that begin with evenly spread bytes, such as hashes. The keys are [encoded](crate::borders).
 ///
 /// # Panics
 /// When `regions` is zero or above [`MAX_INITIAL_REGIONS`].
@@ -95,8 +96,8 @@ pub fn even_split_keys(regions: usize) -> Vec<Bytes> {
         .map(|index| {
             let prefix = u16::try_from(index * (1 << 16) / regions).expect("index is below regions");
             match prefix.to_be_bytes() {
-                [first, 0] => Bytes::copy_from_slice(&[first]),
-                both => Bytes::copy_from_slice(&both),
+                [first, 0] => encode(&[first]),
+                both => encode(&both),
             }
         })
         .collect()
@@ -114,7 +115,9 @@ mod tests {
     fn sixteen_regions_split_by_the_first_half_byte() {
         let keys = even_split_keys(16);
         assert_eq!(keys.len(), 15);
-        assert!(keys.iter().enumerate().all(|(index, key)| key[..] == [(index as u8 + 1) << 4]));
+        assert!(
+            keys.iter().enumerate().all(|(index, key)| key[..] == [(index as u8 + 1) << 4, 0, 0, 0, 0, 0, 0, 0, 248])
+        );
         assert!(even_split_keys(1).is_empty());
     }
 

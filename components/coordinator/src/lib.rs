@@ -31,9 +31,10 @@
 //! still give timestamps below its bound. These would be unique, but older than the successor's. To prevent this, each
 //! batch of timestamps would first need a read index.
 //!
-//! Reading order: [`request`], [`machine`], `leader`, `transaction`, then [`timestamp`], [`layout`], [`routing`],
+//! Reading order: [`request`], [`machine`], `leader`, `transaction`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
 //! `remnants`, [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
 
+pub mod borders;
 pub mod config;
 pub mod error;
 pub mod host;

@@ -23,6 +23,7 @@ use crate::support::counter::{Contention, count};
 use crate::support::history;
 use crate::support::load::Load;
 use crate::support::placement::Placement;
+use crate::support::process::Process;
 use crate::support::secured::Secured;
 use crate::support::settings::seed;
 use crate::support::wait::until;
@@ -60,6 +61,30 @@ fn every_raw_operation() {
         compare_and_swap(&client).await;
         time_to_live(&client).await;
         cluster.assert_no_panic();
+    });
+}
+
+/// A client that cannot decode a region's borders reaches no store, and reports a commit all the same.
+#[test]
+fn a_transaction_is_refused_in_each_of_the_first_regions() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let mut coordinator = Process::new("coordinator", "coordinator", dir.path()).flag("--replicas", "1");
+        coordinator.start();
+        let mut store = Process::new("store", "server", dir.path()).flag("--pd-endpoints", &coordinator.address);
+        store.start();
+        store.ready().await;
+        let endpoints = vec![coordinator.address.clone()];
+        let raw = RawClient::new(endpoints.clone()).await.unwrap();
+        let transactional = tikv_client::TransactionClient::new(endpoints).await.unwrap();
+        for key in (0..16).map(|region| vec![region * 16 + 1]) {
+            until("a raw write", async || raw.put(key.clone(), "raw").await.map_err(|error| error.to_string())).await;
+            let options = tikv_client::TransactionOptions::new_optimistic().drop_check(tikv_client::CheckLevel::None);
+            let mut transaction = transactional.begin_with_options(options).await.unwrap();
+            transaction.put(key.clone(), "transactional").await.unwrap();
+            let outcome = format!("{:?}", transaction.commit().await);
+            assert!(outcome.starts_with("Err") && outcome.contains("raw requests only"), "{key:?}: {outcome}");
+        }
     });
 }
 

@@ -32,6 +32,10 @@ pub struct CoordinatorConfig {
     pub initial_regions: u32,
     /// Where a fresh cluster's regions are cut: ascending keys as text.
     pub split_keys: Vec<String>,
+    /// Whether the borders are the [encoded](coordinator::borders) forms of `split_keys`. For programs that choose the keys
+    /// by themselves; no setting.
+    #[serde(skip)]
+    pub encodes_split_keys: bool,
 }
 
 impl Default for CoordinatorConfig {
@@ -46,6 +50,7 @@ impl Default for CoordinatorConfig {
             initial_stores: 0,
             initial_regions: 16,
             split_keys: Vec::new(),
+            encodes_split_keys: false,
         }
     }
 }
@@ -66,6 +71,8 @@ impl CoordinatorConfig {
         let replicas = self.replicas as usize;
         let split_keys = if self.split_keys.is_empty() {
             coordinator::even_split_keys(self.initial_regions as usize)
+        } else if self.encodes_split_keys {
+            self.split_keys.iter().map(|key| coordinator::borders::encode(key.as_bytes())).collect()
         } else {
             self.split_keys.iter().map(|key| bytes::Bytes::copy_from_slice(key.as_bytes())).collect()
         };

@@ -1,6 +1,6 @@
 //! `SplitRegion`: clients cut regions where they know that load will come.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use coordinator::borders::encode;
 use proto::convert::Refusal;
 use proto::kvrpcpb::{KeyError, SplitRegionRequest, SplitRegionResponse};
 use proto::metapb;
@@ -11,12 +11,6 @@ use types::{RegionDescriptor, RequestError, RequestHeader};
 use super::evaluate::Evaluator;
 use super::header::request_header;
 use crate::moves::Splits;
-
-/// Keys of transactions are written in groups of so many bytes.
-const GROUP: usize = 8;
-
-/// What a full group is followed by; each byte that is missing from the last one takes one away.
-const MARKER: u8 = 0xFF;
 
 /// Splits a region as a client asks.
 pub(super) async fn split(evaluator: &Evaluator, splits: &Splits, request: SplitRegionRequest) -> SplitRegionResponse {
@@ -75,37 +69,5 @@ fn refused(error: &RequestError) -> SplitRegionResponse {
         Refusal::Text(abort) => {
             SplitRegionResponse { errors: vec![KeyError { abort, ..KeyError::default() }], ..Default::default() }
         }
-    }
-}
-
-/// A key of a transaction as region boundaries have it: groups of eight bytes, the last one filled up with
-/// zeros, each with a marker behind it that says how much of it is the key's. So keys sort as before, whatever is appended.
-fn encode(key: &[u8]) -> Bytes {
-    let mut encoded = BytesMut::with_capacity((key.len() / GROUP + 1) * (GROUP + 1));
-    let (groups, rest) = key.as_chunks::<GROUP>();
-    for group in groups {
-        encoded.put_slice(group);
-        encoded.put_u8(MARKER);
-    }
-    let missing = GROUP - rest.len();
-    encoded.put_slice(rest);
-    encoded.put_bytes(0, missing);
-    encoded.put_u8(MARKER - missing as u8);
-    encoded.freeze()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_of_transactions_are_written_in_groups() {
-        assert_eq!(&encode(b"")[..], [0, 0, 0, 0, 0, 0, 0, 0, 247]);
-        assert_eq!(&encode(&[1, 2, 3])[..], [1, 2, 3, 0, 0, 0, 0, 0, 250]);
-        assert_eq!(&encode(&[1, 2, 3, 0])[..], [1, 2, 3, 0, 0, 0, 0, 0, 251]);
-        let full = [1, 2, 3, 4, 5, 6, 7, 8, 255, 0, 0, 0, 0, 0, 0, 0, 0, 247];
-        assert_eq!(&encode(&[1, 2, 3, 4, 5, 6, 7, 8])[..], full);
-        let keys: [&[u8]; 7] = [b"", b"\0", b"a", b"a\0", b"abcdefgh", b"abcdefgh\0", b"abcdefgi"];
-        assert!(keys.map(encode).is_sorted());
     }
 }
