@@ -419,6 +419,11 @@ impl StoreHandle {
         Ok(self.shared.engines.log.told()?)
     }
 
+    /// Whether the placement driver has said last that the store is no member of the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.told().is_ok_and(|told| told.is_some_and(|told| told.state == types::StoreState::Tombstone))
+    }
+
     /// Stores the last state from the coordinator, durably. The bounds only grow. Only one caller at a time.
     ///
     /// Blocks on the log engine when there is something new.

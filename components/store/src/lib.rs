@@ -25,7 +25,7 @@
 //!
 //! Reading order: [`handle`], [`mod@bootstrap`], `recovery`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
 //! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
-//! `ticks`, `beats` with `watchdog`, [`mod@survey`].
+//! `ticks`, `beats` with `watchdog`, [`mod@survey`], `catch_up`.
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -34,6 +34,7 @@ mod apply_poller;
 mod beats;
 pub mod bootstrap;
 pub mod carrier;
+mod catch_up;
 pub mod config;
 mod deferred;
 pub mod drive;
@@ -67,6 +68,7 @@ mod watchdog;
 
 pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapped};
 pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
+pub use catch_up::{Backlog, CatchUp};
 pub use config::StoreConfig;
 pub use drive::{Stepper, Store};
 pub use error::StoreError;

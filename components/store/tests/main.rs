@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod bootstrap;
+mod catch_up;
 mod dozing;
 mod faults;
 mod full_disk;

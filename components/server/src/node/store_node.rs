@@ -40,7 +40,7 @@ use crate::config::{Config, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
 use crate::moves::{PdSplits, Splits};
-use crate::status::{Starting, StatusPort, StoreOperations, StoreStatus, page, process};
+use crate::status::{Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
 /// The version that the store tells the placement driver: real pd-servers gate features by it.
@@ -218,6 +218,8 @@ async fn start(
     let store = Store::open(store_config, engines.clone(), around)?;
     let handle = store.handle();
     local.set(&handle);
+    // Before the store works: the first snapshot may already take keys away from a region.
+    let readiness = Readiness::new(handle.clone());
     let running = store.start(&ThreadSpawner)?;
 
     let weak = handle.downgrade();
@@ -245,7 +247,8 @@ async fn start(
     let (differing, version) = (news.differing.clone(), env!("CARGO_PKG_VERSION"));
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
     let operations = StoreOperations::new(handle.clone(), splits.clone(), logger.clone()).routes();
-    status.show(Arc::new(source), operations.merge(page));
+    runtime.spawn(readiness.clone().watch());
+    status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
     let report = ReportConfig::from(&config.raftstore);
     let orders = Orders::new(handle.clone(), splits, &report, metrics, logger.clone());
     runtime.spawn(RegionReports::new(handle.clone(), report, Arc::clone(&news), orders).run(pd.clone()));

@@ -5,7 +5,7 @@
 //! | `/metrics` | every metric, in Prometheus' text format |
 //! | `/status` | who the process is and what it does, as JSON |
 //! | `/livez` | 200 for as long as the process answers at all |
-//! | `/readyz` | 200 while it serves, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
+//! | `/readyz` | 200 while it serves and has caught up since its start, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
 //! | `/config` | its configuration, as JSON |
 //! | `/regions` | a store's regions as of their last change, as a JSON array |
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
@@ -30,6 +30,7 @@ mod differing;
 mod operations;
 pub(crate) mod page;
 pub(crate) mod process;
+mod readiness;
 mod refused;
 mod region;
 mod snapshots;
@@ -61,6 +62,7 @@ use types::RegionId;
 pub use config::shown;
 pub use differing::Differing;
 pub use operations::StoreOperations;
+pub use readiness::Readiness;
 pub use source::{RegionAnswer, StatusSource};
 pub use starting::Starting;
 pub use store::StoreStatus;

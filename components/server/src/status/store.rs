@@ -10,6 +10,7 @@ use store::{StoreHandle, StoreState};
 use types::{RegionId, StoreId};
 
 use super::differing::Differing;
+use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
 use super::source::{RegionAnswer, StatusSource};
@@ -24,6 +25,7 @@ pub struct StoreStatus {
     config: Value,
     version: &'static str,
     start_timestamp: u64,
+    readiness: Option<Readiness>,
 }
 
 impl StoreStatus {
@@ -38,7 +40,28 @@ impl StoreStatus {
         start_timestamp: u64,
     ) -> Self {
         let engines = Mutex::new(EngineMetrics::new(&registry, store.ident().store));
-        Self { store, registry, engines, differing, config, version, start_timestamp }
+        Self { store, registry, engines, differing, config, version, start_timestamp, readiness: None }
+    }
+
+    /// The store is ready only when it has also caught up.
+    #[must_use]
+    pub fn with_readiness(self, readiness: Readiness) -> Self {
+        Self { readiness: Some(readiness), ..self }
+    }
+
+    /// Why the store is not ready, if it is not.
+    fn obstacle(&self) -> Option<String> {
+        Some(match self.store.state() {
+            StoreState::Starting => format!("{} regions replay their logs", self.store.counts().replaying),
+            StoreState::Serving if self.store.is_removed() => {
+                "the store was removed from the cluster: stop it".to_owned()
+            }
+            StoreState::Serving if self.store.is_cut_off() => {
+                "no region of the store has a leader: most of the other stores are away".to_owned()
+            }
+            StoreState::Serving => self.readiness.as_ref()?.waits_for()?,
+            other => format!("the store is {}", state_name(other)),
+        })
     }
 }
 
@@ -55,7 +78,7 @@ impl StatusSource for StoreStatus {
             "version": self.version,
             "cluster_id": ident.cluster.0,
             "store_id": ident.store.0,
-            "state": state_name(self.store.state()),
+            "state": if self.store.is_removed() { "removed" } else { state_name(self.store.state()) },
             "start_timestamp": self.start_timestamp,
             "regions": counts.regions,
             "leaders": counts.leaders,
@@ -68,15 +91,11 @@ impl StatusSource for StoreStatus {
     }
 
     fn is_ready(&self) -> bool {
-        self.store.state() == StoreState::Serving && !self.store.is_cut_off()
+        self.obstacle().is_none()
     }
 
     fn waits_for(&self) -> String {
-        match self.store.state() {
-            StoreState::Starting => format!("{} regions replay their logs", self.store.counts().replaying),
-            StoreState::Serving => "no region of the store has a leader: most of the other stores are away".to_owned(),
-            other => format!("the store is {}", state_name(other)),
-        }
+        self.obstacle().unwrap_or_else(|| "the store has just become ready: ask again".to_owned())
     }
 
     fn is_disk_full(&self) -> bool {

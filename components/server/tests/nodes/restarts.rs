@@ -10,7 +10,7 @@ use server::node::{CoordinatorNode, NodeError, StoreNode};
 use store::StoreState;
 use testkit::wait::until;
 
-use super::cluster::{Cluster, coordinator_config, http_get, logger, store_config};
+use super::cluster::{Cluster, coordinator_config, http_get, http_post, logger, store_config};
 
 const KEYS: [&str; 4] = ["apple", "kiwi", "quince", "zucchini"];
 
@@ -94,7 +94,7 @@ fn a_start_tells_what_it_waits_for() {
 fn a_store_without_a_quorum_says_so() {
     let mut cluster = Cluster::start();
     let status = cluster.store(0).status_address().to_owned();
-    assert!(http_get(&status, "/readyz").ends_with("{\"ready\":true}"));
+    until("leaders", || http_get(&status, "/readyz").ends_with("{\"ready\":true}"));
     cluster.stores[1].take().unwrap().kill();
     cluster.stores[2].take().unwrap().kill();
     until("the news", || http_get(&status, "/readyz").starts_with("HTTP/1.1 503"));
@@ -108,6 +108,30 @@ fn a_store_without_a_quorum_says_so() {
     cluster.stores[1] = Some(cluster.open(1).unwrap());
     until("a quorum", || http_get(&status, "/readyz").starts_with("HTTP/1.1 200"));
     until("leaders", || cluster.store(0).handle().leaderless().is_empty());
+}
+
+#[test]
+fn a_restarted_store_is_not_ready_before_it_has_heard_its_leaders() {
+    // No region counts as without a leader within the test.
+    let mut cluster = Cluster::with(|config| config.raftstore.election_ticks = 250);
+    (0..3).for_each(|at| cluster.stores[at].take().unwrap().kill());
+    let store = cluster.open(0).unwrap();
+    until("the replay", || store.handle().state() == StoreState::Serving);
+    let ready = http_get(store.status_address(), "/readyz");
+    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("3 regions wait for a leader"), "{ready}");
+}
+
+#[test]
+fn a_removed_store_is_not_ready() {
+    let mut cluster = Cluster::with(|config| config.raftstore.pd_store_heartbeat_interval_ms = 100);
+    let at = cluster.add_store();
+    let (status, id) = (cluster.store(at).status_address(), cluster.store(at).store_id());
+    until("readiness", || http_get(status, "/readyz").starts_with("HTTP/1.1 200"));
+    let answer = http_post(&cluster.coordinator_address, &format!("/pd/api/v1/store/{id}/state?state=Offline"), "");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    until("the news", || http_get(status, "/readyz").contains("removed from the cluster"));
+    assert!(http_get(status, "/readyz").starts_with("HTTP/1.1 503"));
+    assert!(http_get(status, "/status").contains(r#""state":"removed""#));
 }
 
 #[test]
@@ -169,7 +193,7 @@ fn every_status_path_answers() {
     static ASKED: AtomicU64 = AtomicU64::new(0);
     let cluster = Cluster::start();
     let store = cluster.stores[0].as_ref().unwrap();
-    until("the store to serve", || store.handle().state() == StoreState::Serving);
+    until("the store to serve", || http_get(store.status_address(), "/readyz").starts_with("HTTP/1.1 200"));
     let region = store.handle().regions()[0].descriptor.id;
     let addresses = [store.status_address(), cluster.coordinator.as_ref().unwrap().status_address()];
     for (address, paths) in addresses.into_iter().zip([&["/regions", &format!("/region/{region}")][..], &[]]) {

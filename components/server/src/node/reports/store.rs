@@ -82,6 +82,10 @@ impl StoreReports {
                     // Another placement driver gives no bounds, and has its own ways when its disk is lost.
                     if let Some(bounds) = answer.bounds {
                         self.remember(engine::Told { bounds: bounds.into(), state: life_state(answer.state()) }).await;
+                    } else if self.store.is_removed() {
+                        // A new placement driver has taken the store back.
+                        self.remember(engine::Told { state: life_state(answer.state()), ..engine::Told::default() })
+                            .await;
                     }
                 }
                 // For good: a store that has left never comes back under its id.
