@@ -169,6 +169,10 @@ pub enum StoreOrder {
     Remove {
         /// The store's id.
         store: u64,
+        /// The store's disk is lost for good: give the store up at once, so that a new store can start at its address. Cannot be
+        /// undone. Refused for a store that still reports, and while a region has no quorum without the store.
+        #[arg(long)]
+        lost: bool,
     },
     /// Let a store that is being emptied stay.
     Keep {

@@ -14,7 +14,13 @@ use super::output::{Output, Side, bytes, card, duration, list, table};
 /// Shows stores, or lets one leave or stay. `now_ms` is the time of day.
 pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, now_ms: u64) -> Result<(), CtlError> {
     match (&args.order, args.store) {
-        (Some(StoreOrder::Remove { store }), _) => {
+        (Some(StoreOrder::Remove { store, lost: true }), _) => {
+            let answer = cluster.pd(Method::Delete, &format!("/store/{store}?force=true"), None).await?;
+            output.show(&answer, || {
+                format!("store {store} is given up, and its address is free; its regions lack a replica until other stores have taken them")
+            })?;
+        }
+        (Some(StoreOrder::Remove { store, lost: false }), _) => {
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}"), None).await?;
             output.show(&answer, || {
                 format!("store {store} is being emptied; `raftyard ctl store {store}` shows how many regions are left")

@@ -4,6 +4,8 @@ use placement::{ConfigError, PlacementError};
 use types::codec::DecodeError;
 use types::{ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term};
 
+use crate::store_info::DISCONNECTED_AFTER;
+
 /// Why the coordinator did not do what it was asked for.
 ///
 /// All but [`Undetermined`](Self::Undetermined) and [`Failed`](Self::Failed) promise that nothing changed and nothing
@@ -69,7 +71,10 @@ pub enum CoordinatorError {
         store: StoreId,
     },
     /// Another live store has this address.
-    #[error("address {address} belongs to store {holder}: remove that store first, or use another address")]
+    #[error(
+        "address {address} belongs to store {holder}: if the disk of that store is lost, free the address with `raftyard ctl \
+         store remove {holder} --lost`; otherwise start with its data directory, or use another address"
+    )]
     DuplicateAddress {
         /// The address.
         address: String,
@@ -115,7 +120,8 @@ pub enum CoordinatorError {
     },
     /// Too few stores would be left for the replicas.
     #[error(
-        "store {store} cannot leave: {up} stores are up, and each region has {replicas} replicas; add a store first"
+        "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; add a store first, \
+         or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
     )]
     TooFewStores {
         /// The store.
@@ -124,6 +130,38 @@ pub enum CoordinatorError {
         up: usize,
         /// On how many stores each region lies.
         replicas: usize,
+    },
+    /// A store that was said to be lost has reported lately.
+    #[error(
+        "store {store} is not lost: it has been silent for less than {} seconds; stop it and wait, or drain it with `raftyard \
+         ctl store remove {store}`",
+        DISCONNECTED_AFTER.as_secs()
+    )]
+    StoreNotSilent {
+        /// The store.
+        store: StoreId,
+    },
+    /// Regions have no quorum without a store that was said to be lost.
+    #[error(
+        "store {store} cannot be given up: {regions} regions, such as region {first}, have no quorum without it and might \
+         never serve again; start their other stores first, and keep all data directories"
+    )]
+    StoreNeeded {
+        /// The store.
+        store: StoreId,
+        /// How many regions need it.
+        regions: usize,
+        /// The first of them by key.
+        first: RegionId,
+    },
+    /// Regions that may need a store which was said to be lost have not reported.
+    #[error(
+        "store {store} cannot be given up yet: some regions have not reported, and may need it; try again when `raftyard ctl \
+         region` shows a leader for all keys"
+    )]
+    RegionsUnheard {
+        /// The store.
+        store: StoreId,
     },
     /// The cluster has a layout already.
     #[error("the cluster is bootstrapped already")]
@@ -234,6 +272,9 @@ impl CoordinatorError {
             Self::TooFewStores { .. } => "RY-COORDINATOR-026",
             Self::Setting(_) => "RY-COORDINATOR-027",
             Self::SplitHalted => "RY-COORDINATOR-028",
+            Self::StoreNotSilent { .. } => "RY-COORDINATOR-029",
+            Self::StoreNeeded { .. } => "RY-COORDINATOR-030",
+            Self::RegionsUnheard { .. } => "RY-COORDINATOR-031",
             Self::Placement(error) => return error.code(),
         })
     }

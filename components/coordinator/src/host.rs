@@ -265,6 +265,10 @@ impl Shared {
                     "regions" => drain.regions, "waiting" => drain.waiting.values().sum::<u64>(),
                     "because" => drain.main_obstacle().map_or("", Obstacle::why));
             }
+            Effect::Unplaced { regions, obstacle } => {
+                warn!(self.around.logger, "regions need a new replica, and no store can take it";
+                    "regions" => regions, "because" => obstacle.why());
+            }
             Effect::Serving { term } => {
                 self.around.metrics.is_leader.set(1);
                 info!(self.around.logger, "coordinator serves"; "term" => term.0);

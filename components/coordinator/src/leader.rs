@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Drain, OperatorId, Placement, RegionOrder, StoreLoad, StoreMerges};
+use placement::{Command, Drain, Obstacle, OperatorId, Placement, RegionOrder, StoreLoad, StoreMerges};
 use types::{Bounds, Instant, PeerId, PlantedBug, RegionId, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
@@ -29,7 +29,7 @@ const MAX_WAITING_CHANGES: usize = 4096;
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
 
-/// How often it is said that a store cannot be emptied.
+/// How often it is said that a store cannot be emptied, or that repairs find no store.
 const STALL_TOLD_EVERY: Duration = Duration::from_secs(60);
 
 /// What a store's heartbeats said.
@@ -70,6 +70,10 @@ pub(crate) struct Leader {
     pub(crate) orders: Vec<RegionOrder>,
     /// Stores that leave and cannot be emptied just now, to be told of.
     pub(crate) stalled: Vec<(StoreId, Drain)>,
+    /// How many regions find no store for a new peer, by the reason, to be told of.
+    pub(crate) unplaced: BTreeMap<Obstacle, u64>,
+    /// When that was told last.
+    unplaced_told: Option<Instant>,
     /// Why it must not go on: a store knows of more than was ever given away here.
     pub(crate) outdated: Option<CoordinatorError>,
     /// What the stores say of merges.
@@ -111,6 +115,8 @@ impl Leader {
             placement: Placement::new(meta.placement(config)?, at.now),
             orders: Vec::new(),
             stalled: Vec::new(),
+            unplaced: BTreeMap::new(),
+            unplaced_told: None,
             outdated: None,
             merges: StoreMerges::default(),
             stall_told: BTreeMap::new(),
@@ -217,6 +223,7 @@ impl Leader {
         self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.orders);
         self.bury(at);
         self.look_for_stalls(at.now);
+        self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
         Ok(StoreOrders { state, cluster_version, bounds })
     }
@@ -312,6 +319,14 @@ impl Leader {
                 self.stall_told.insert(store, now);
                 self.stalled.push((store, drain));
             }
+        }
+    }
+
+    /// Notes the repairs that find no store, unless that was said lately.
+    fn look_for_unplaced(&mut self, now: Instant) {
+        if self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
+            self.unplaced = self.placement.unplaced();
+            self.unplaced_told = (!self.unplaced.is_empty()).then_some(now);
         }
     }
 

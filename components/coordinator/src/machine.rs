@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use placement::{Drain, RegionOrder};
+use placement::{Drain, Obstacle, RegionOrder};
 use types::{Instant, PlantedBug, RequestError, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
@@ -118,6 +118,13 @@ pub enum Effect {
         store: StoreId,
         /// How far it is, and what for its regions wait.
         drain: Drain,
+    },
+    /// Say that regions need a new peer, and that no store can take it; comes at most once a minute for each reason.
+    Unplaced {
+        /// How many regions.
+        regions: u64,
+        /// Why no store can take their peers.
+        obstacle: Obstacle,
     },
     /// The machine serves, as of now.
     Serving {
@@ -331,6 +338,8 @@ impl Machine {
                 }
                 effects.extend(leader.orders.drain(..).map(Effect::Order));
                 effects.extend(leader.stalled.drain(..).map(|(store, drain)| Effect::Stalled { store, drain }));
+                let unplaced = std::mem::take(&mut leader.unplaced).into_iter();
+                effects.extend(unplaced.map(|(obstacle, regions)| Effect::Unplaced { regions, obstacle }));
                 self.write_next(effects);
             }
             Phase::Failed(error) => effects.push(Effect::Answer(request.refuse(error.clone()))),

@@ -116,6 +116,14 @@ pub enum Change {
         /// Told where it is in its life now.
         reply: Reply<StoreState>,
     },
+    /// A store's disk is lost for good. The store is gone at once, so its address is free, and its peers are replaced as
+    /// soon as other stores can take them. Refused for a store that reports, and while a region needs the store's vote.
+    LoseStore {
+        /// The store.
+        store: StoreId,
+        /// Told when it is gone.
+        reply: Reply<()>,
+    },
     /// A store that leaves looks empty: it is gone, if it still leaves and is empty when this is carried out.
     BuryStore {
         /// The store.
@@ -242,6 +250,7 @@ impl Change {
         match self {
             Self::AllocateIds { reply, .. } => reply.answer(Err(error)),
             Self::PutStore { reply, .. }
+            | Self::LoseStore { reply, .. }
             | Self::RestoreStore { reply, .. }
             | Self::Configure { reply, .. }
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use placement::config::SETTINGS;
-use placement::{Placement, PlacementError};
-use types::{InstanceId, NewRegionIds, PeerId, RegionDescriptor, RegionId, StoreId};
+use placement::{Members, Placement, PlacementError};
+use types::{InstanceId, Instant, NewRegionIds, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -53,6 +53,7 @@ impl Transaction<'_> {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
             Change::PutStore { store, reply } => reply.hold(self.put_store(*store)),
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(store)),
+            Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
             Change::BuryStore { store, reply } => reply.hold(self.bury_store(store)),
             Change::RestoreStore { store, reply } => reply.hold(self.restore_store(store)),
             Change::Configure { settings, reply } => reply.hold(self.configure(settings)),
@@ -191,6 +192,28 @@ impl Transaction<'_> {
         let state = if is_gone { StoreState::Tombstone } else { StoreState::Offline };
         self.set_store(StoreRecord { state, ..record });
         Ok(state)
+    }
+
+    /// The store becomes a tombstone while regions still name it. It can never register again, so the other stores must
+    /// be enough for every region.
+    fn lose_store(&mut self, now: Instant, store: StoreId) -> Result<(), CoordinatorError> {
+        let record = (**self.meta.live_store(store)?).clone();
+        let reports = |id: StoreId| self.placement.cluster().store(id).is_some_and(|known| known.is_connected(now));
+        if reports(store) {
+            return Err(CoordinatorError::StoreNotSilent { store });
+        }
+        let counts = |peer: &Peer| reports(peer.store_id) && self.meta.live_store(peer.store_id).is_ok();
+        let held = self.regions.regions().map(|info| &info.descriptor).filter(|region| region.peer_on(store).is_some());
+        let mut needy = held.filter(|region| !Members::of(region).has_quorum(counts));
+        if let Some(first) = needy.next() {
+            return Err(CoordinatorError::StoreNeeded { store, regions: 1 + needy.count(), first: first.id });
+        }
+        // A region that has not reported to this coordinator may have any members.
+        if self.meta.layout.is_some() && !self.regions.is_complete() {
+            return Err(CoordinatorError::RegionsUnheard { store });
+        }
+        self.set_store(StoreRecord { state: StoreState::Tombstone, ..record });
+        Ok(())
     }
 
     /// People may have told it to stay since it was seen to be empty.

@@ -310,6 +310,80 @@ fn an_empty_store_leaves_at_once_and_too_few_are_never_left() {
     assert_eq!(state(&bench, 3), StoreState::Up);
 }
 
+fn lose(bench: &mut Bench, store: u64) -> Result<(), CoordinatorError> {
+    bench.ask(|reply| Change::LoseStore { store: StoreId(store), reply })
+}
+
+/// A cluster of three stores, of which only these have reported in the last 21 seconds.
+fn three_stores(reporting: &[(u64, u32)]) -> Bench {
+    let mut bench = bench();
+    remove(&mut bench, 16).unwrap();
+    for region in regions(&bench) {
+        let leader = region.peers.iter().position(|peer| peer.store_id == StoreId(1)).unwrap();
+        region_heartbeat(&mut bench, &region, leader, 7).unwrap();
+    }
+    bench.pass(Duration::from_secs(21));
+    hear_stores(&mut bench, reporting);
+    bench
+}
+
+#[test]
+fn a_lost_disk_is_replaced_at_its_own_address() {
+    let mut bench = three_stores(&[(1, 3), (2, 3)]);
+    let id = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap().last;
+    let successor = coordinator::StoreDescription { id: StoreId(id), ..description(3) };
+    for refusal in [bench.put_store(successor.clone()).unwrap_err(), remove(&mut bench, 3).unwrap_err()] {
+        assert!(refusal.to_string().contains("`raftyard ctl store remove 3 --lost`"), "{refusal}");
+    }
+    assert_eq!(lose(&mut bench, 3), Ok(()));
+    hear_stores(&mut bench, &[(1, 3), (2, 3)]);
+    assert_eq!(bench.put_store(description(3)), Err(CoordinatorError::StoreTombstone { store: StoreId(3) }));
+    bench.put_store(successor).unwrap();
+    hear_stores(&mut bench, &[(id, 0)]);
+    assert_eq!(bench.orders.len(), 3, "the repairs wait for no report of their regions");
+    for mut region in regions(&bench) {
+        let leader = region.peers.iter().position(|peer| peer.store_id == StoreId(1)).unwrap();
+        obey_all(&mut bench, &mut region, leader, 7);
+        let mut stores: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
+        stores.sort_unstable();
+        assert_eq!(stores, [1, 2, id]);
+    }
+}
+
+#[test]
+fn no_store_is_given_up_that_reports_or_that_a_quorum_needs() {
+    let (store, mut bench) = (StoreId(3), three_stores(&[(1, 3)]));
+    let first = regions(&bench)[0].id;
+    assert_eq!(lose(&mut bench, 1), Err(CoordinatorError::StoreNotSilent { store: StoreId(1) }));
+    assert_eq!(lose(&mut bench, 3), Err(CoordinatorError::StoreNeeded { store, regions: 3, first }));
+
+    bench.crash(true);
+    bench.elect();
+    bench.settle();
+    assert_eq!(
+        lose(&mut bench, 3),
+        Err(CoordinatorError::StoreNotSilent { store }),
+        "a new leader has not listened yet"
+    );
+    bench.pass(Duration::from_secs(21));
+    hear_stores(&mut bench, &[(1, 3), (2, 3)]);
+    assert_eq!(lose(&mut bench, 3), Err(CoordinatorError::RegionsUnheard { store }));
+    assert_eq!(state(&bench, 3), StoreState::Up);
+}
+
+#[test]
+fn repairs_that_find_no_store_are_told_of_once_a_minute() {
+    let alive = [(1, 3), (2, 3)];
+    let mut bench = three_stores(&alive);
+    assert_eq!(bench.unplaced, []);
+    lose(&mut bench, 3).unwrap();
+    for _ in 0..7 {
+        hear_stores(&mut bench, &alive);
+        bench.pass(Duration::from_secs(10));
+    }
+    assert_eq!(bench.unplaced, [(3, Obstacle::NoStore(Unfit::Absent)); 2]);
+}
+
 /// A peer is on its way there: it is not empty.
 #[test]
 fn a_store_that_gets_a_peer_is_not_gone_at_once() {

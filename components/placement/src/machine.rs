@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use types::{Instant, PeerId, RegionId, StoreId};
 
-use crate::candidates::Scene;
+use crate::candidates::{Scene, Unfit};
 use crate::checker::{self, PeerIds, Verdict};
 use crate::cluster::Cluster;
 use crate::command::{self, Command};
@@ -14,6 +14,7 @@ use crate::config::PlacementConfig;
 use crate::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
 use crate::error::PlacementError;
 use crate::merges::StoreMerges;
+use crate::obstacle::Obstacle;
 use crate::operator::{Ending, Operator, OperatorId, Priority};
 use crate::order::RegionOrder;
 use crate::region::RegionState;
@@ -43,6 +44,8 @@ pub struct Placement {
     is_prepared: bool,
     /// Regions for which something is to be done that was not possible when they were looked at.
     waiting: BTreeSet<RegionId>,
+    /// Regions that need a new peer and found no store for it when they were looked at last, with the reason.
+    unplaced: BTreeMap<RegionId, Unfit>,
     /// The region that the next patrol begins behind.
     patrolled: RegionId,
 }
@@ -62,6 +65,7 @@ impl Placement {
             since: now,
             is_prepared: false,
             waiting: BTreeSet::new(),
+            unplaced: BTreeMap::new(),
             patrolled: RegionId(0),
         }
     }
@@ -104,6 +108,13 @@ impl Placement {
     /// How many regions wait for a limit or a store.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
+    }
+
+    /// How many regions need a new peer and find no store for it, by the reason. Waits for limits do not count.
+    pub fn unplaced(&self) -> BTreeMap<Obstacle, u64> {
+        let mut regions = BTreeMap::new();
+        self.unplaced.values().for_each(|unfit| *regions.entry(Obstacle::NoStore(*unfit)).or_default() += 1);
+        regions
     }
 
     /// Whether no region has a peer on a store, and no operator adds one.
@@ -158,6 +169,7 @@ impl Placement {
     pub fn forget_region(&mut self, region: RegionId) {
         self.cluster.remove_region(region);
         self.waiting.remove(&region);
+        self.unplaced.remove(&region);
     }
 
     /// A store's report. It also moves the time forward for all operators.
@@ -170,6 +182,10 @@ impl Placement {
         orders: &mut Vec<RegionOrder>,
     ) {
         if let Some(known) = self.cluster.store_mut(store) {
+            if known.load.is_none() {
+                // Without this, repairs would find the new store only with their regions' next reports.
+                self.waiting.extend(self.unplaced.keys());
+            }
             known.heard = now;
             known.load = Some(load);
         }
@@ -273,11 +289,19 @@ impl Placement {
 
     /// Lets checkers look at a region without an operator. Gives the first order of what they make of it.
     fn consider(&mut self, now: Instant, region: &RegionState, ids: PeerIds<'_>) -> Option<RegionOrder> {
+        self.unplaced.remove(&region.id());
         if self.config.halt_scheduling || !self.is_prepared {
             return None;
         }
         let scene = self.scene(now);
         let verdict = checker::check(scene, region, ids);
+        if let Verdict::Waits(Obstacle::NoStore(unfit)) = verdict
+            && unfit <= Unfit::Disconnected
+            // A merge that finds no store is no repair.
+            && !matches!(checker::mend(scene, region, &mut || None), Verdict::Fine)
+        {
+            self.unplaced.insert(region.id(), unfit);
+        }
         match verdict {
             Verdict::Waits(obstacle) if obstacle.passes_soon() => {
                 self.controller.totals.limited += 1;

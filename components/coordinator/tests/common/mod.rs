@@ -48,6 +48,8 @@ pub struct Bench {
     pub orders: Vec<placement::RegionOrder>,
     /// Stores that were said to leave and not to get empty.
     pub stalled: Vec<(StoreId, placement::Drain)>,
+    /// Numbers of regions that were said to find no store, with the reasons.
+    pub unplaced: Vec<(u64, placement::Obstacle)>,
 }
 
 pub fn config() -> CoordinatorConfig {
@@ -79,6 +81,7 @@ impl Bench {
             failed: None,
             orders: Vec::new(),
             stalled: Vec::new(),
+            unplaced: Vec::new(),
         }
     }
 
@@ -103,6 +106,7 @@ impl Bench {
                 Effect::Answer(answer) => answer.deliver(),
                 Effect::Order(order) => self.orders.push(order),
                 Effect::Stalled { store, drain } => self.stalled.push((store, drain)),
+                Effect::Unplaced { regions, obstacle } => self.unplaced.push((regions, obstacle)),
                 Effect::Write { task, term, writes } => self.tasks.push_back(Task::Write(task, term, writes)),
                 Effect::Load { task } => self.tasks.push_back(Task::Load(task)),
                 Effect::Serving { .. } | Effect::StoodDown | Effect::NotLoaded(_) => {}

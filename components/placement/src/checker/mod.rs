@@ -49,7 +49,7 @@ pub(crate) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) ->
 }
 
 /// Looks at a region's members.
-fn mend(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn mend(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
         return joint::check(scene, region);
     }

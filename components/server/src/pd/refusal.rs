@@ -69,6 +69,9 @@ fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         | E::InstanceMismatch { .. }
         | E::StoreBootstrapped { .. }
         | E::TooFewStores { .. }
+        | E::StoreNotSilent { .. }
+        | E::StoreNeeded { .. }
+        | E::RegionsUnheard { .. }
         | E::SplitHalted
         | E::StaleRegion { .. }
         | E::TwoLeaders { .. } => Some(ErrorType::Unknown),
@@ -122,6 +125,9 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::InstanceMismatch { .. }
         | E::StoreBootstrapped { .. }
         | E::TooFewStores { .. }
+        | E::StoreNotSilent { .. }
+        | E::StoreNeeded { .. }
+        | E::RegionsUnheard { .. }
         | E::SplitHalted
         | E::Placement(_)
         | E::AlreadyBootstrapped

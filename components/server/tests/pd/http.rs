@@ -70,6 +70,9 @@ async fn stores_are_listed_leave_and_stay() {
     let (status, why) = call(&port, "DELETE", "/store/2", "").await;
     assert_eq!(status, 409, "three replicas need three stores");
     assert!(why.as_str().unwrap().contains("add a store first"), "{why}");
+    let (status, why) = call(&port, "DELETE", "/store/2?force=true", "").await;
+    assert!(status == 409 && why.as_str().unwrap().contains("is not lost"), "{status} {why}");
+    assert_eq!(call(&port, "DELETE", "/store/2?force=perhaps", "").await.0, 400);
     assert_eq!(call(&port, "POST", "/store/3/state?state=Up", "").await.0, 200);
     assert_eq!(get(&port, "/store/3").await["store"]["state_name"], "Up");
     assert_eq!(call(&port, "POST", "/store/3/state?state=Offline", "").await.0, 200);

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use coordinator::{Change, CoordinatorError, StoreHealth, StoreState, StoreView, View};
 use placement::{Drain, Obstacle};
 use serde_json::{Value, json};
-use slog::info;
+use slog::{info, warn};
 use types::StoreId;
 
 use super::{Answer, Refused, bad};
@@ -49,8 +49,24 @@ pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, Path
     Ok(Json(bridge.look(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
 }
 
-pub(super) async fn leave(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
-    remove(&bridge, StoreId(id?.0)).await
+/// With `force` the store's disk is lost: "physically destroyed" in the words of TiKV's placement driver.
+pub(super) async fn leave(
+    State(bridge): State<Bridge>,
+    id: Result<Path<u64>, PathRejection>,
+    wanted: Wanted,
+) -> Answer {
+    let store = StoreId(id?.0);
+    let is_lost = match wanted?.0.iter().find(|(word, _)| word == "force").map(|(_, value)| value.as_str()) {
+        None | Some("false") => false,
+        Some("" | "true") => true,
+        Some(other) => return Err(bad(format!("force is {other:?}: give true or false"))),
+    };
+    if !is_lost {
+        return remove(&bridge, store).await;
+    }
+    bridge.ask(|reply| Change::LoseStore { store, reply }).await?;
+    warn!(bridge.logger(), "store is given up as lost: its peers are replaced"; "store_id" => store.0);
+    Ok(Json(json!("The store is set as Tombstone.")))
 }
 
 async fn remove(bridge: &Bridge, store: StoreId) -> Answer {
