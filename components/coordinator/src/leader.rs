@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Drain, Obstacle, OperatorId, Placement, RegionOrder, StoreLoad, StoreMerges};
+use placement::{Command, Drain, Obstacle, OperatorId, Placement, RegionLoad, RegionOrder, StoreLoad, StoreMerges};
 use types::{Bounds, Instant, PeerId, PlantedBug, RegionId, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
@@ -240,6 +240,10 @@ impl Leader {
             are_understood: said.is_some(),
             max_region_bytes: smallest(|size| size.bytes),
             max_region_keys: smallest(|size| size.keys),
+            busy: RegionLoad {
+                requests_per_second: smallest(|size| size.load.requests_per_second),
+                bytes_per_second: smallest(|size| size.load.bytes_per_second),
+            },
         };
         if self.merges != merges {
             self.merges = merges;

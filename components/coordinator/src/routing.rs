@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use placement::DownPeer;
-use placement::RegionState;
+use placement::{RegionLoad, RegionState};
 use types::{Instant, KeyRange, Peer, RegionDescriptor, RegionId, StoreId, Term};
 
 use crate::error::CoordinatorError;
@@ -50,6 +50,8 @@ pub struct RegionReport {
     pub approximate_keys: u64,
     /// What it took and gave.
     pub flow: Flow,
+    /// Its load; `None` when the report is about too short a time.
+    pub load: Option<RegionLoad>,
 }
 
 impl RegionReport {
@@ -97,6 +99,8 @@ pub struct RegionInfo {
     pub approximate_keys: u64,
     /// What it took and gave between its last two reports.
     pub flow: Flow,
+    /// Its load as measured last, with that of the regions that have merged into it since; `None` while it is unknown.
+    pub load: Option<RegionLoad>,
 }
 
 impl RegionInfo {
@@ -111,6 +115,7 @@ impl RegionInfo {
             approximate_bytes: 0,
             approximate_keys: 0,
             flow: Flow::default(),
+            load: None,
         }
     }
 
@@ -131,6 +136,7 @@ impl RegionInfo {
             approximate_bytes: report.approximate_bytes,
             approximate_keys: report.approximate_keys,
             flow: report.flow,
+            load: report.load,
         }
     }
 
@@ -143,6 +149,7 @@ impl RegionInfo {
             pending_peers: self.pending_peers.clone(),
             approximate_bytes: self.approximate_bytes,
             approximate_keys: self.approximate_keys,
+            load: self.load,
         })
     }
 
@@ -206,7 +213,11 @@ impl RoutingTable {
         let range = report.descriptor.range.clone();
         let overlapping: Vec<RegionId> = self.overlapping(&range).map(|info| info.descriptor.id).collect();
         let others: Vec<RegionInfo> = overlapping.iter().filter_map(|region| self.remove(*region)).collect();
-        self.insert(RegionInfo::reported(report, now));
+        // A region that has just absorbed others has not measured their load yet.
+        let absorbed = others.iter().filter(|other| range.encloses(&other.descriptor.range));
+        let own = report.load.or(before.as_ref().and_then(|before| before.load));
+        let load = absorbed.fold(own, |load, other| RegionLoad::sum(load, other.load));
+        self.insert(RegionInfo { load, ..RegionInfo::reported(report, now) });
         self.remnants.claim(&range);
         before.iter().chain(&others).for_each(|had| self.remnants.keep(had, &had.descriptor.range, &range));
         Ok(overlapping)
@@ -637,5 +648,24 @@ mod tests {
                 assert!(regions.windows(2).all(apart), "seed {seed}: {regions:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_load_lasts_until_the_next_measurement_and_merges_with_its_region() {
+        let mut table = RoutingTable::default();
+        let mut hear = |report: RegionReport, seconds, requests| {
+            let id = report.descriptor.id;
+            table
+                .report(RegionReport { load: RegionLoad::over(seconds, requests, 0), ..report }, Instant::ORIGIN)
+                .unwrap();
+            table.region(id).unwrap().load.map(|load| load.requests_per_second)
+        };
+        assert_eq!(hear(report(1, "", "m", 1), 1, 0), None, "a new leader has measured nothing");
+        assert_eq!(hear(report(1, "", "m", 1), 60, 6_000), Some(100));
+        assert_eq!(hear(report(1, "", "m", 1), 2, 0), Some(100));
+        assert_eq!(hear(report(2, "m", "", 1), 10, 500), Some(50));
+        assert_eq!(hear(report(2, "", "", 2), 1, 0), Some(150));
+        assert_eq!(hear(report(2, "", "", 2), 60, 0), Some(0));
+        assert_eq!(hear(report(3, "", "g", 3), 1, 0), None, "a split's child");
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use placement::RegionLoad;
 pub use types::StoreState;
 use types::{Bounds, InstanceId, StoreId};
 
@@ -142,13 +143,15 @@ pub struct StoreStats {
     pub merges: Option<SplitSize>,
 }
 
-/// The size at which a store splits a region; zeros when it does not.
+/// The size and the load at which a store splits a region; zeros when it does not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SplitSize {
     /// In bytes.
     pub bytes: u64,
     /// In keys.
     pub keys: u64,
+    /// The load.
+    pub load: RegionLoad,
 }
 
 /// How long a store has been silent, in words.

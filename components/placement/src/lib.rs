@@ -61,6 +61,6 @@ pub use merges::StoreMerges;
 pub use obstacle::Obstacle;
 pub use operator::{Ending, Operator, OperatorId, Origin, Priority};
 pub use order::{OrderKind, RegionOrder, SplitPolicy};
-pub use region::{DownPeer, RegionState};
+pub use region::{DownPeer, RegionLoad, RegionState};
 pub use step::Step;
 pub use store::{StoreLoad, StoreState};

@@ -16,6 +16,34 @@ pub struct DownPeer {
     pub down_seconds: u64,
 }
 
+/// What a region serves in a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RegionLoad {
+    /// Reads and writes.
+    pub requests_per_second: u64,
+    /// Bytes read and written.
+    pub bytes_per_second: u64,
+}
+
+impl RegionLoad {
+    /// A report about fewer seconds tells no traffic. The next longer one has it.
+    pub const MIN_SECONDS: u64 = 3;
+
+    /// The load of a region that served so much in so many seconds; `None` if the time is too short.
+    pub fn over(seconds: u64, requests: u64, bytes: u64) -> Option<Self> {
+        (seconds >= Self::MIN_SECONDS)
+            .then(|| Self { requests_per_second: requests / seconds, bytes_per_second: bytes / seconds })
+    }
+
+    /// The load of two regions together; `None` if one of the loads is unknown.
+    pub fn sum(left: Option<Self>, right: Option<Self>) -> Option<Self> {
+        left.zip(right).map(|(left, right)| Self {
+            requests_per_second: left.requests_per_second.saturating_add(right.requests_per_second),
+            bytes_per_second: left.bytes_per_second.saturating_add(right.bytes_per_second),
+        })
+    }
+}
+
 /// The last report of a region's leader. The caller has already refused outdated reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegionState {
@@ -31,6 +59,8 @@ pub struct RegionState {
     pub approximate_bytes: u64,
     /// About how many keys it holds; zero when unknown.
     pub approximate_keys: u64,
+    /// Its load, as measured last; `None` until a leader has measured it.
+    pub load: Option<RegionLoad>,
 }
 
 impl RegionState {

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Ending, PlacementConfig, RegionState, StoreMerges};
+use placement::{Command, Ending, PlacementConfig, RegionLoad, RegionState, StoreMerges};
 use types::{Peer, PeerRole};
 
 use crate::common::{Bench, line, region};
 
 const MIB: u64 = 1 << 20;
-const MERGES: StoreMerges =
-    StoreMerges { are_understood: true, max_region_bytes: 384 * MIB, max_region_keys: 3_840_000 };
+const MERGES: StoreMerges = StoreMerges {
+    are_understood: true,
+    max_region_bytes: 384 * MIB,
+    max_region_keys: 3_840_000,
+    busy: RegionLoad { requests_per_second: 3_000, bytes_per_second: 30 * MIB },
+};
 
 fn sized(id: u64, stores: &[u64], mib: u64) -> RegionState {
     RegionState { approximate_bytes: mib * MIB, ..region(id, stores) }
@@ -131,6 +135,25 @@ fn change(bench: &mut Bench, id: u64, change: fn(&mut Vec<Peer>)) {
     let descriptor = bench.descriptor_mut(id);
     change(&mut descriptor.peers);
     descriptor.epoch.conf_ver += 1;
+}
+
+#[test]
+fn no_merge_makes_a_busy_region() {
+    let load = |requests_per_second, mib| Some(RegionLoad { requests_per_second, bytes_per_second: mib * MIB });
+    let cases = [
+        (load(700, 7), load(799, 7), true),
+        (load(700, 0), load(800, 0), false),
+        (load(0, 8), load(0, 7), false),
+        (load(0, 0), load(u64::MAX, 0), false),
+        (None, load(0, 0), false),
+        (load(0, 0), None, false),
+    ];
+    for (own, neighbours, merges) in cases {
+        let mut bench = bench();
+        (bench.region_mut(1).load, bench.region_mut(2).load) = (own, neighbours);
+        bench.hear(2);
+        assert_eq!(bench.hear(1).is_some(), merges, "{own:?} and {neighbours:?}");
+    }
 }
 
 #[test]

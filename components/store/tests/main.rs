@@ -10,6 +10,7 @@ mod full_disk;
 mod lifecycle;
 mod merge_races;
 mod merges;
+mod quiet;
 mod reads;
 mod rebuild;
 mod roll_call;

@@ -94,7 +94,7 @@ fn reads_count_as_load_of_their_region() {
         taken(&ask(&mut cluster, query, None)).unwrap();
     }
     let flow = cluster.handle(leader).region_flow(region).unwrap().since(before);
-    assert_eq!((flow.requests, flow.read_keys), (3, 151), "whoever reads a snapshot counts by himself");
+    assert_eq!((flow.requests, flow.read_keys), (4, 151), "a snapshot is a request, without keys");
     let passed = cluster.handle(leader).served(region).since(served);
     assert_eq!(passed, Served { gets: 2, scans: 1, ..Served::default() });
 }

@@ -1,4 +1,4 @@
-//! Small regions merge into a neighbour.
+//! Small regions merge into a neighbour, unless the result would be large or busy.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::candidates::Scene;
 use crate::obstacle::Obstacle;
 use crate::operator::Priority;
 use crate::plan::Wish;
-use crate::region::RegionState;
+use crate::region::{RegionLoad, RegionState};
 
 /// Looks at a region that no other checker has anything to do with. The smallest neighbour that can takes its keys; of
 /// equal ones the one to whose stores the fewest peers have to move.
@@ -23,6 +23,7 @@ pub(super) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) ->
     let can_take = |target: &&Arc<RegionState>| {
         let keys = target.approximate_keys.saturating_add(region.approximate_keys);
         !scene.merges.are_split(target.bytes() + region.bytes(), keys)
+            && !scene.merges.may_be_busy(RegionLoad::sum(target.load, region.load))
             && is_ready(scene, target)
             // Else another checker would move its peers, and those that came to be with them.
             && matches!(super::mend(scene, target, &mut || None), Verdict::Fine)

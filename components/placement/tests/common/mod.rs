@@ -39,6 +39,7 @@ pub fn region(id: u64, stores: &[u64]) -> RegionState {
         pending_peers: Vec::new(),
         approximate_bytes: 64 << 20,
         approximate_keys: 1000,
+        load: Some(placement::RegionLoad::default()),
     }
 }
 

@@ -147,7 +147,12 @@ impl Model {
 
     /// Every store understands merges from now on.
     pub fn allow_merges(&mut self) {
-        self.merges = StoreMerges { are_understood: true, max_region_bytes: 384 << 20, max_region_keys: 3_840_000 };
+        self.merges = StoreMerges {
+            are_understood: true,
+            max_region_bytes: 384 << 20,
+            max_region_keys: 3_840_000,
+            ..StoreMerges::default()
+        };
         self.placement.set_merges(self.now(), self.merges);
     }
 
@@ -365,6 +370,7 @@ impl Model {
             pending_peers: region.descriptor.peers.iter().filter(pending).copied().collect(),
             approximate_bytes: region.bytes,
             approximate_keys: region.bytes >> 16,
+            load: None,
         }
     }
 

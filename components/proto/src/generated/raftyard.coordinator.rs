@@ -52,6 +52,11 @@ pub struct Merges {
     pub max_region_bytes: u64,
     #[prost(uint64, tag = "2")]
     pub max_region_keys: u64,
+    /// Requests and bytes per second at which the store splits a region; zero when it does not, or does not say.
+    #[prost(uint64, tag = "3")]
+    pub busy_requests_per_second: u64,
+    #[prost(uint64, tag = "4")]
+    pub busy_bytes_per_second: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TestifyRequest {}

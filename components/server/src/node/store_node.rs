@@ -256,8 +256,12 @@ async fn start(
     runtime.spawn(keep_acquainted(met, pd.clone(), logger.clone()));
     let checks = Duration::from_millis(config.raftstore.consistency_check_interval_ms);
     runtime.spawn(check_consistency(handle.clone(), checks, logger.clone()));
-    let merges =
-        Merges { max_region_bytes: split_sizes.max_region_bytes, max_region_keys: split_sizes.max_region_keys };
+    let merges = Merges {
+        max_region_bytes: split_sizes.max_region_bytes,
+        max_region_keys: split_sizes.max_region_keys,
+        busy_requests_per_second: split_sizes.busy_requests_per_second,
+        busy_bytes_per_second: split_sizes.busy_bytes_per_second,
+    };
     let metrics = store_metrics;
     let reports =
         StoreReports { store: handle, config: report, news, merges, started, metrics, logger: logger.clone() };

@@ -5,7 +5,7 @@ use coordinator::{
     DownPeer, Flow, RegionInfo, RegionReport, ServiceSafePoint, SplitSize, StoreDescription, StoreState, StoreStats,
     StoreView, Timestamp,
 };
-use placement::{OrderKind, RegionOrder, SplitPolicy};
+use placement::{OrderKind, RegionLoad, RegionOrder, SplitPolicy};
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
 use proto::{eraftpb, metapb, pdpb};
@@ -90,7 +90,14 @@ pub(super) fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
         slow_score: stats.slow_score,
         interval_s: (interval.start_timestamp, interval.end_timestamp),
         known: stats.known_bounds.map(Into::into),
-        merges: stats.merges.map(|merges| SplitSize { bytes: merges.max_region_bytes, keys: merges.max_region_keys }),
+        merges: stats.merges.map(|merges| SplitSize {
+            bytes: merges.max_region_bytes,
+            keys: merges.max_region_keys,
+            load: RegionLoad {
+                requests_per_second: merges.busy_requests_per_second,
+                bytes_per_second: merges.busy_bytes_per_second,
+            },
+        }),
     }
 }
 
@@ -115,7 +122,12 @@ pub(super) fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
         slow_score: stats.slow_score,
         interval: Some(pdpb::TimeInterval { start_timestamp, end_timestamp }),
         known_bounds: stats.known.map(Into::into),
-        merges: stats.merges.map(|size| Merges { max_region_bytes: size.bytes, max_region_keys: size.keys }),
+        merges: stats.merges.map(|size| Merges {
+            max_region_bytes: size.bytes,
+            max_region_keys: size.keys,
+            busy_requests_per_second: size.load.requests_per_second,
+            busy_bytes_per_second: size.load.bytes_per_second,
+        }),
         ..Default::default()
     }
 }
@@ -124,6 +136,7 @@ pub(super) fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
 /// keeps the whole message's buffer.
 pub(super) fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionReport, ConvertError> {
     const MESSAGE: &str = "RegionHeartbeatRequest";
+    let load = region_load(&message);
     let region = message.region.ok_or(ConvertError::Missing { message: MESSAGE, field: "region" })?;
     let leader = message.leader.ok_or(ConvertError::Missing { message: MESSAGE, field: "leader" })?;
     let mut descriptor = RegionDescriptor::try_from(region)?;
@@ -142,7 +155,16 @@ pub(super) fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<Reg
             bytes_read: message.bytes_read,
             keys_read: message.keys_read,
         },
+        load,
     })
+}
+
+fn region_load(message: &pdpb::RegionHeartbeatRequest) -> Option<RegionLoad> {
+    let (interval, queries) = (message.interval?, message.query_stats.as_ref()?);
+    let kinds = [queries.get, queries.scan, queries.put, queries.delete, queries.delete_range];
+    let seconds = interval.end_timestamp.saturating_sub(interval.start_timestamp);
+    let bytes = message.bytes_read.saturating_add(message.bytes_written);
+    RegionLoad::over(seconds, kinds.into_iter().fold(0, u64::saturating_add), bytes)
 }
 
 fn down_peer(stats: pdpb::PeerStats) -> Result<DownPeer, ConvertError> {

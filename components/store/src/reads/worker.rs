@@ -172,7 +172,9 @@ impl Granted {
             Query::Get { .. } => unreachable!("it was answered"),
             Query::Snapshot => {
                 let descriptor = Arc::clone(&region.descriptor);
-                return asked.respond(Ok(ReadAnswer { region: descriptor, found: Found::Snapshot(region) }));
+                // What the caller reads is unknown. But the region is in use, and must not count as quiet.
+                let seen = Seen { range: descriptor.range.clone(), keys: 0, bytes: 0 };
+                return asked.answer(shared, descriptor, Found::Snapshot(region), &seen);
             }
             Query::MultiGet { family, keys } => Look::at_keys(family, keys, asked.room.clone()),
             Query::Scan(scan) => Look::at_pairs(scan, asked.room.clone()),

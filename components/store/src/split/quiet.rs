@@ -2,7 +2,8 @@
 //!
 //! A small region without requests for a long time ends in its left neighbour, if the neighbour had no requests either
 //! and both together are far below the size of a split. Merges go only to the left, so two regions never wait for each
-//! other.
+//! other. A store sees all writes, but only the reads that it serves: it does not see the reads of a neighbour that another
+//! store leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ const MAX_LOOKS: usize = 1024;
 /// Since when nothing happened in each of the store's regions.
 #[derive(Default)]
 pub(crate) struct QuietRegions {
-    /// A number that grows with a region's traffic, and since when the number is the same.
+    /// A number that grows with a region's traffic and term, and since when the number is the same.
     seen: BTreeMap<RegionId, (u64, Instant)>,
     /// The region at which the last pass has stopped.
     cursor: RegionId,
@@ -48,7 +49,8 @@ impl QuietRegions {
         }
         let mut is_quiet = |view: &RegionView| {
             let flow = shared.splits.flows.get(view.descriptor.id).map(|counters| counters.flow()).unwrap_or_default();
-            let traffic = flow.requests + flow.written_keys;
+            // A new leader does not know what the old one has served.
+            let traffic = flow.requests + flow.written_keys + view.term.0;
             let known = self.seen.entry(view.descriptor.id).or_insert((traffic, now));
             if known.0 != traffic {
                 *known = (traffic, now);

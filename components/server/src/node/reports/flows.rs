@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use placement::RegionLoad;
 use proto::pdpb::{QueryStats, TimeInterval};
 use store::{RegionFlow, Served, StoreHandle};
 use types::RegionId;
-
-/// Shorter intervals do not count: what passed meanwhile is told with a longer one.
-const MIN_INTERVAL_SECONDS: u64 = 3;
 
 /// The time between two reports. The placement driver divides by its length without looking: it ends behind its start even
 /// where no second has passed, or the clock was put back.
@@ -56,7 +54,7 @@ impl RegionFlows {
     pub(super) fn take(&mut self, region: RegionId, traffic: Traffic, now: u64) -> (Traffic, TimeInterval) {
         let (since, told) = self.0.entry(region).or_insert((now, traffic));
         let interval = interval(*since, now);
-        if now.saturating_sub(*since) < MIN_INTERVAL_SECONDS {
+        if now.saturating_sub(*since) < RegionLoad::MIN_SECONDS {
             return (Traffic::default(), interval);
         }
         let passed = traffic.since(*told);
