@@ -223,7 +223,7 @@ fn a_store_that_cannot_be_emptied_is_told_of() {
         let stats = StoreStats {
             store: StoreId(16),
             capacity_bytes: 1 << 40,
-            available_bytes: 1 << 36,
+            available_bytes: 1 << 32,
             ..StoreStats::default()
         };
         bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap();

@@ -8,6 +8,13 @@ use types::{Instant, StoreId};
 /// A store that was silent for longer gets no new peers and no leaders.
 pub const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
+/// A store with fewer regions is young, and is not low on space while it has [`YOUNG_STORE_FREE_BYTES`] free. Other files fill
+/// its disk, as on a laptop, and a first cluster there must be able to move regions. TiKV's placement driver has such a rule too.
+pub const YOUNG_STORE_REGIONS: u64 = 100;
+
+/// See [`YOUNG_STORE_REGIONS`].
+pub const YOUNG_STORE_FREE_BYTES: u64 = 8 << 30;
+
 /// Labels with which a store excludes ordinary regions.
 const EXCLUSIVE_LABEL: &str = "exclusive";
 const EXCLUSIVE_PREFIX: char = '$';
@@ -68,6 +75,9 @@ impl StoreState {
         // Then its own log takes what is left, if anything is.
         if load.available_bytes == 0 {
             return true;
+        }
+        if load.region_count < YOUNG_STORE_REGIONS && load.available_bytes > YOUNG_STORE_FREE_BYTES {
+            return false;
         }
         let used = load.capacity_bytes.saturating_sub(load.available_bytes);
         u128::from(used) * 100 > u128::from(load.capacity_bytes) * u128::from(low_space_percent)

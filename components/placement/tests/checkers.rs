@@ -125,7 +125,7 @@ fn with_nowhere_to_go_a_peer_stays_and_waits() {
 #[test]
 fn a_drain_says_what_it_waits_for() {
     let fit = StoreLoad { capacity_bytes: 1000 * GIB, available_bytes: 900 * GIB, ..StoreLoad::default() };
-    let full = StoreLoad { available_bytes: 100 * GIB, ..fit };
+    let full = StoreLoad { available_bytes: 8 * GIB, ..fit };
     let waits = |bench: &Bench| bench.placement.drain(bench.now, 3.into());
     let only = |obstacle, regions| Drain { regions, moving: 0, waiting: BTreeMap::from([(obstacle, regions)]) };
 
@@ -260,7 +260,8 @@ fn nothing_is_added_while_the_quorum_hangs_by_a_thread() {
 fn stores_that_are_not_fit_get_nothing() {
     let fit = StoreLoad { capacity_bytes: 1000 * GIB, available_bytes: 900 * GIB, ..StoreLoad::default() };
     for unfit in [
-        StoreLoad { available_bytes: 199 * GIB, ..fit },
+        StoreLoad { available_bytes: 199 * GIB, region_count: 100, ..fit },
+        StoreLoad { available_bytes: 8 * GIB, ..fit },
         StoreLoad { is_busy: true, ..fit },
         StoreLoad { is_stopping: true, ..fit },
         StoreLoad { receiving_snapshots: 64, ..fit },
@@ -446,6 +447,38 @@ fn more_replicas_are_made_and_fewer_are_kept() {
     bench.placement.set_config(config);
     bench.obey_all(1);
     assert_eq!(bench.members(1).len(), 3);
+}
+
+/// The region's leader refuses the demotion each time, because the voters that would stay do not answer.
+#[test]
+fn the_demotion_of_a_living_voter_makes_way_when_other_stores_fall_silent() {
+    let mut bench = Bench::new(PlacementConfig::default(), 5);
+    assert_eq!(line(&bench.set(region(1, &[5, 4, 3, 2, 1])).unwrap()), "learner 1");
+    bench.stores.retain(|store, _| ![2, 3].contains(&store.0));
+    (0..3).for_each(|_| bench.hear_stores());
+    let why = "too many of the voters that would stay are on silent stores".to_owned();
+    assert_eq!(bench.last_ending(), ("remove-extra-replica", Ending::Cancelled(why)));
+    assert_eq!(bench.obey_all(1), ["learner 3", "remove 3", "learner 2", "remove 2"]);
+}
+
+#[test]
+fn a_transfer_to_a_silent_store_is_given_up() {
+    let mut bench = bench(3);
+    bench.command(1, &Command::TransferLeader { to: 2.into() }).unwrap();
+    bench.stores.remove(&2.into());
+    (0..3).for_each(|_| bench.hear_stores());
+    assert!(matches!(bench.last_ending(), ("admin-transfer-leader", Ending::Cancelled(_))));
+}
+
+#[test]
+fn a_young_store_takes_peers_on_a_disk_that_other_files_fill() {
+    let mut bench = bench(4);
+    let laptop =
+        StoreLoad { capacity_bytes: 100 * GIB, available_bytes: 15 * GIB, region_count: 99, ..StoreLoad::default() };
+    bench.stores.insert(4.into(), laptop);
+    bench.hear_stores();
+    bench.leave(3, &[]);
+    assert_eq!(bench.obey_all(1), ["learner 4", "voter 4, learner 3", "leave joint", "remove 3"]);
 }
 
 #[test]
