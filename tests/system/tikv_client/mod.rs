@@ -80,6 +80,8 @@ fn a_transaction_is_refused_in_each_of_the_first_regions() {
         for key in (0..16).map(|region| vec![region * 16 + 1]) {
             until("a raw write", async || raw.put(key.clone(), "raw").await.map_err(|error| error.to_string())).await;
             let options = tikv_client::TransactionOptions::new_optimistic().drop_check(tikv_client::CheckLevel::None);
+            // The client would repeat a refused request for seconds.
+            let options = options.retry_options(tikv_client::RetryOptions::none());
             let mut transaction = transactional.begin_with_options(options).await.unwrap();
             transaction.put(key.clone(), "transactional").await.unwrap();
             let outcome = format!("{:?}", transaction.commit().await);
