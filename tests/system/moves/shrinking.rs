@@ -31,6 +31,11 @@ const QUEUE_LENGTH: u64 = 30 * PAIRS_PER_WRITE;
 
 const NO_ERROR: &str = "a client that repeats its writes sees no error";
 
+/// The clients are as fast as the machine allows, and busy regions do not merge.
+fn never_busy() -> ClusterShape {
+    restless().setting("RAFTSTORE__SPLIT_QPS_THRESHOLD", 0).setting("RAFTSTORE__SPLIT_BYTE_THRESHOLD", 0)
+}
+
 /// Merges as soon as a region is small enough.
 async fn merge_at_once(placement: &Placement, limit: usize) {
     let settings = json!({
@@ -52,7 +57,7 @@ async fn few_regions(placement: &Placement) -> usize {
 /// Deletes the data of a hundred regions.
 pub async fn of_deleted_regions() {
     let split_keys = (1..REGIONS).map(|at| format!("{:04x}", at * 0x10000 / REGIONS)).collect();
-    let cluster = Cluster::start(ClusterShape { split_keys, ..restless() }).await;
+    let cluster = Cluster::start(ClusterShape { split_keys, ..never_busy() }).await;
     let placement = Placement::of(&cluster).await;
     merge_at_once(&placement, 0).await;
     let clients = Clients::start(&cluster).await;
@@ -79,7 +84,7 @@ pub async fn of_deleted_regions() {
 
 /// Appends at one end and deletes at the other, as a queue does: regions come and go.
 pub async fn of_a_queue() {
-    let shape = ClusterShape { split_keys: Vec::new(), ..restless() }
+    let shape = ClusterShape { split_keys: Vec::new(), ..never_busy() }
         .setting("RAFTSTORE__REGION_MAX_SIZE", REGION_BYTES * 3 / 2)
         .setting("RAFTSTORE__REGION_SPLIT_SIZE", REGION_BYTES)
         .setting("RAFTSTORE__REGION_SPLIT_CHECK_DIFF", REGION_BYTES / 8)
