@@ -3,14 +3,17 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod bootstrap;
+mod catch_up;
 mod dozing;
 mod faults;
 mod full_disk;
 mod lifecycle;
 mod merge_races;
 mod merges;
+mod quiet;
 mod reads;
 mod rebuild;
+mod roll_call;
 mod skipped_split;
 mod slow_split;
 mod splits;

@@ -40,7 +40,7 @@ use crate::config::{Config, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
 use crate::moves::{PdSplits, Splits};
-use crate::status::{Starting, StatusPort, StoreOperations, StoreStatus, page, process};
+use crate::status::{Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
 /// The version that the store tells the placement driver: real pd-servers gate features by it.
@@ -219,6 +219,8 @@ async fn start(
     let store = Store::open(store_config, engines.clone(), around)?;
     let handle = store.handle();
     local.set(&handle);
+    // Before the store works: the first snapshot may already take keys away from a region.
+    let readiness = Readiness::new(handle.clone());
     let running = store.start(&ThreadSpawner)?;
 
     let weak = handle.downgrade();
@@ -246,7 +248,8 @@ async fn start(
     let (differing, version) = (news.differing.clone(), env!("CARGO_PKG_VERSION"));
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
     let operations = StoreOperations::new(handle.clone(), splits.clone(), logger.clone()).routes();
-    status.show(Arc::new(source), operations.merge(page));
+    runtime.spawn(readiness.clone().watch());
+    status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
     let report = ReportConfig::from(&config.raftstore);
     let orders = Orders::new(handle.clone(), splits, &report, metrics, logger.clone());
     runtime.spawn(RegionReports::new(handle.clone(), report, Arc::clone(&news), orders).run(pd.clone()));
@@ -254,8 +257,12 @@ async fn start(
     runtime.spawn(keep_acquainted(met, pd.clone(), logger.clone()));
     let checks = Duration::from_millis(config.raftstore.consistency_check_interval_ms);
     runtime.spawn(check_consistency(handle.clone(), checks, logger.clone()));
-    let merges =
-        Merges { max_region_bytes: split_sizes.max_region_bytes, max_region_keys: split_sizes.max_region_keys };
+    let merges = Merges {
+        max_region_bytes: split_sizes.max_region_bytes,
+        max_region_keys: split_sizes.max_region_keys,
+        busy_requests_per_second: split_sizes.busy_requests_per_second,
+        busy_bytes_per_second: split_sizes.busy_bytes_per_second,
+    };
     let metrics = store_metrics;
     let reports =
         StoreReports { store: handle, config: report, news, merges, started, metrics, logger: logger.clone() };
