@@ -13,6 +13,11 @@ pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
     entry.data.len() as u64 + entry.context.len() as u64 + ENTRY_OVERHEAD_BYTES
 }
 
+/// The bytes that entries take in memory, about.
+pub fn entries_bytes(entries: &[Entry]) -> u64 {
+    entries.iter().map(entry_bytes).sum()
+}
+
 /// A gapless run of entries that ends at the log's last one.
 ///
 /// `advance_append_async` clears raft's own unstable entries at once: until they are durable, and

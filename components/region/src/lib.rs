@@ -115,6 +115,7 @@ mod validate;
 mod waiting;
 
 pub use bond::Bond;
+pub use cache::entries_bytes;
 pub use condition::Condition;
 pub use config::RegionConfig;
 pub use effect::{

@@ -1,13 +1,24 @@
 //! Whether a region may serve a request at all.
 
+use prost::Message as _;
 use types::{CommandKind, KeyRange, RegionId, RequestError, RequestHeader, Term};
 
+use crate::cache::entries_bytes;
 use crate::effect::Effect;
 use crate::input::Input;
 use crate::machine::Region;
 use crate::snapshots::is_snapshot;
 
 impl Input {
+    /// The bytes that the input brings for the log; `None` unless it is a write, or a message with entries.
+    pub fn log_bytes(&self) -> Option<u64> {
+        match self {
+            Self::Propose(proposal) => Some(proposal.command.encoded_len() as u64),
+            Self::Message(message) if !message.raft.entries.is_empty() => Some(entries_bytes(&message.raft.entries)),
+            _ => None,
+        }
+    }
+
     /// Answers a request with "not leader", because the store has no running peer for the moment. Returns the input if
     /// it is not a request. The answer is not "busy", because some clients do not repeat the request after that; after
     /// "not leader" they look for the leader.

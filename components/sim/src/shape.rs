@@ -196,6 +196,9 @@ fn draw_config(is_tight: bool, dice: &mut Dice) -> StoreConfig {
     if dice.one_in(2) {
         config.reads.max_inline_keys = 0;
     }
+    if is_tight && dice.one_in(2) {
+        config.max_unwritten_bytes = dice.within(1 << 10, 32 << 10);
+    }
     config
 }
 

@@ -12,6 +12,7 @@ use crate::error::StoreError;
 use crate::panic::catch;
 use crate::raft_poller::RaftMessage;
 use crate::shared::Shared;
+use crate::unwritten::Charge;
 
 /// A region's apply state, in its mailbox.
 pub(crate) struct ApplyActor {
@@ -22,6 +23,7 @@ pub(crate) struct ApplyActor {
 pub(crate) struct ApplyMessage {
     /// When they were handed out.
     pub(crate) since: Instant,
+    pub(crate) charge: Charge,
     pub(crate) task: ApplyTask,
 }
 
@@ -39,6 +41,8 @@ pub(crate) struct ApplyHandler {
     shared: Arc<Shared>,
     writer: WriterId,
     round: ApplyRound,
+    /// For the entries of the round.
+    charge: Charge,
     started: Instant,
     current: RegionId,
     /// Whether a round ends right after its write. For a driver that lets other things happen before the report.
@@ -57,6 +61,7 @@ impl ApplyHandler {
             shared,
             writer,
             round,
+            charge: Charge::default(),
             started: Instant::ORIGIN,
             current: RegionId(0),
             stops_halfway: false,
@@ -65,7 +70,8 @@ impl ApplyHandler {
     }
 
     fn execute(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) -> Result<(), ApplyError> {
-        for ApplyMessage { since, task } in inbox.drain(..) {
+        for ApplyMessage { since, charge, task } in inbox.drain(..) {
+            self.charge.join(charge);
             let wait = self.started.since(since).as_secs_f64();
             self.shared.around.metrics.apply_wait_duration.observe(wait);
             self.round.apply(&mut actor.applier, task)?;
@@ -76,6 +82,7 @@ impl ApplyHandler {
     /// Writes the round, then sends the answers, then tells the regions. So a client with an answer can read its write.
     fn write(&mut self) -> Result<(), ApplyError> {
         let outcome = self.round.finish()?;
+        self.charge.release();
         if self.stops_halfway {
             self.unreported = Some(outcome);
         } else {

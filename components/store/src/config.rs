@@ -27,6 +27,9 @@ pub struct StoreConfig {
     pub messages_per_round: usize,
     /// Most messages that wait for one region; raft messages beyond are dropped, requests refused as busy.
     pub mailbox_capacity: usize,
+    /// Most bytes of appends, writes and committed entries that wait for the engines, in all regions together. At the bound appends
+    /// are dropped, and writes are refused as busy.
+    pub max_unwritten_bytes: u64,
     /// Whether the log is written by a thread of its own rather than by the poller.
     pub log_writer_thread: bool,
     /// The read workers.
@@ -64,6 +67,7 @@ impl Default for StoreConfig {
             regions_per_round: 256,
             messages_per_round: 4096,
             mailbox_capacity: 16 << 10,
+            max_unwritten_bytes: 256 << 20,
             log_writer_thread: false,
             reads: ReadConfig::default(),
             upkeep_interval: Duration::from_secs(1),

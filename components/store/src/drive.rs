@@ -31,6 +31,7 @@ use crate::split::checker::SplitChecker;
 use crate::table::RegionTable;
 use crate::ticks::{Ticks, tick};
 use crate::totals::Totals;
+use crate::unwritten::Unwritten;
 use crate::upkeep::{CleanUpQueue, Upkeep};
 
 /// A store that was opened and does not run yet.
@@ -72,6 +73,7 @@ impl Store {
             lifecycle: Lifecycle::new(Claims::new(recovered.claims)),
             snapshots,
             disk,
+            unwritten: Unwritten::new(config.max_unwritten_bytes, &around.metrics, around.logger.clone()),
             hashes: Hashes::default(),
             totals: Totals::default(),
             reads: Arc::new(Reads::new(&config.reads, &around.metrics)),

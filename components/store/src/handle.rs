@@ -189,7 +189,7 @@ impl StoreHandle {
     ///
     /// The answer is `Invalid` when the command breaks the limits of `types::limits` or names the
     /// [reserved key](types::reserved), which a delete-range leaves out, `RegionNotFound` when the region is not here, `ServerIsBusy` when its
-    /// queue is full or the store stops; otherwise the region's.
+    /// queue is full, too many bytes wait for the disk, or the store stops; otherwise the region's.
     pub fn write(&self, header: RequestHeader, command: Command, responder: WriteResponder) {
         self.write_by(header, command, None, responder);
     }
@@ -314,7 +314,7 @@ impl StoreHandle {
         let _ = self.shared.raft.send(region.0, RaftMessage::Rebuild(done));
     }
 
-    /// Takes a message that came from another store; dropped when its region has no room or is not here.
+    /// Takes a message that came from another store; dropped when its region or the store has no room, or its region is not here.
     pub fn receive(&self, message: RegionMessage) {
         let (metrics, kind) = (&self.shared.around.metrics, metrics::message_type(&message));
         metrics.messages_received[kind].inc();
@@ -333,12 +333,26 @@ impl StoreHandle {
             let asked = Input::IndexAsked { from: message.from, number, at: self.shared.around.clock.uptime() };
             return self.shared.raft.send(region, asked.into()).is_ok();
         }
-        match self.shared.raft.send(region, Input::Message(Box::new(message)).into()) {
+        let Ok(message) = self.admit(Input::Message(Box::new(message))) else { return false };
+        match self.shared.raft.send(region, message) {
             Ok(()) => true,
-            Err(SendError::Unknown(RaftMessage::Input(Input::Message(message)))) => {
-                merges::answer(&self.shared, &message) || self.shared.lifecycle.stranger(message)
-            }
+            Err(SendError::Unknown(message)) => match message.into_input() {
+                Some(Input::Message(message)) => {
+                    merges::answer(&self.shared, &message) || self.shared.lifecycle.stranger(message)
+                }
+                _ => false,
+            },
             Err(_) => false,
+        }
+    }
+
+    /// Counts the bytes that an input brings for the log. Gives the input back when too many bytes wait already.
+    #[expect(clippy::result_large_err, reason = "the message is as large as the input")]
+    fn admit(&self, input: Input) -> Result<RaftMessage, Input> {
+        let Some(bytes) = input.log_bytes() else { return Ok(input.into()) };
+        match self.shared.unwritten.admit(bytes) {
+            Some(charge) => Ok(RaftMessage::Charged(input, charge)),
+            None => Err(input),
         }
     }
 
@@ -502,23 +516,24 @@ impl StoreHandle {
 
     /// Puts a request into a region's mailbox, or answers why not.
     pub(crate) fn ask(&self, region: RegionId, input: Input) {
-        let (message, error) = match self.shared.raft.send(region.0, input.into()) {
-            Ok(()) => return,
-            Err(SendError::Unknown(message) | SendError::Closed(message)) => {
-                (message, RequestError::RegionNotFound { region })
+        let (input, error) = match self.admit(input).map(|message| self.shared.raft.send(region.0, message)) {
+            Ok(Ok(())) => return,
+            Ok(Err(SendError::Unknown(message) | SendError::Closed(message))) => {
+                (message.into_input(), RequestError::RegionNotFound { region })
             }
-            Err(SendError::Full(message)) => {
-                (message, RequestError::ServerIsBusy { reason: "the region's queue is full" })
+            Ok(Err(SendError::Full(message))) => {
+                (message.into_input(), RequestError::ServerIsBusy { reason: "the region's queue is full" })
             }
+            Err(input) => (Some(input), RequestError::ServerIsBusy { reason: "too many bytes wait for the store's disk" }),
         };
         metrics::refused(&self.shared.around.metrics, &error);
-        match message {
-            RaftMessage::Input(Input::Propose(proposal)) => proposal.responder.respond(Err(error)),
-            RaftMessage::Input(Input::Read(read) | Input::ReplicaRead(read)) => read.responder.respond(Err(error)),
-            RaftMessage::Input(Input::TransferLeader { responder, .. }) => responder.respond(Err(error)),
-            RaftMessage::Input(Input::Split(request)) => request.responder.respond(Err(error)),
-            RaftMessage::Input(Input::Merge(request)) => request.responder.respond(Err(error)),
-            RaftMessage::Input(Input::ChangeMembers(request)) => request.responder.respond(Err(error)),
+        match input {
+            Some(Input::Propose(proposal)) => proposal.responder.respond(Err(error)),
+            Some(Input::Read(read) | Input::ReplicaRead(read)) => read.responder.respond(Err(error)),
+            Some(Input::TransferLeader { responder, .. }) => responder.respond(Err(error)),
+            Some(Input::Split(request)) => request.responder.respond(Err(error)),
+            Some(Input::Merge(request)) => request.responder.respond(Err(error)),
+            Some(Input::ChangeMembers(request)) => request.responder.respond(Err(error)),
             // Other inputs have no waiting caller, or tell the caller by being dropped.
             _ => {}
         }

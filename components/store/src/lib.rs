@@ -22,6 +22,7 @@
 //!   lifecycle does.
 //! - Each key is owned or reserved by one claim at a time.
 //! - A peer is in the table of regions only while it is a member that serves.
+//! - One bound holds for the entries and commands that wait for either engine (`unwritten`).
 //!
 //! Reading order: [`handle`], [`mod@bootstrap`], `recovery`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
 //! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
@@ -62,6 +63,7 @@ mod table;
 pub mod threads;
 mod ticks;
 mod totals;
+mod unwritten;
 mod upkeep;
 mod watchdog;
 

@@ -13,6 +13,7 @@ use crate::error::StoreError;
 use crate::lifecycle::births::Births;
 use crate::panic::catch;
 use crate::shared::Shared;
+use crate::unwritten::Charge;
 use crate::watchdog::Watched;
 
 /// Most rounds that wait for the log-writer thread; a poller waits for room behind them.
@@ -26,6 +27,8 @@ const SLOW_WRITE: Duration = Duration::from_millis(200);
 pub(crate) struct RaftRound {
     /// In ready order for each region.
     pub(crate) persists: Vec<Persist>,
+    /// For their entries.
+    pub(crate) charge: Charge,
     /// Splits whose children start after the write.
     pub(crate) births: Vec<Births>,
     /// The clients that wait for these splits.
@@ -40,6 +43,7 @@ impl RaftRound {
     /// Adds a later round's writes after its own.
     fn extend(&mut self, later: Self) {
         self.persists.extend(later.persists);
+        self.charge.join(later.charge);
         self.births.extend(later.births);
         self.split_ended.extend(later.split_ended);
     }
@@ -138,7 +142,7 @@ fn tell(shared: &Shared, written: Vec<Written>) {
 /// Writes one batch with one fsync for all regions of the round, ordered by region as in the log engine's index. Then
 /// the children of the round's splits start.
 fn write_synced(shared: &Arc<Shared>, round: RaftRound) -> Result<Vec<Written>, StoreError> {
-    let RaftRound { mut persists, births, split_ended } = round;
+    let RaftRound { mut persists, charge, births, split_ended } = round;
     persists.sort_by_key(|persist| persist.region);
     let mut batch = LogBatch { ops: Vec::with_capacity(persists.len()) };
     let mut written = Vec::with_capacity(persists.len());
@@ -155,6 +159,7 @@ fn write_synced(shared: &Arc<Shared>, round: RaftRound) -> Result<Vec<Written>, 
     let started = clock.now();
     let unsynced = shared.config.planted.has(PlantedBug::AnswerBeforeFsync);
     shared.engines.log.write(batch, if unsynced { Durability::Buffered } else { Durability::Synced })?;
+    drop(charge);
     let took = clock.now().since(started);
     metrics.log_write_duration.observe(took.as_secs_f64());
     if took > SLOW_WRITE {

@@ -29,6 +29,7 @@ use crate::rebuild::{Machine, Next, RebuildResponder, Rest};
 use crate::recovery::restore_region;
 use crate::shared::{Shared, Surroundings};
 use crate::totals::Share;
+use crate::unwritten::Charge;
 use crate::watchdog::Watched;
 
 /// Why a region's machine has ended.
@@ -43,6 +44,8 @@ enum End {
 pub(crate) enum RaftMessage {
     /// An input for the machine.
     Input(Input),
+    /// An input that brings bytes for the log: an append, or a client's write.
+    Charged(Input, Charge),
     /// Start a new `RawNode` from the contents of both engines.
     Rebuild(RebuildResponder),
     /// The lifecycle has finished the operation for which this `RawNode` ended. Start a new one.
@@ -53,6 +56,16 @@ pub(crate) enum RaftMessage {
     /// The region knows that its log is compacted. The deleted part may leave L when the compaction is durable in S
     /// (D5).
     Compacted(Truncation),
+}
+
+impl RaftMessage {
+    /// The input of a message that was not delivered.
+    pub(crate) fn into_input(self) -> Option<Input> {
+        match self {
+            Self::Input(input) | Self::Charged(input, _) => Some(input),
+            _ => None,
+        }
+    }
 }
 
 impl From<Input> for RaftMessage {
@@ -74,6 +87,8 @@ pub(crate) struct RaftActor {
     /// Whether the region has ordered a slow tick and not got it yet.
     awaits_slow_tick: bool,
     deferred: Deferred,
+    /// For the inputs whose entries are not in a `Persist` yet.
+    charge: Charge,
 }
 
 impl RaftActor {
@@ -86,6 +101,7 @@ impl RaftActor {
             ordered: Pace::Asleep,
             awaits_slow_tick: false,
             deferred: Deferred::default(),
+            charge: Charge::default(),
         }
     }
 
@@ -149,6 +165,8 @@ pub(crate) struct RaftHandler {
     pub(crate) halves_inboxes: bool,
     /// The writes of the round's regions, in ready order for each region.
     persists: Vec<Persist>,
+    /// For the entries of these writes.
+    charge: Charge,
     /// Splits of the round. Their children start after the round is written (D7).
     births: Vec<Births>,
     /// The clients that wait for a split. They get their answer after the children have started.
@@ -169,6 +187,7 @@ impl RaftHandler {
             writer,
             halves_inboxes: false,
             persists: Vec::new(),
+            charge: Charge::default(),
             births: Vec::new(),
             split_ended: Vec::new(),
             ended: None,
@@ -190,8 +209,12 @@ impl RaftHandler {
         let count = if self.halves_inboxes { inbox.len().div_ceil(2) } else { inbox.len() };
         for message in inbox.drain(..count) {
             match message {
-                RaftMessage::Input(Input::Propose(late)) if late.deadline.is_some_and(|end| end <= self.started) => {
+                RaftMessage::Charged(Input::Propose(late), _) if late.deadline.is_some_and(|end| end <= self.started) => {
                     late.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
+                }
+                RaftMessage::Charged(input, charge) => {
+                    actor.charge.join(charge);
+                    self.take(actor, input)?;
                 }
                 RaftMessage::Input(Input::Tick) => {
                     actor.ordered = Pace::Asleep;
@@ -246,6 +269,11 @@ impl RaftHandler {
             region.finish_round(&mut self.effects)?;
         }
         self.carry_out_for(actor);
+        // After the effects: a `Persist` has taken the charge along. Without one, the machine has refused the inputs, or raft keeps
+        // their entries until the log engine has caught up.
+        if !matches!(&actor.machine, Machine::Runs(region) if region.has_unstable_entries()) {
+            actor.charge.release();
+        }
         self.settle(actor)
     }
 
@@ -352,7 +380,10 @@ impl RaftHandler {
                 self.shared.around.metrics.ready[kind].inc();
             }
             match effect {
-                Effect::Persist(persist) => self.persists.push(persist),
+                Effect::Persist(persist) => {
+                    self.persists.push(persist);
+                    self.charge.join(std::mem::take(&mut actor.charge));
+                }
                 Effect::Send(message) => self.send(message),
                 Effect::Apply(apply) => actor.deferred.add(apply),
                 Effect::Refuse(responder, error) => {
@@ -434,6 +465,7 @@ impl RaftHandler {
         let region::Apply { region, generation, entries, waiting } = apply;
         let task = ApplyMessage {
             since: self.shared.around.clock.now(),
+            charge: self.shared.unwritten.force(region::entries_bytes(&entries)),
             task: apply::ApplyTask { region, generation, entries, waiting },
         };
         // The apply queue of a region is bounded by the region itself, which hands out a bounded number of bytes at a
@@ -487,6 +519,7 @@ impl RaftHandler {
         while !self.persists.is_empty() || !self.births.is_empty() {
             let round = RaftRound {
                 persists: std::mem::take(&mut self.persists),
+                charge: std::mem::take(&mut self.charge),
                 births: std::mem::take(&mut self.births),
                 split_ended: std::mem::take(&mut self.split_ended),
             };

@@ -34,6 +34,7 @@ use crate::split::Splits;
 use crate::table::RegionTable;
 use crate::ticks::Ticks;
 use crate::totals::Totals;
+use crate::unwritten::Unwritten;
 use crate::upkeep::CleanUpQueue;
 
 /// The two engines of a store, and what they lie on.
@@ -99,6 +100,7 @@ pub(crate) struct Shared {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) snapshots: Snapshots,
     pub(crate) disk: DiskWatch,
+    pub(crate) unwritten: Arc<Unwritten>,
     pub(crate) hashes: Hashes,
     pub(crate) reads: Arc<Reads>,
     pub(crate) totals: Totals,

@@ -20,3 +20,4 @@ mod support;
 mod survey;
 mod threads;
 mod transcripts;
+mod unwritten;

@@ -181,6 +181,10 @@ pub struct StoreMetrics {
     pub log_write_duration: Histogram,
     /// Bytes of entries written to the log engine.
     pub log_write_bytes: IntCounter,
+    /// Bytes of appends, writes and committed entries that wait for the engines.
+    pub unwritten_bytes: IntGauge,
+    /// Appends and writes that were not taken, because these bytes were at their bound.
+    pub unwritten_refused: IntCounter,
 
     /// From commit to the begin of execution.
     pub apply_wait_duration: Histogram,
@@ -277,6 +281,14 @@ impl StoreMetrics {
             log_write_duration: scope
                 .durations("append_log_duration_seconds", "Writes to the log engine, their fsync included."),
             log_write_bytes: scope.counter("append_log_bytes_total", "Bytes of entries written to the log engine."),
+            unwritten_bytes: scope.gauge(
+                "unwritten_bytes",
+                "Bytes of appends, writes and committed entries that wait for the disk. Rises when the disk is too slow.",
+            ),
+            unwritten_refused: scope.counter(
+                "unwritten_refused_total",
+                "Appends that were dropped and writes that were refused, because too many bytes waited for the disk.",
+            ),
             apply_wait_duration: scope
                 .durations("apply_wait_duration_seconds", "From an entry's commit to the begin of its execution."),
             apply_duration: scope.durations("apply_log_duration_seconds", "An apply poller's round."),

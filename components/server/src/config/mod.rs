@@ -168,6 +168,7 @@ mod tests {
             ("[security]\nca-path = 'ca.pem'\nkey-path = 'key.pem'", "security.cert-path"),
             ("[security]\ncert-allowed-cn = ['a']", "security.cert-allowed-cn"),
             ("[raftstore]\nregion-split-size = 1_000_000\nregion-max-size = 1_000_000", "raftstore.region-max-size"),
+            ("[raftstore]\nmax-unwritten-bytes = 0", "raftstore.max-unwritten-bytes"),
             ("[raftstore]\nregion-max-keys = 100", "raftstore.region-max-keys"),
             ("[raftstore]\nbatch-split-limit = 1000", "raftstore.batch-split-limit"),
         ] {

@@ -33,6 +33,8 @@ pub struct RaftstoreConfig {
     pub regions_per_round: usize,
     /// Most messages that wait for one region.
     pub mailbox_capacity: usize,
+    /// Most bytes that the store has received and not written, in all regions together.
+    pub max_unwritten_bytes: u64,
     /// Largest raft entry, in bytes; a request that needs a larger one is refused.
     pub max_entry_bytes: u64,
     /// Most bytes of entries that each region keeps in memory.
@@ -97,6 +99,7 @@ impl Default for RaftstoreConfig {
             sleep: store.region.sleep,
             regions_per_round: store.regions_per_round,
             mailbox_capacity: store.mailbox_capacity,
+            max_unwritten_bytes: store.max_unwritten_bytes,
             max_entry_bytes: store.region.max_entry_bytes,
             entry_cache_bytes: store.region.entry_cache_bytes,
             max_log_bytes: store.region.max_log_bytes,
@@ -138,6 +141,7 @@ impl RaftstoreConfig {
             log_writer_thread: self.log_writer_thread,
             regions_per_round: self.regions_per_round,
             mailbox_capacity: self.mailbox_capacity,
+            max_unwritten_bytes: self.max_unwritten_bytes,
             max_unflushed_log_bytes: self.max_unflushed_log_bytes,
             max_unflushed_age: Duration::from_millis(self.max_unflushed_age_ms),
             stop_timeout: Duration::from_millis(self.stop_timeout_ms),
@@ -191,6 +195,7 @@ impl RaftstoreConfig {
         least("apply-pollers", self.apply_pollers as u64, 1)?;
         least("regions-per-round", self.regions_per_round as u64, 1)?;
         least("mailbox-capacity", self.mailbox_capacity as u64, 16)?;
+        least("max-unwritten-bytes", self.max_unwritten_bytes, 1 << 20)?;
         least("max-entry-bytes", self.max_entry_bytes, 1 << 10)?;
         least("max-log-bytes", self.max_log_bytes, self.max_entry_bytes)?;
         least("compact-entries", self.compact_entries, 1)?;
