@@ -81,6 +81,21 @@ impl RegionMessage {
         self.note.is_none() && (self.asks_for_vote() || greets)
     }
 
+    /// Whether the message decides who leads: a heartbeat, a request for a vote, or an answer to these. Such a message is small, and
+    /// needs no earlier message: a heartbeat tells no commit beyond what its receiver has acknowledged. So it may overtake appends.
+    pub fn is_urgent(&self) -> bool {
+        self.note.is_none()
+            && matches!(
+                self.raft.get_msg_type(),
+                MessageType::MsgHeartbeat
+                    | MessageType::MsgHeartbeatResponse
+                    | MessageType::MsgRequestVote
+                    | MessageType::MsgRequestVoteResponse
+                    | MessageType::MsgRequestPreVote
+                    | MessageType::MsgRequestPreVoteResponse
+            )
+    }
+
     /// Whether the message is a request for a vote or a pre-vote.
     pub(crate) fn asks_for_vote(&self) -> bool {
         matches!(self.raft.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)

@@ -1,8 +1,13 @@
 //! What a leader knows about each member's log.
 
+use raft::eraftpb::{Message, MessageType};
+use raft::{ProgressState, StateRole};
 use types::{LogIndex, PeerId};
 
 use crate::machine::Region;
+
+/// A probe carries at most this part of the bytes of an append: 4 KiB by default.
+const PROBE_PARTS: u64 = 256;
 
 impl Region {
     /// The newest index of this peer's log.
@@ -36,6 +41,38 @@ impl Region {
     pub(crate) fn go_on_behind_matched(&mut self, member: PeerId) {
         if let Some(progress) = self.node.raft.mut_prs().get_mut(member.0) {
             progress.next_idx = progress.next_idx.max(progress.matched + 1);
+        }
+    }
+
+    /// Takes the entries out of a large probe: an append to a member of which raft does not know where its log ends.
+    ///
+    /// Raft repeats a probe at each answer to a heartbeat, and heartbeats overtake appends. On a slow network the copies of a large
+    /// probe would fill the queue before the first one has arrived.
+    pub(crate) fn lighten_probe(&self, message: &mut Message) {
+        let is_probe = |progress: &raft::Progress| {
+            progress.state == ProgressState::Probe && progress.next_idx == message.index + 1
+        };
+        if message.get_msg_type() == MessageType::MsgAppend && self.node.raft.prs().get(message.to).is_some_and(is_probe) {
+            let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
+            if bytes as u64 > self.config.max_message_bytes / PROBE_PARTS {
+                message.clear_entries();
+            }
+        }
+    }
+
+    /// A member has acknowledged the leader's log up to an index in this term. If that answers a probe without entries, sends the
+    /// entries: raft ends its probing only for an index that is news.
+    pub(crate) fn end_probe(&mut self, member: PeerId, index: LogIndex) {
+        let raft = &mut self.node.raft;
+        if raft.state != StateRole::Leader || index.0 >= raft.raft_log.last_index() {
+            return;
+        }
+        if let Some(progress) = raft.mut_prs().get_mut(member.0)
+            && progress.state == ProgressState::Probe
+            && (progress.matched, progress.next_idx) == (index.0, index.0 + 1)
+        {
+            progress.become_replicate();
+            raft.send_append(member.0);
         }
     }
 }

@@ -188,6 +188,7 @@ impl Region {
             // Before the message leaves (P7).
             self.forfeit_lease();
         }
+        self.lighten_probe(&mut message);
         while let Some(rest) = split_append(&mut message, self.config.max_message_bytes) {
             self.send_part(std::mem::replace(&mut message, rest), effects);
         }

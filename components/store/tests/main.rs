@@ -9,6 +9,7 @@ mod full_disk;
 mod lifecycle;
 mod merge_races;
 mod merges;
+mod narrow_links;
 mod reads;
 mod rebuild;
 mod skipped_split;

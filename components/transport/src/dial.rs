@@ -60,7 +60,8 @@ impl Dial<'_> {
         begun
     }
 
-    async fn begin_frames(&self, purpose: Purpose) -> Result<Frames, DialError> {
+    /// The same, for a purpose whose failure says nothing about the store's release.
+    pub(crate) async fn begin_frames(&self, purpose: Purpose) -> Result<Frames, DialError> {
         let config = &self.shared.config;
         let limit = config.connect_timeout;
         let connection = net::connect(&self.address().await?, Protocol::Frames, limit, &config.security).await?;

@@ -27,6 +27,8 @@ use tokio::io::{AsyncReadExt, AsyncWrite, ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::{Code, Status};
 
+use crate::progress::Progress;
+
 /// How a connection of ours begins.
 pub(crate) const PREFACE: [u8; 8] = *b"RAFTYARD";
 
@@ -68,11 +70,13 @@ pub(crate) enum Purpose {
     Snapshot = 2,
     /// Questions and answers: [`Call`](proto::transport::Call)s in both directions.
     Calls = 3,
+    /// Beats, echoes and urgent messages, in the same form as [`Messages`](Self::Messages).
+    Urgent = 4,
 }
 
 impl Purpose {
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::Messages, Self::Snapshot, Self::Calls].into_iter().find(|purpose| *purpose as u8 == byte)
+        [Self::Messages, Self::Snapshot, Self::Calls, Self::Urgent].into_iter().find(|purpose| *purpose as u8 == byte)
     }
 }
 
@@ -102,6 +106,8 @@ pub(crate) struct Frames {
     over: Option<Status>,
     /// `None` where the other side probes.
     probes: Option<Probes>,
+    /// Told of every read, also in the middle of a large frame.
+    progress: Option<Arc<Progress>>,
 }
 
 /// When the other side was heard last, and when it is to be probed.
@@ -144,12 +150,17 @@ impl Frames {
     fn new(connection: Connection, probes: Option<Probes>) -> Self {
         let (reader, writer) = split(connection);
         let outlet = Arc::new(Outlet(Mutex::new(Outgoing { writer, bytes: BytesMut::new(), is_sending: false })));
-        Self { reader, inbox: BytesMut::new(), outlet, max_frame_bytes: MAX_FIRST_BYTES, over: None, probes }
+        Self { reader, inbox: BytesMut::new(), outlet, max_frame_bytes: MAX_FIRST_BYTES, over: None, probes, progress: None }
     }
 
     /// Accepts frames of this size from now on, because the sender is identified.
     pub(crate) fn trust(&mut self, max_frame_bytes: usize) {
         self.max_frame_bytes = max_frame_bytes;
+    }
+
+    /// Tells `progress` from now on whenever bytes arrive.
+    pub(crate) fn report_to(&mut self, progress: Arc<Progress>) {
+        self.progress = Some(progress);
     }
 
     /// Has a message sent with the next [`flush`](Self::flush) or [`next`](Self::next).
@@ -294,11 +305,14 @@ impl Frames {
         self.inbox.reserve(READ_BYTES.max(self.inbox.len()).min(self.max_frame_bytes));
         let has_room = self.inbox.len() <= self.max_frame_bytes + HEAD_BYTES;
         let is_sending = self.is_sending();
-        let Self { reader, inbox, outlet, probes, .. } = self;
+        let Self { reader, inbox, outlet, probes, progress, .. } = self;
         tokio::select! {
             read = reader.read_buf(inbox), if has_room => {
                 if read.map_err(broken)? == 0 {
                     return Err(Status::unavailable("the other side closed the connection"));
+                }
+                if let Some(progress) = progress {
+                    progress.note_bytes();
                 }
                 if let Some(probes) = probes {
                     probes.heard = Instant::now();

@@ -22,12 +22,14 @@ use crate::{signals, wire};
 pub struct Inbound {
     shared: Arc<Shared>,
     sessions: Arc<Sessions>,
+    /// Those of urgent connections.
+    urgent: Arc<Sessions>,
     handshakes: Handshakes,
 }
 
 impl Inbound {
     pub(crate) fn new(shared: Arc<Shared>, handshakes: Handshakes) -> Self {
-        Self { shared, sessions: Arc::default(), handshakes }
+        Self { shared, sessions: Arc::default(), urgent: Arc::default(), handshakes }
     }
 
     /// The session of a store whose Hello was good.
@@ -40,12 +42,43 @@ impl Inbound {
     /// Serves a connection to its end.
     pub(crate) async fn serve(&self, mut frames: Frames, from: StoreId, remote: &str) {
         let end = match self.begin(from, remote) {
-            Ok(session) => take_batches(&self.shared, from, &mut frames, session).await.err(),
+            Ok(session) => {
+                frames.report_to(Arc::clone(&session.progress));
+                take_stream(&self.shared, from, &mut frames, session).await.err()
+            }
             Err(refused) => Some(refused),
         };
         if let Some(status) = end {
             frames.end(status).await;
         }
+    }
+
+    /// Serves an urgent connection to its end.
+    pub(crate) async fn serve_urgent(&self, mut frames: Frames, from: StoreId, remote: &str) {
+        let take = |batch: Batch| {
+            if self.stream_delivers(from, &batch) {
+                take_batch(&self.shared, from, batch);
+            } else {
+                self.shared.metrics.count_refused("stream_stalled");
+            }
+        };
+        let end = match self.urgent.begin(from) {
+            Some(session) => take_batches(&mut frames, session, take).await.err().map(Status::from),
+            None => Some(self.handshakes.refuse(remote, Refused::Crowded)),
+        };
+        if let Some(status) = end {
+            frames.end(status).await;
+        }
+    }
+
+    /// Whether a store's stream works, so that an urgent batch may show the store as alive (P9).
+    fn stream_delivers(&self, from: StoreId, urgent: &Batch) -> bool {
+        let Some(progress) = self.sessions.progress(from) else { return false };
+        if urgent.beat.is_some() && progress.note_beat() {
+            slog::warn!(self.shared.logger, "a store's beats arrive, but its stream does not: check firewalls and the MTU";
+                "from_store" => from.0);
+        }
+        !progress.is_stalled()
     }
 }
 
@@ -64,7 +97,7 @@ impl StoreTransport for Inbound {
         let welcome = self.handshakes.welcome();
         let (session, shared) = (self.begin(from, &remote)?, Arc::clone(&self.shared));
         // Runs inside the stream of answers: when the connection goes, so does this.
-        let rest = async move { take_batches(&shared, from, &mut incoming, session).await };
+        let rest = async move { take_stream(&shared, from, &mut incoming, session).await };
         let answers =
             stream::iter([Ok(welcome)]).chain(stream::once(rest).filter_map(|end| async { end.err().map(Err) }));
         Ok(Response::new(Box::pin(answers)))
@@ -94,27 +127,42 @@ impl Batches for Streaming<Frame> {
 }
 
 /// Hands on what comes in until the stream ends.
-async fn take_batches(
-    shared: &Shared,
-    from: StoreId,
-    incoming: &mut impl Batches,
-    mut session: Session,
-) -> Result<(), Status> {
+async fn take_stream(shared: &Shared, from: StoreId, incoming: &mut impl Batches, session: Session) -> Result<(), Status> {
     let _open = Open::count(&shared.metrics.incoming_streams);
+    match take_batches(incoming, session, |batch| take_batch(shared, from, batch)).await {
+        Ok(()) => Ok(()),
+        Err(End::Broken(status)) => {
+            shared.metrics.count_refused("stream_error");
+            slog::warn!(shared.logger, "stream broke"; "from_store" => from.0, "cause" => %status);
+            Err(status)
+        }
+        Err(replaced) => Err(replaced.into()),
+    }
+}
+
+/// Why a connection ends before its sender has said all.
+enum End {
+    Replaced,
+    Broken(Status),
+}
+
+impl From<End> for Status {
+    fn from(end: End) -> Self {
+        match end {
+            End::Replaced => Self::aborted("the store opened another stream"),
+            End::Broken(status) => status,
+        }
+    }
+}
+
+async fn take_batches(incoming: &mut impl Batches, mut session: Session, take: impl Fn(Batch)) -> Result<(), End> {
     loop {
         let next = tokio::select! {
-            next = incoming.next_batch() => next,
-            () = session.replaced() => return Err(Status::aborted("the store opened another stream")),
+            next = incoming.next_batch() => next.map_err(End::Broken)?,
+            () = session.replaced() => return Err(End::Replaced),
         };
-        match next {
-            Ok(Some(batch)) => runtime::wakes::together(|| take_batch(shared, from, batch)),
-            Ok(None) => return Ok(()),
-            Err(status) => {
-                shared.metrics.count_refused("stream_error");
-                slog::warn!(shared.logger, "stream broke"; "from_store" => from.0, "cause" => %status);
-                return Err(status);
-            }
-        }
+        let Some(batch) = next else { return Ok(()) };
+        runtime::wakes::together(|| take(batch));
     }
 }
 

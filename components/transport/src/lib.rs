@@ -19,6 +19,9 @@
 //! - Every incoming message is checked: it must be a raft message, from the store that said Hello, to this store. Other
 //!   messages are dropped and counted, or end the stream. No incoming data can make this crate panic.
 //!
+//! **Beats, echoes, heartbeats and votes** have an *urgent connection* beside the stream, so they never wait behind large
+//! entries. The receiver takes them only while the stream delivers too. With stores of earlier releases they use the stream.
+//!
 //! **Snapshots** have a connection each, so they never delay a message. The sender offers a manifest, and the receiver
 //! says which parts it needs. The sender stays within a window of what the receiver has verified. After a broken
 //! connection, a new one continues at the receiver's position. [`SnapshotSource`] and [`SnapshotHandler`] decide what a
@@ -29,8 +32,8 @@
 //!
 //! This crate must never block a poller, and reads only the type and the size of a raft message.
 //!
-//! Reading order: [`config`], [`collaborators`], `wire`, `frames`, `queue`, `dial` and `link` (the sending half),
-//! `handshake` and `inbound` (the receiving half), [`transport`]; then [`snapshot`], `pipe`, `snapshot_out`,
+//! Reading order: [`config`], [`collaborators`], `wire`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
+//! `handshake`, `inbound` and `progress` (the receiving half), [`transport`]; then [`snapshot`], `pipe`, `snapshot_out`,
 //! `snapshot_in`; `calls`.
 
 pub mod collaborators;
@@ -43,8 +46,10 @@ mod dial;
 mod frames;
 mod handshake;
 mod inbound;
+mod lane;
 mod link;
 mod pipe;
+mod progress;
 mod queue;
 mod session;
 mod shared;

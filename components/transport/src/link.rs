@@ -1,23 +1,29 @@
 //! The sending half: one task for each store that this one sends to.
+//!
+//! A link has two lanes. The stream carries messages in order, large entries among them. Beats, echoes and
+//! [urgent](RegionMessage::is_urgent) messages use a second connection, where they wait behind no entry. This connection exists only
+//! while the stream is open, and only to a store that understands it. Without the connection they use the stream.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use prost::Message as _;
+use lease::SignalKind;
 use proto::transport::store_transport_client::StoreTransportClient;
 use proto::transport::{Batch, Frame, Welcome, frame};
 use region::RegionMessage;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use types::StoreId;
 
 use crate::dial::{Dial, DialError, within};
-use crate::frames::{Frames, Outgoing, Outlet, Purpose};
+use crate::frames::{Frames, Purpose};
+use crate::lane::Lane;
 use crate::metrics::Open;
-use crate::queue::SendQueue;
+use crate::queue::Full;
 use crate::shared::Shared;
 use crate::wire;
 
@@ -25,60 +31,51 @@ use crate::wire;
 /// them.
 const FRAMES_IN_FLIGHT: usize = 2;
 
-/// Bytes of a round that leave on the thread of the round.
-const SHORT_BYTES: usize = 64 << 10;
+/// With one of so many beats on the urgent connection, an empty frame goes to the stream. So the receiver can tell an idle stream
+/// from a stream that delivers nothing (P9).
+pub(crate) const BEATS_PER_PULSE: u32 = 3;
 
 /// A link's own state: the waiting messages, and their destination.
 pub(crate) struct Link {
     store: StoreId,
-    pub(crate) queue: SendQueue,
     shared: Arc<Shared>,
-    /// That of the current connection, if it is one of frames.
-    outlet: Mutex<Option<Arc<Outlet>>>,
-    /// Tells the task that a write was left unfinished.
-    unfinished: Notify,
+    stream: Lane,
+    urgent: Lane,
+    /// Beats that went to the urgent lane.
+    beats: AtomicU32,
 }
 
 impl Link {
     pub(crate) fn new(store: StoreId, shared: Arc<Shared>) -> Self {
-        let queue = SendQueue::new(&shared.config);
-        Self { store, queue, shared, outlet: Mutex::default(), unfinished: Notify::new() }
+        let [stream, urgent] = [(); 2].map(|()| Lane::new(store, Arc::clone(&shared)));
+        Self { store, shared, stream, urgent, beats: AtomicU32::new(0) }
     }
 
-    /// Pushes out what was queued; called once a round. What is short leaves on the calling thread, if the connection takes it without a
-    /// wait: to wake another for it would cost more than to write it.
+    /// Queues a message in its lane.
+    pub(crate) fn push(&self, message: RegionMessage) -> Result<(), Box<Full>> {
+        let lane = if message.is_urgent() && self.urgent.is_open() { &self.urgent } else { &self.stream };
+        lane.queue.push(message)
+    }
+
+    /// Sends a beat or an echo at once.
+    pub(crate) fn signal(&self, signal: SignalKind) {
+        if !self.urgent.is_open() {
+            self.stream.queue.push_signal(signal);
+            return self.stream.flush();
+        }
+        let is_beat = matches!(signal, SignalKind::Beat(_));
+        self.urgent.queue.push_signal(signal);
+        self.urgent.flush();
+        if is_beat && self.beats.fetch_add(1, Ordering::Relaxed).is_multiple_of(BEATS_PER_PULSE) {
+            self.stream.queue.push_pulse();
+            self.stream.flush();
+        }
+    }
+
+    /// Pushes out what was queued; called once a round.
     pub(crate) fn flush(&self) {
-        if self.queue.has_news() && !self.send_now() {
-            self.queue.wake();
-        }
-    }
-
-    /// False when the task is to send it.
-    fn send_now(&self) -> bool {
-        let Some(outlet) = self.outlet.lock().clone() else { return false };
-        let sent = outlet.with(|out| {
-            // Taken while the outlet is held: the task would overtake it otherwise.
-            let messages = if out.is_sending() { None } else { self.queue.take_short(SHORT_BYTES) }?;
-            if self.put_frame(out, &messages) && !out.write_now() {
-                self.unfinished.notify_one();
-            }
-            Some(messages)
-        });
-        sent.as_deref().map(|messages| self.count(messages)).is_some()
-    }
-
-    /// Writes one frame with the waiting signals and these messages. False when there is nothing to write.
-    fn put_frame(&self, out: &mut Outgoing, messages: &[RegionMessage]) -> bool {
-        // A beat may have been queued before the store told its features.
-        let signals = self.queue.take_signals().filter(|_| self.shared.may_take_beats(self.store));
-        if signals.is_none() && messages.is_empty() {
-            return false;
-        }
-        out.put_message(|content| {
-            signals.iter().for_each(|signals| signals.encode_raw(content));
-            wire::encode_batch(messages, content);
-        });
-        true
+        self.urgent.flush();
+        self.stream.flush();
     }
 
     /// Sends the queued messages, until it is cancelled. It connects only while messages wait, so it does not try for
@@ -89,7 +86,7 @@ impl Link {
         // Tries since the last connection that failed.
         let mut failures = 0_u64;
         loop {
-            self.queue.not_empty().await;
+            self.stream.queue.not_empty().await;
             let error = match self.open().await {
                 Ok(stream) => {
                     backoff.reset();
@@ -102,7 +99,8 @@ impl Link {
             failures += 1;
             self.tell_failure(&error, failures, pause);
             self.shared.metrics.link_failures.inc();
-            self.lose(&self.queue.clear());
+            self.stream.clear();
+            self.urgent.clear();
             if reports.is_due() {
                 self.shared.collaborators.receiver.unreachable(self.store);
             }
@@ -156,7 +154,10 @@ impl Link {
     async fn pump(&self, stream: OpenStream) -> DialError {
         let _open = Open::count(&self.shared.metrics.outgoing_streams);
         match stream {
-            OpenStream::Frames(frames) => self.send_on(frames).await,
+            OpenStream::Frames(frames) => tokio::select! {
+                error = self.stream.send_on(frames) => error,
+                never = self.keep_urgent_open(), if self.shared.takes_urgent(self.store) => match never {},
+            },
             OpenStream::Grpc { frames, mut welcomes } => tokio::select! {
                 error = self.send_by_grpc(frames) => error,
                 error = watch(&mut welcomes) => error,
@@ -164,65 +165,44 @@ impl Link {
         }
     }
 
-    async fn send_on(&self, frames: Frames) -> DialError {
-        *self.outlet.lock() = Some(frames.outlet());
-        let error = self.send_frames(frames).await;
-        *self.outlet.lock() = None;
-        error
-    }
-
-    async fn send_frames(&self, mut frames: Frames) -> DialError {
-        let outlet = frames.outlet();
+    /// Opens the urgent connection, and again whenever it ends.
+    async fn keep_urgent_open(&self) -> Infallible {
+        let (dial, metrics) = (Dial { shared: &self.shared, store: self.store }, &self.shared.metrics);
+        let (mut backoff, mut failures) = (self.shared.backoff(self.store), 0_u64);
         loop {
-            tokio::select! {
-                () = self.queue.not_empty() => {
-                    let messages = outlet.with(|out| {
-                        let messages = self.queue.take_frame();
-                        self.put_frame(out, &messages);
-                        messages
-                    });
-                    self.count(&messages);
+            match dial.begin_frames(Purpose::Urgent).await {
+                Ok(frames) => {
+                    backoff.reset();
+                    failures = 0;
+                    let _open = Open::count(&metrics.urgent_connections);
+                    // If the store is gone, the stream tells why.
+                    self.urgent.send_on(frames).await;
+                    self.urgent.clear();
                 }
-                () = self.unfinished.notified() => {}
-                // Nothing more is expected, but for the connection's end.
-                next = frames.next::<Welcome>() => match next {
-                    Ok(Some(_)) => {}
-                    Ok(None) => return DialError::Closed,
-                    Err(status) => return DialError::Ended(status),
-                },
+                Err(error) => {
+                    failures += 1;
+                    if failures.is_power_of_two() {
+                        slog::warn!(self.shared.logger, "no second connection to a store: beats wait behind entries";
+                            "to_store" => self.store.0, "cause" => %error, "failures" => failures);
+                    }
+                }
             }
-            if let Err(status) = frames.flush().await {
-                return DialError::Ended(status);
-            }
+            metrics.link_failures.inc();
+            tokio::time::sleep(backoff.pause()).await;
         }
     }
 
     async fn send_by_grpc(&self, frames: mpsc::Sender<Frame>) -> DialError {
         loop {
-            let messages = self.queue.next_frame().await;
+            let messages = self.stream.queue.next_frame().await;
             if frames.send(frame(&messages)).await.is_err() {
-                self.lose(&messages);
+                self.stream.lose(&messages);
                 return DialError::Closed;
             }
-            self.count(&messages);
+            self.stream.count(&messages);
         }
     }
 
-    fn count(&self, messages: &[RegionMessage]) {
-        if messages.is_empty() {
-            return;
-        }
-        self.shared.metrics.frame_messages.observe(messages.len() as f64);
-        for message in messages {
-            self.shared.metrics.count_sent(message);
-        }
-    }
-
-    fn lose(&self, messages: &[RegionMessage]) {
-        for message in messages {
-            self.shared.metrics.count_dropped(message, "unreachable");
-        }
-    }
 }
 
 /// A stream on which the other store said Welcome.

@@ -54,6 +54,8 @@ pub struct TransportMetrics {
     pub(crate) outgoing_streams: IntGauge,
     /// Streams that this store receives on.
     pub(crate) incoming_streams: IntGauge,
+    /// Urgent connections that this store sends on.
+    pub(crate) urgent_connections: IntGauge,
     /// Snapshots that this store sends.
     pub(crate) outgoing_snapshots: IntGauge,
     /// Snapshots that this store receives.
@@ -83,6 +85,10 @@ impl TransportMetrics {
             ),
             outgoing_streams: scope.gauge("transport_outgoing_streams", "Streams that the store sends on."),
             incoming_streams: scope.gauge("transport_incoming_streams", "Streams that the store receives on."),
+            urgent_connections: scope.gauge(
+                "transport_urgent_connections",
+                "Streams of the store that have a second connection for beats, heartbeats and votes.",
+            ),
             outgoing_snapshots: scope.gauge("transport_outgoing_snapshots", "Snapshots that the store sends."),
             incoming_snapshots: scope.gauge("transport_incoming_snapshots", "Snapshots that the store receives."),
             snapshot_stream_failures: scope.counter(
@@ -126,6 +132,11 @@ impl TransportMetrics {
     /// Raft messages dropped for a reason: `queue_full`, `unreachable`, `blocked`, `too_large` or `no_link`.
     pub fn dropped_messages(&self, reason: &str) -> u64 {
         TYPES.iter().map(|label| self.dropped.with_label_values(&[label, reason]).get()).sum()
+    }
+
+    /// Urgent connections that this store sends on.
+    pub fn urgent_connections(&self) -> i64 {
+        self.urgent_connections.get()
     }
 
     /// Attempts to connect that failed, and streams that broke.

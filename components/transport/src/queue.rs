@@ -74,6 +74,12 @@ impl SendQueue {
         self.unflushed.store(true, Ordering::Release);
     }
 
+    /// Has a frame sent, even if the frame is empty.
+    pub(crate) fn push_pulse(&self) {
+        self.waiting.lock().signals.get_or_insert_default();
+        self.unflushed.store(true, Ordering::Release);
+    }
+
     /// The waiting signals, as a batch without messages.
     pub(crate) fn take_signals(&self) -> Option<Batch> {
         self.waiting.lock().signals.take()

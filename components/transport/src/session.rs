@@ -7,6 +7,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use types::StoreId;
 
+use crate::progress::Progress;
+
 /// Most stores that are listened to at a time.
 const MAX_SESSIONS: usize = 4096;
 
@@ -23,6 +25,7 @@ struct Open {
 
 struct Running {
     number: u64,
+    progress: Arc<Progress>,
     /// Dropping it ends the session.
     _replace: oneshot::Sender<()>,
 }
@@ -37,8 +40,14 @@ impl Sessions {
         let (replace, replaced) = oneshot::channel();
         open.last_number += 1;
         let number = open.last_number;
-        open.by_store.insert(store, Running { number, _replace: replace });
-        Some(Session { store, number, replaced, sessions: Arc::clone(self) })
+        let progress = Arc::<Progress>::default();
+        open.by_store.insert(store, Running { number, progress: Arc::clone(&progress), _replace: replace });
+        Some(Session { store, number, progress, replaced, sessions: Arc::clone(self) })
+    }
+
+    /// The progress of a store's stream, if the store has one.
+    pub(crate) fn progress(&self, store: StoreId) -> Option<Arc<Progress>> {
+        self.0.lock().by_store.get(&store).map(|running| Arc::clone(&running.progress))
     }
 }
 
@@ -46,6 +55,7 @@ impl Sessions {
 pub(crate) struct Session {
     store: StoreId,
     number: u64,
+    pub(crate) progress: Arc<Progress>,
     replaced: oneshot::Receiver<()>,
     sessions: Arc<Sessions>,
 }

@@ -70,7 +70,7 @@ impl Shared {
 
     /// What this store says that it understands beyond the first release.
     pub(crate) fn own_features(&self) -> u64 {
-        wire::MERGES | if self.config.speech == Speech::Grpc { 0 } else { wire::FRAMES | wire::BEATS }
+        wire::MERGES | if self.config.speech == Speech::Grpc { 0 } else { wire::FRAMES | wire::BEATS | wire::URGENT }
     }
 
     /// Whether a store is to be spoken to by frames, as far as this process has heard of it.
@@ -97,6 +97,11 @@ impl Shared {
     /// Whether beats may go to a store. True before the store has said anything, so that the first beat opens a connection.
     pub(crate) fn may_take_beats(&self, store: StoreId) -> bool {
         self.own_features() & self.features.read().get(&store).unwrap_or(&wire::BEATS) & wire::BEATS != 0
+    }
+
+    /// Whether a store takes an urgent connection, as far as this process has heard of it.
+    pub(crate) fn takes_urgent(&self, store: StoreId) -> bool {
+        self.features.read().get(&store).is_some_and(|features| features & wire::URGENT != 0)
     }
 
     /// Has an instance checked (D14) on a thread that may block.

@@ -173,7 +173,7 @@ impl Transport {
             return Err(Box::new((message, "too_large")));
         }
         match self.link(store) {
-            Some(link) => link.queue.push(message).map_err(|full| Box::new((full.0, "queue_full"))),
+            Some(link) => link.push(message).map_err(|full| Box::new((full.0, "queue_full"))),
             None => Err(Box::new((message, "no_link"))),
         }
     }
@@ -185,8 +185,7 @@ impl Transport {
             && !self.shared.is_blocked(to)
             && let Some(link) = self.link(to)
         {
-            link.queue.push_signal(kind);
-            link.flush();
+            link.signal(kind);
         }
         may_take
     }
@@ -257,6 +256,11 @@ impl Host {
             Purpose::Messages => {
                 if let Some((frames, from)) = self.begin(frames, &remote, config.max_frame_bytes).await {
                     self.messages.serve(frames, from, &remote).await;
+                }
+            }
+            Purpose::Urgent => {
+                if let Some((frames, from)) = self.begin(frames, &remote, config.max_frame_bytes).await {
+                    self.messages.serve_urgent(frames, from, &remote).await;
                 }
             }
             Purpose::Snapshot => {

@@ -16,6 +16,8 @@ pub(crate) const MERGES: u64 = 1;
 pub(crate) const FRAMES: u64 = 2;
 /// A store with this bit takes beats and echoes in its frames, and answers the questions of follower reads.
 pub(crate) const BEATS: u64 = 4;
+/// A store with this bit takes an [urgent connection](crate::frames::Purpose::Urgent) beside a stream.
+pub(crate) const URGENT: u64 = 8;
 
 /// What a message needs beside its entries' data, at most: ids, terms, indexes, roles and their tags.
 const OVERHEAD_BYTES: usize = 208;

@@ -15,44 +15,48 @@ use types::seed::Rng;
 
 use crate::common::{Addresses, Node, hello, quick, soon, travelling};
 
-const PURPOSE: u8 = 1;
-const MESSAGE: u8 = 2;
+pub const PURPOSE: u8 = 1;
+pub const MESSAGE: u8 = 2;
 const PROBE: u8 = 3;
 const HERE: u8 = 4;
 const END: u8 = 5;
 
-fn frame(kind: u8, content: &[u8]) -> Vec<u8> {
+pub fn frame(kind: u8, content: &[u8]) -> Vec<u8> {
     let checked = [&[kind], content].concat();
     let length = content.len() as u32;
     [&length.to_be_bytes(), &crc32fast::hash(&checked).to_be_bytes(), &checked[..]].concat()
 }
 
-fn message(message: &impl Message) -> Vec<u8> {
+pub fn message(message: &impl Message) -> Vec<u8> {
     frame(MESSAGE, &message.encode_to_vec())
 }
 
-fn batch(messages: Vec<RegionMessage>) -> Vec<u8> {
+pub fn batch(messages: Vec<RegionMessage>) -> Vec<u8> {
     message(&Batch { messages, ..Batch::default() })
 }
 
 /// A connection for messages that says what it is told.
-struct Raw(TcpStream);
+pub struct Raw(pub TcpStream);
 
 impl Raw {
-    async fn open(node: &Node, frames: &[Vec<u8>]) -> Self {
+    pub async fn open(node: &Node, frames: &[Vec<u8>]) -> Self {
+        Self::open_for(1, node, frames).await
+    }
+
+    pub async fn open_for(purpose: u8, node: &Node, frames: &[Vec<u8>]) -> Self {
         let mut raw = Self(TcpStream::connect(&node.address).await.expect("the store listens"));
-        raw.say(&[b"RAFTYARD".to_vec(), frame(PURPOSE, &[1])]).await;
+        raw.say(&[b"RAFTYARD".to_vec(), frame(PURPOSE, &[purpose])]).await;
         raw.say(frames).await;
         raw
     }
 
-    async fn say(&mut self, frames: &[Vec<u8>]) {
+    pub async fn say(&mut self, frames: &[Vec<u8>]) {
         // A store that has heard enough may have hung up.
         let _ = self.0.write_all(&frames.concat()).await;
     }
 
     /// The next frame, or nothing when the store hung up.
-    async fn hear(&mut self) -> Option<(u8, Vec<u8>)> {
+    pub async fn hear(&mut self) -> Option<(u8, Vec<u8>)> {
         let mut head = [0; 9];
         soon(self.0.read_exact(&mut head)).await.ok()?;
         let length = u32::from_be_bytes([head[0], head[1], head[2], head[3]]);
@@ -81,7 +85,7 @@ async fn a_good_hello_is_answered_and_messages_are_taken() {
     let (kind, content) = raw.hear().await.expect("it is welcome");
     let welcome = Welcome::decode(&content[..]).expect("it is a Welcome");
     assert_eq!((kind, welcome.store_id, welcome.instance), (MESSAGE, 2, crate::common::instance(2)));
-    assert_eq!(welcome.features, 7, "merges, frames and beats");
+    assert_eq!(welcome.features, 15, "merges, frames, beats and urgent connections");
     raw.say(&[frame(PROBE, &[])]).await;
     assert_eq!(raw.hear().await, Some((HERE, Vec::new())));
     raw.say(&[batch(vec![travelling(1, 2, 8)])]).await;

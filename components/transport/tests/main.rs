@@ -7,3 +7,4 @@ mod delivery;
 mod frames;
 mod hostile;
 mod snapshots;
+mod urgent;

@@ -29,7 +29,7 @@ pub struct Hello {
     /// 1.
     #[prost(uint32, tag = "5")]
     pub version: u32,
-    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: beats.
+    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: beats. 8: urgent connections.
     #[prost(uint64, tag = "6")]
     pub features: u64,
 }

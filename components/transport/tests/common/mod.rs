@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use lease::Signal;
 use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, Registry};
 use parking_lot::Mutex;
@@ -61,6 +62,7 @@ impl AddressResolver for Addresses {
 #[derive(Default)]
 pub struct Inbox {
     pub messages: Mutex<Vec<RegionMessage>>,
+    pub signals: Mutex<Vec<Signal>>,
     pub unreachable: Mutex<Vec<StoreId>>,
 }
 
@@ -74,6 +76,10 @@ impl Inbox {
 impl Receiver for Inbox {
     fn receive(&self, message: RegionMessage) {
         self.messages.lock().push(message);
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.signals.lock().push(signal);
     }
 
     fn unreachable(&self, store: StoreId) {

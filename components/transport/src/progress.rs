@@ -1,0 +1,32 @@
+//! Whether a store's stream still delivers, measured in the beats of the store's urgent connection (P9).
+//!
+//! A stream can hang while the urgent connection works: a firewall has forgotten one of the two, or a router loses large packets. The
+//! store's leaders could then commit nothing, and their beats and heartbeats would keep all other peers from taking over.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::link::BEATS_PER_PULSE;
+
+/// After so many beats without a byte the stream counts as stalled: about two election timeouts, so that TCP has time to repeat a lost
+/// packet.
+const MAX_BEATS: u32 = 4 * BEATS_PER_PULSE;
+
+/// The beats that came since the last byte of a stream.
+#[derive(Default)]
+pub(crate) struct Progress(AtomicU32);
+
+impl Progress {
+    /// Bytes came on the stream.
+    pub(crate) fn note_bytes(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+
+    /// A beat came on the urgent connection. True when the stream has become stalled by this beat.
+    pub(crate) fn note_beat(&self) -> bool {
+        !self.is_stalled() && self.0.fetch_add(1, Ordering::Relaxed) == MAX_BEATS
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > MAX_BEATS
+    }
+}
