@@ -111,6 +111,9 @@ fn check(loaded: &Loaded, role: NodeRole) -> Result<(), Failure> {
     if let Some(ignored) = logging::ignored(loaded) {
         eprintln!("raftyard: warning: {ignored}");
     }
+    if let Some(lowered) = loaded.config.raftstore.store_config(0).fit_to_transport() {
+        eprintln!("raftyard: warning: {lowered}");
+    }
     let log = logging::check(&loaded.config.log).err();
     let problems = log.into_iter().chain(check::start(&loaded.config, role).into_iter().map(Failure::from));
     match problems.reduce(Failure::and) {

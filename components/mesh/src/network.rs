@@ -10,6 +10,7 @@ use embed::{Member, Network, Sealed};
 use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, Registry, grave_logger};
 use parking_lot::RwLock;
+use prost::Message as _;
 use region::RegionMessage;
 use runtime::clock::Clock;
 use slog::Logger;
@@ -18,6 +19,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use transport::{CallError, Collaborators, Speech, StoreIdentity, Transport, TransportConfig, TransportMetrics};
+use types::limits::MAX_APPEND_BYTES;
 use types::{Instant, RequestError, RequestHeader, StoreId};
 
 use crate::address_book::AddressBook;
@@ -276,6 +278,14 @@ impl Network for TcpNetwork {
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder) {
         let Some(joined) = self.begun() else { return responder.respond(Err(NOT_REACHABLE)) };
         let (_, (header, request)) = request.unseal();
+        // The leader would refuse it too, but a frame beyond the transport's bound ends the connection of all calls.
+        if let RegionRequest::Write(command) = &request
+            && let size = command.encoded_len()
+            && size > MAX_APPEND_BYTES
+        {
+            let (region, size, limit) = (header.region_id, size as u64, MAX_APPEND_BYTES as u64);
+            return responder.respond(Err(RequestError::EntryTooLarge { region, size, limit }));
+        }
         let changes = !matches!(request, RegionRequest::Get { .. } | RegionRequest::Scan { .. });
         let unknown = move |reason| if changes { RequestError::Undetermined { reason } } else { NOT_REACHABLE };
         let answered = move |answer| {

@@ -66,6 +66,18 @@ impl Members {
 }
 
 #[test]
+fn a_batch_above_the_largest_frame_is_refused_as_too_large_at_every_member() {
+    let members = Members::start(|config| config.first_start(true));
+    let value = bytes::Bytes::from(vec![0; 1 << 20]);
+    for (id, store) in &members.stores {
+        members.put(*id, "a", "1");
+        let put = |batch: WriteBatch, key: u8| batch.put(ColumnFamily::Default, vec![key], value.clone());
+        let refused = store.batch((1..=70).fold(WriteBatch::new(), put)).wait();
+        assert!(matches!(refused, Err(Error::Refused(RequestError::EntryTooLarge { .. }))), "{refused:?}");
+    }
+}
+
+#[test]
 fn every_operation_reaches_the_leader_from_every_member() {
     let members = Members::start(|config| config.first_start(true).split_keys(["m"]));
     for (number, (id, store)) in members.stores.iter().enumerate() {

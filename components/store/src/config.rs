@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::Reserve;
 use region::RegionConfig;
 use types::PlantedBugs;
+use types::limits::MAX_APPEND_BYTES;
 
 use crate::reads::ReadConfig;
 use crate::snapshots::SnapshotConfig;
@@ -81,5 +82,21 @@ impl Default for StoreConfig {
             stop_timeout: Duration::from_secs(5),
             planted: PlantedBugs::NONE,
         }
+    }
+}
+
+impl StoreConfig {
+    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region. Returns a
+    /// warning if a size was larger. Such a size is not refused, because earlier releases started with it.
+    pub fn fit_to_transport(&mut self) -> Option<String> {
+        let (region, most) = (&mut self.region, MAX_APPEND_BYTES as u64);
+        let sizes = [("max-entry-bytes", &mut region.max_entry_bytes), ("max_message_bytes", &mut region.max_message_bytes)];
+        let lowered: Vec<String> = sizes
+            .into_iter()
+            .filter(|(_, size)| **size > most)
+            .map(|(name, size)| format!("{name} is {}", std::mem::replace(size, most)))
+            .collect();
+        let warning = || format!("{}, but stores carry at most {most} bytes at once: {most} is used", lowered.join(" and "));
+        (!lowered.is_empty()).then(warning)
     }
 }

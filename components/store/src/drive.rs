@@ -6,7 +6,7 @@ use crossbeam_channel::bounded;
 use engine::{Durability, LogBatch, LogOp, WriterId};
 use region::Restored;
 use runtime::system::{System, SystemConfig};
-use slog::{info, o};
+use slog::{info, o, warn};
 use types::{Instant, PlantedBug, RegionId};
 
 use crate::apply_poller::ApplyHandler;
@@ -44,7 +44,10 @@ impl Store {
     ///
     /// # Errors
     /// When the store is not bootstrapped, when an engine fails, or when the engines contradict each other.
-    pub fn open(config: StoreConfig, engines: Engines, around: Surroundings) -> Result<Self, StoreError> {
+    pub fn open(mut config: StoreConfig, engines: Engines, around: Surroundings) -> Result<Self, StoreError> {
+        if let Some(warning) = config.fit_to_transport() {
+            warn!(around.logger, "{}", warning);
+        }
         let recovered = recover(&engines, config.planted, &around.logger)?;
         fail_point!("open-recovered");
         let ident = recovered.ident;

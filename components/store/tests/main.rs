@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod dozing;
+mod entry_size;
 mod faults;
 mod full_disk;
 mod lifecycle;

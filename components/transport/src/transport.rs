@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -50,6 +51,8 @@ pub struct Transport {
     snapshots: Mutex<JoinSet<()>>,
     /// Bounds them.
     snapshot_permits: Arc<Semaphore>,
+    /// Messages that were too large to be sent.
+    too_large: AtomicU64,
 }
 
 struct RunningLink {
@@ -80,6 +83,7 @@ impl Transport {
             callers: Mutex::default(),
             snapshots: Mutex::default(),
             snapshot_permits,
+            too_large: AtomicU64::new(0),
         }
     }
 
@@ -170,11 +174,23 @@ impl Transport {
             return Err(Box::new((message, "blocked")));
         }
         if wire::size(&message) > self.shared.config.max_message_bytes() {
+            self.tell_too_large(&message);
             return Err(Box::new((message, "too_large")));
         }
         match self.link(store) {
             Some(link) => link.push(message).map_err(|full| Box::new((full.0, "queue_full"))),
             None => Err(Box::new((message, "no_link"))),
+        }
+    }
+
+    /// Raft repeats the message without end: the 1st, 2nd, 4th, 8th one and so on are logged.
+    fn tell_too_large(&self, message: &RegionMessage) {
+        let count = self.too_large.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_power_of_two() {
+            slog::error!(self.shared.logger,
+                "a message is too large to be sent, so its region cannot replicate: stop this store until another store leads the region";
+                "region_id" => message.region.0, "to_store" => message.to.store_id.0, "bytes" => wire::size(message),
+                "limit" => self.shared.config.max_message_bytes(), "count" => count);
         }
     }
 

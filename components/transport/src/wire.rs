@@ -308,6 +308,16 @@ mod tests {
     }
 
     #[test]
+    fn the_largest_append_of_any_settings_is_carried() {
+        let mut append = RegionMessage { range: None, range_changes: RangeChanges::default(), ..message() };
+        let entry = engine::Entry { data: vec![0; types::limits::MAX_APPEND_BYTES].into(), ..Default::default() };
+        append.raft.mut_entries().push(entry);
+        assert!(size(&append) <= crate::TransportConfig::default().max_message_bytes());
+        // A region cuts appends by its own count of their entries, which must not be lower.
+        assert!(region::entries_bytes(&[Default::default()]) >= ENTRY_OVERHEAD_BYTES as u64);
+    }
+
+    #[test]
     fn what_cannot_be_is_refused() {
         let good = encode(&message());
         let without = wire::RegionMessage { from: None, ..good.clone() };

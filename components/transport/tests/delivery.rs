@@ -107,6 +107,8 @@ async fn what_is_too_large_or_for_oneself_is_not_sent() {
     large.raft.context = vec![0; 40 << 10].into();
     assert!(!a.transport.send(large));
     assert_eq!(a.transport.metrics().dropped_messages("too_large"), 1);
+    let errors = a.inbox.errors.lock().clone();
+    assert!(matches!(&errors[..], [line] if line.contains("too large") && line.contains("region_id=1")), "{errors:?}");
     assert!(!a.send(1, 0));
     assert_eq!(a.transport.metrics().dropped_messages("no_link"), 1);
     assert!(a.send(2, 1));

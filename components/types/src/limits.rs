@@ -3,8 +3,12 @@
 /// Longest user key, in bytes. RocksDB takes more; nobody needs more, and descriptors carry keys.
 pub const MAX_KEY_BYTES: usize = 16 << 10;
 
-/// Largest raft entry, in bytes.
+/// Largest raft entry, in bytes, unless a setting says otherwise.
 pub const MAX_ENTRY_BYTES: usize = 8 << 20;
+
+/// Most bytes of entries in one message between stores, under any settings. Every release carries messages of 32 MiB; the rest is for
+/// the message's addresses.
+pub const MAX_APPEND_BYTES: usize = (32 << 20) - 1024;
 
 /// Largest value, in bytes: an entry has room for it beside a short key.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - 1024;

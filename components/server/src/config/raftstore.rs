@@ -197,7 +197,7 @@ impl RaftstoreConfig {
         least("mailbox-capacity", self.mailbox_capacity as u64, 16)?;
         least("max-unwritten-bytes", self.max_unwritten_bytes, 1 << 20)?;
         least("max-entry-bytes", self.max_entry_bytes, 1 << 10)?;
-        least("max-log-bytes", self.max_log_bytes, self.max_entry_bytes)?;
+        least("max-log-bytes", self.max_log_bytes, self.max_entry_bytes.min(types::limits::MAX_APPEND_BYTES as u64))?;
         least("compact-entries", self.compact_entries, 1)?;
         // Below that a member that only changes its leader would look lost.
         least("newcomer-ticks", self.newcomer_ticks.into(), u64::from(self.election_ticks) * 2)?;

@@ -64,6 +64,8 @@ pub struct Inbox {
     pub messages: Mutex<Vec<RegionMessage>>,
     pub signals: Mutex<Vec<Signal>>,
     pub unreachable: Mutex<Vec<StoreId>>,
+    /// What the transport logged as errors.
+    pub errors: Mutex<Vec<String>>,
 }
 
 impl Inbox {
@@ -150,7 +152,8 @@ impl Node {
         };
         let identity = StoreIdentity { cluster: CLUSTER.into(), store: id.into(), instance: instance(id).into() };
         let metrics = TransportMetrics::new(&Registry::new(), identity.store);
-        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let told = Arc::clone(&inbox);
+        let logger = observe::closure_logger(slog::Level::Error, move |_, line| told.errors.lock().push(line.to_owned()));
         let transport = Transport::start(config, Handle::current(), identity, collaborators, metrics, logger);
         let mut node = Self {
             id,
