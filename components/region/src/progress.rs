@@ -52,7 +52,9 @@ impl Region {
         let is_probe = |progress: &raft::Progress| {
             progress.state == ProgressState::Probe && progress.next_idx == message.index + 1
         };
-        if message.get_msg_type() == MessageType::MsgAppend && self.node.raft.prs().get(message.to).is_some_and(is_probe) {
+        if message.get_msg_type() == MessageType::MsgAppend
+            && self.node.raft.prs().get(message.to).is_some_and(is_probe)
+        {
             let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
             if bytes as u64 > self.config.max_message_bytes / PROBE_PARTS {
                 message.clear_entries();

@@ -90,13 +90,15 @@ impl StoreConfig {
     /// warning if a size was larger. Such a size is not refused, because earlier releases started with it.
     pub fn fit_to_transport(&mut self) -> Option<String> {
         let (region, most) = (&mut self.region, MAX_APPEND_BYTES as u64);
-        let sizes = [("max-entry-bytes", &mut region.max_entry_bytes), ("max_message_bytes", &mut region.max_message_bytes)];
+        let sizes =
+            [("max-entry-bytes", &mut region.max_entry_bytes), ("max_message_bytes", &mut region.max_message_bytes)];
         let lowered: Vec<String> = sizes
             .into_iter()
             .filter(|(_, size)| **size > most)
             .map(|(name, size)| format!("{name} is {}", std::mem::replace(size, most)))
             .collect();
-        let warning = || format!("{}, but stores carry at most {most} bytes at once: {most} is used", lowered.join(" and "));
+        let warning =
+            || format!("{}, but stores carry at most {most} bytes at once: {most} is used", lowered.join(" and "));
         (!lowered.is_empty()).then(warning)
     }
 }

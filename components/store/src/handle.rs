@@ -516,15 +516,19 @@ impl StoreHandle {
 
     /// Puts a request into a region's mailbox, or answers why not.
     pub(crate) fn ask(&self, region: RegionId, input: Input) {
-        let (input, error) = match self.admit(input).map(|message| self.shared.raft.send(region.0, message)) {
-            Ok(Ok(())) => return,
-            Ok(Err(SendError::Unknown(message) | SendError::Closed(message))) => {
-                (message.into_input(), RequestError::RegionNotFound { region })
+        let (input, error) = match self.admit(input) {
+            Ok(message) => match self.shared.raft.send(region.0, message) {
+                Ok(()) => return,
+                Err(SendError::Unknown(message) | SendError::Closed(message)) => {
+                    (message.into_input(), RequestError::RegionNotFound { region })
+                }
+                Err(SendError::Full(message)) => {
+                    (message.into_input(), RequestError::ServerIsBusy { reason: "the region's queue is full" })
+                }
+            },
+            Err(input) => {
+                (Some(input), RequestError::ServerIsBusy { reason: "too many bytes wait for the store's disk" })
             }
-            Ok(Err(SendError::Full(message))) => {
-                (message.into_input(), RequestError::ServerIsBusy { reason: "the region's queue is full" })
-            }
-            Err(input) => (Some(input), RequestError::ServerIsBusy { reason: "too many bytes wait for the store's disk" }),
         };
         metrics::refused(&self.shared.around.metrics, &error);
         match input {

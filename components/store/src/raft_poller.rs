@@ -209,7 +209,9 @@ impl RaftHandler {
         let count = if self.halves_inboxes { inbox.len().div_ceil(2) } else { inbox.len() };
         for message in inbox.drain(..count) {
             match message {
-                RaftMessage::Charged(Input::Propose(late), _) if late.deadline.is_some_and(|end| end <= self.started) => {
+                RaftMessage::Charged(Input::Propose(late), _)
+                    if late.deadline.is_some_and(|end| end <= self.started) =>
+                {
                     late.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
                 }
                 RaftMessage::Charged(input, charge) => {

@@ -28,8 +28,11 @@ fn entries_and_appends_fit_the_transport_under_any_settings() {
     let (too_large, _fitting) = (write(9), [write(5), write(4)]);
     cluster.work();
     let refusal = too_large.lock().unwrap().take();
-    assert!(matches!(refusal, Some(Err(RequestError::EntryTooLarge { limit, .. })) if limit == MAX_APPEND_BYTES as u64));
-    let sizes = Vec::from_iter(cluster.network.take().iter().map(|message| region::entries_bytes(&message.raft.entries)));
+    assert!(
+        matches!(refusal, Some(Err(RequestError::EntryTooLarge { limit, .. })) if limit == MAX_APPEND_BYTES as u64)
+    );
+    let sizes =
+        Vec::from_iter(cluster.network.take().iter().map(|message| region::entries_bytes(&message.raft.entries)));
     assert!(sizes.iter().all(|bytes| *bytes <= MAX_APPEND_BYTES as u64), "{sizes:?}");
     assert!(sizes.iter().sum::<u64>() > MAX_APPEND_BYTES as u64, "{sizes:?}");
 }

@@ -150,7 +150,15 @@ impl Frames {
     fn new(connection: Connection, probes: Option<Probes>) -> Self {
         let (reader, writer) = split(connection);
         let outlet = Arc::new(Outlet(Mutex::new(Outgoing { writer, bytes: BytesMut::new(), is_sending: false })));
-        Self { reader, inbox: BytesMut::new(), outlet, max_frame_bytes: MAX_FIRST_BYTES, over: None, probes, progress: None }
+        Self {
+            reader,
+            inbox: BytesMut::new(),
+            outlet,
+            max_frame_bytes: MAX_FIRST_BYTES,
+            over: None,
+            probes,
+            progress: None,
+        }
     }
 
     /// Accepts frames of this size from now on, because the sender is identified.

@@ -127,7 +127,12 @@ impl Batches for Streaming<Frame> {
 }
 
 /// Hands on what comes in until the stream ends.
-async fn take_stream(shared: &Shared, from: StoreId, incoming: &mut impl Batches, session: Session) -> Result<(), Status> {
+async fn take_stream(
+    shared: &Shared,
+    from: StoreId,
+    incoming: &mut impl Batches,
+    session: Session,
+) -> Result<(), Status> {
     let _open = Open::count(&shared.metrics.incoming_streams);
     match take_batches(incoming, session, |batch| take_batch(shared, from, batch)).await {
         Ok(()) => Ok(()),

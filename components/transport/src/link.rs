@@ -202,7 +202,6 @@ impl Link {
             self.stream.count(&messages);
         }
     }
-
 }
 
 /// A stream on which the other store said Welcome.

@@ -153,7 +153,8 @@ impl Node {
         let identity = StoreIdentity { cluster: CLUSTER.into(), store: id.into(), instance: instance(id).into() };
         let metrics = TransportMetrics::new(&Registry::new(), identity.store);
         let told = Arc::clone(&inbox);
-        let logger = observe::closure_logger(slog::Level::Error, move |_, line| told.errors.lock().push(line.to_owned()));
+        let logger =
+            observe::closure_logger(slog::Level::Error, move |_, line| told.errors.lock().push(line.to_owned()));
         let transport = Transport::start(config, Handle::current(), identity, collaborators, metrics, logger);
         let mut node = Self {
             id,
