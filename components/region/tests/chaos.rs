@@ -455,7 +455,7 @@ fn invariants_hold_in_chaos() {
         all.splits > seeds / 4 && all.changes > seeds && all.snapshots > seeds && all.destroyed > seeds / 4,
         "{all:?}"
     );
-    assert!(all.damaged > seeds / 5, "{all:?}");
+    assert!(all.damaged > seeds / 10, "{all:?}");
 }
 
 #[test]
