@@ -116,6 +116,7 @@ mod validate;
 mod waiting;
 
 pub use bond::Bond;
+pub use cache::entries_bytes;
 pub use condition::{Condition, Waits};
 pub use config::RegionConfig;
 pub use effect::{

@@ -5,6 +5,7 @@ use std::time::Duration;
 use engine::Reserve;
 use region::RegionConfig;
 use types::PlantedBugs;
+use types::limits::MAX_APPEND_BYTES;
 
 use crate::reads::ReadConfig;
 use crate::snapshots::SnapshotConfig;
@@ -27,6 +28,9 @@ pub struct StoreConfig {
     pub messages_per_round: usize,
     /// Most messages that wait for one region; raft messages beyond are dropped, requests refused as busy.
     pub mailbox_capacity: usize,
+    /// Most bytes of appends, writes and committed entries that wait for the engines, in all regions together. At the bound appends
+    /// are dropped, and writes are refused as busy.
+    pub max_unwritten_bytes: u64,
     /// Whether the log is written by a thread of its own rather than by the poller.
     pub log_writer_thread: bool,
     /// The read workers.
@@ -64,6 +68,7 @@ impl Default for StoreConfig {
             regions_per_round: 256,
             messages_per_round: 4096,
             mailbox_capacity: 16 << 10,
+            max_unwritten_bytes: 256 << 20,
             log_writer_thread: false,
             reads: ReadConfig::default(),
             upkeep_interval: Duration::from_secs(1),
@@ -77,5 +82,23 @@ impl Default for StoreConfig {
             stop_timeout: Duration::from_secs(5),
             planted: PlantedBugs::NONE,
         }
+    }
+}
+
+impl StoreConfig {
+    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region. Returns a
+    /// warning if a size was larger. Such a size is not refused, because earlier releases started with it.
+    pub fn fit_to_transport(&mut self) -> Option<String> {
+        let (region, most) = (&mut self.region, MAX_APPEND_BYTES as u64);
+        let sizes =
+            [("max-entry-bytes", &mut region.max_entry_bytes), ("max_message_bytes", &mut region.max_message_bytes)];
+        let lowered: Vec<String> = sizes
+            .into_iter()
+            .filter(|(_, size)| **size > most)
+            .map(|(name, size)| format!("{name} is {}", std::mem::replace(size, most)))
+            .collect();
+        let warning =
+            || format!("{}, but stores carry at most {most} bytes at once: {most} is used", lowered.join(" and "));
+        (!lowered.is_empty()).then(warning)
     }
 }

@@ -16,6 +16,8 @@ pub(crate) const MERGES: u64 = 1;
 pub(crate) const FRAMES: u64 = 2;
 /// A store with this bit takes beats and echoes in its frames, and answers the questions of follower reads.
 pub(crate) const BEATS: u64 = 4;
+/// A store with this bit takes an [urgent connection](crate::frames::Purpose::Urgent) beside a stream.
+pub(crate) const URGENT: u64 = 8;
 
 /// What a message needs beside its entries' data, at most: ids, terms, indexes, roles and their tags.
 const OVERHEAD_BYTES: usize = 208;
@@ -303,6 +305,16 @@ mod tests {
             let exact = encode(&large).encoded_len();
             assert!(size(&large) >= exact, "{} is below {exact}", size(&large));
         }
+    }
+
+    #[test]
+    fn the_largest_append_of_any_settings_is_carried() {
+        let mut append = RegionMessage { range: None, range_changes: RangeChanges::default(), ..message() };
+        let entry = engine::Entry { data: vec![0; types::limits::MAX_APPEND_BYTES].into(), ..Default::default() };
+        append.raft.mut_entries().push(entry);
+        assert!(size(&append) <= crate::TransportConfig::default().max_message_bytes());
+        // A region cuts appends by its own count of their entries, which must not be lower.
+        assert!(region::entries_bytes(&[Default::default()]) >= ENTRY_OVERHEAD_BYTES as u64);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use lease::Signal;
 use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, Registry};
 use parking_lot::Mutex;
@@ -61,7 +62,10 @@ impl AddressResolver for Addresses {
 #[derive(Default)]
 pub struct Inbox {
     pub messages: Mutex<Vec<RegionMessage>>,
+    pub signals: Mutex<Vec<Signal>>,
     pub unreachable: Mutex<Vec<StoreId>>,
+    /// What the transport logged as errors.
+    pub errors: Mutex<Vec<String>>,
 }
 
 impl Inbox {
@@ -74,6 +78,10 @@ impl Inbox {
 impl Receiver for Inbox {
     fn receive(&self, message: RegionMessage) {
         self.messages.lock().push(message);
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.signals.lock().push(signal);
     }
 
     fn unreachable(&self, store: StoreId) {
@@ -144,7 +152,9 @@ impl Node {
         };
         let identity = StoreIdentity { cluster: CLUSTER.into(), store: id.into(), instance: instance(id).into() };
         let metrics = TransportMetrics::new(&Registry::new(), identity.store);
-        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let told = Arc::clone(&inbox);
+        let logger =
+            observe::closure_logger(slog::Level::Error, move |_, line| told.errors.lock().push(line.to_owned()));
         let transport = Transport::start(config, Handle::current(), identity, collaborators, metrics, logger);
         let mut node = Self {
             id,
