@@ -23,6 +23,7 @@ pub fn open(
     let disk = DataDisk::open(data_dir)?;
     store::make_room(&disk, logger);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.capacity);
+    RocksStateEngine::check(&data_dir.join("state"))?;
     let log = RocksLogEngine::open(&data_dir.join("log"), &log.for_disk(disk_bytes), logger.clone())?;
     engine::fail_point!("engines-log-opened");
     let state = RocksStateEngine::open(&data_dir.join("state"), &state.for_disk(disk_bytes), logger.clone())?;

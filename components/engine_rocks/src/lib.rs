@@ -15,8 +15,8 @@
 //! Only this crate knows RocksDB, and its interface has no RocksDB types. It must never open a directory that another
 //! engine or a newer release made. `docs/format.md` describes every key and record byte by byte.
 //!
-//! Reading order: [`config`], `format`, `keys`, `options`, then `log` and `state`; `records` and `manifest` for the
-//! state of the files after a power cut.
+//! Reading order: [`config`], `format`, `keys`, `options`, then `log` and `state`; `records`, `reach` and `manifest`
+//! for the state of the files after a power cut or damage.
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -31,6 +31,7 @@ mod log;
 mod manifest;
 mod open_files;
 mod options;
+mod reach;
 mod records;
 mod state;
 

@@ -7,7 +7,7 @@ use engine::{Durability, EngineError, Entry, HardState, LogBatch, LogEngine, Log
 use tempfile::TempDir;
 use types::{LogIndex, PeerId, RegionId, Term};
 
-use crate::common::{open_log, try_open_log};
+use crate::common::{copy, open_log, try_open_log};
 
 fn entry(index: u64) -> Entry {
     Entry { index, term: 1, data: Bytes::from(vec![index as u8; 1_000]), ..Entry::default() }
@@ -43,14 +43,6 @@ fn flip(path: &Path, place: usize) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[place] ^= 0x10;
     std::fs::write(path, bytes).unwrap();
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for file in from.read_dir().unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
-    }
 }
 
 #[test]
@@ -121,6 +113,22 @@ fn an_emptied_or_missing_newest_file_is_refused() {
     std::fs::remove_file(wal.with_file_name("000001.log")).unwrap();
     std::fs::write(&wal, sound).unwrap();
     assert_eq!(last_entry(&open_log(directory.path())), 50);
+}
+
+#[test]
+fn the_note_of_an_earlier_release_counts_and_gets_its_new_name() {
+    let directory = TempDir::new().unwrap();
+    let wal = write(directory.path(), 50);
+    let (note, earlier) = (directory.path().join("REACH_WAL"), directory.path().join("LOG_REACH"));
+    std::fs::rename(&note, &earlier).unwrap();
+    let (sound, noted) = (std::fs::read(&wal).unwrap(), std::fs::read(&earlier).unwrap());
+    std::fs::write(&wal, "").unwrap();
+    let refused = try_open_log(directory.path()).unwrap_err();
+    assert!(refused.to_string().contains("has 0 bytes, and had"), "{refused}");
+    std::fs::write(&wal, sound).unwrap();
+    assert_eq!(last_entry(&open_log(directory.path())), 50);
+    assert!(!earlier.exists());
+    assert_eq!(std::fs::read(&note).unwrap(), noted);
 }
 
 #[test]

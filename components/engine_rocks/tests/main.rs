@@ -11,5 +11,6 @@ mod first_open;
 mod flushes;
 mod full_disk;
 mod kill;
+mod manifest;
 mod options;
 mod snapshots;

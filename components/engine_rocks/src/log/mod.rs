@@ -36,8 +36,9 @@ use crate::gauges::EngineGauges;
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, TOLD_KEY, entry_key, marker_key, parse_entry_key, parse_instance_key,
 };
+use crate::manifest::{Manifest, ManifestNotes};
 use crate::options::hurry_compactions;
-use crate::{format, in_use, manifest};
+use crate::{format, in_use};
 
 /// The version of the records that this module lays out itself.
 const LOG_RECORD_VERSION: u8 = 1;
@@ -55,6 +56,7 @@ pub struct RocksLogEngine {
     /// Up to which sequence number, included, the log is on disk.
     synced_to: AtomicU64,
     reach: ReachNotes,
+    manifest: ManifestNotes,
     /// Held shared by writers that write to regions of their own and wait for the disk. Two others hold it alone. Clean-up does not
     /// own the regions that it cleans: from the copy of a region's record to its publication no other writer may change the record.
     /// And a write that does not wait for the disk must not be under way when a synced one returns: the synced one then knows
@@ -71,12 +73,15 @@ impl RocksLogEngine {
     ///
     /// # Errors
     /// `Locked` when it is in use, `Record` when a newer build or another engine made it, `Corruption` when the
-    /// write-ahead log is damaged anywhere but at its unfinished end (D15).
+    /// write-ahead log or the manifest is damaged anywhere but at an unfinished end (D15).
     pub fn open(path: &Path, config: &LogEngineConfig, logger: Logger) -> Result<Self> {
         format::claim(Engine::Log, path)?;
         in_use::refuse(Engine::Log, path)?;
-        manifest::mend(Engine::Log, path, &logger)?;
-        wal::mend(path, &logger)?;
+        if let Some(manifest) = Manifest::check(Engine::Log, path)? {
+            // First: the log may show that the end of the manifest was on disk.
+            wal::mend(path, manifest.last_sequence, &logger)?;
+            manifest.mend(&logger)?;
+        }
         fail_point!("log-checked");
         let options = options::database(config, &logger);
         let family = ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options::entries(config));
@@ -99,6 +104,7 @@ impl RocksLogEngine {
             database,
             synced_to,
             reach: ReachNotes::default(),
+            manifest: ManifestNotes::begin(path, &logger),
             regions_in_use,
             poison,
             is_short_of_room,
@@ -127,14 +133,16 @@ impl RocksLogEngine {
         Engine::Log.error("write", error)
     }
 
-    /// Entries were deleted while the disk is short of room. What hides them must reach a file before they can go, and the
-    /// write-ahead log that holds them as well goes with the memtable.
-    fn give_room_back(&self) -> Result<()> {
-        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
+    /// Deleted entries keep their room until their deletion is in a table. The write-ahead log that holds them too goes with
+    /// the memtable.
+    fn flush(&self) -> Result<()> {
+        let families: Vec<_> = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).into_iter().collect();
         let mut options = FlushOptions::default();
-        options.set_wait(false);
-        let families: Vec<_> = family.into_iter().collect();
-        self.db.flush_cfs_opt(&families, &options).map_err(|error| Engine::Log.error("flush", error))
+        options.set_wait(true);
+        self.db.flush_cfs_opt(&families, &options).map_err(|error| Engine::Log.error("flush", error))?;
+        // The next file of the log may stay empty, and then cannot show that the manifest has lost this flush.
+        self.manifest.note();
+        Ok(())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<rocksdb::DBPinnableSlice<'_>>> {
@@ -146,7 +154,7 @@ impl LogEngine for RocksLogEngine {
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()> {
         self.check_poison()?;
         let makes_room = durability == Durability::Buffered && self.is_short_of_room.load(Ordering::Acquire);
-        let _regions = RegionsInUse::by(&batch, durability, &self.regions_in_use);
+        let regions = RegionsInUse::by(&batch, durability, &self.regions_in_use);
         let mark = Mark { database: self.database, synced: self.synced_to.load(Ordering::Acquire) };
         let Staged { batch, records } = stage::stage(batch, &self.table, mark)?;
         let options = match durability {
@@ -162,7 +170,8 @@ impl LogEngine for RocksLogEngine {
             self.reach.synced(self.db.path());
         }
         self.table.publish(records);
-        if makes_room { self.give_room_back() } else { Ok(()) }
+        drop(regions);
+        if makes_room { self.flush() } else { Ok(()) }
     }
 
     fn ident(&self) -> Result<Option<StoreIdent>> {

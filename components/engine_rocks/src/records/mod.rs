@@ -96,6 +96,20 @@ pub(crate) fn has_flipped_bit(block: &[u8], at: usize) -> bool {
     flipped_bit(block, at).is_some_and(|byte| rest_of_sector(byte).iter().any(|byte| *byte != 0))
 }
 
+/// Whether a power cut explains the broken record at a place: the file ends within the record, or one of its sectors ends in zeros.
+pub(crate) fn is_torn(block: &[u8], at: usize) -> bool {
+    let Some(header) = Header::at(block, at) else { return true };
+    let claimed = at + HEADER_BYTES + header.length;
+    // A header that is neither a record's nor partly missing says nothing about the record's length.
+    let is_header = Part::of(header.number).is_some() && claimed <= BLOCK_BYTES;
+    let end = if is_header { claimed } else { at + HEADER_BYTES };
+    let ends_in_zeros = |sector: usize| {
+        let behind = block.len().min((sector + 1) * SECTOR_BYTES);
+        block[end.min(behind) - 1..behind].iter().all(|byte| *byte == 0)
+    };
+    end > block.len() || (at / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES)).any(ends_in_zeros)
+}
+
 /// The place of the byte in which a single bit makes the record at a place unsound.
 fn flipped_bit(block: &[u8], at: usize) -> Option<usize> {
     let header = Header::at(block, at)?;

@@ -34,8 +34,9 @@ use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::error::Engine;
 use crate::gauges::{EngineGauges, level0_files};
+use crate::manifest::{Manifest, ManifestNotes};
 use crate::options::hurry_compactions;
-use crate::{format, in_use, manifest};
+use crate::{format, in_use};
 
 /// The data of a store, on RocksDB.
 pub struct RocksStateEngine {
@@ -48,6 +49,7 @@ pub struct RocksStateEngine {
     persisted: ReadOptions,
     file_options: Arc<Options>,
     file_list: FileList,
+    manifest: ManifestNotes,
     flushing: Mutex<()>,
     is_short_of_room: AtomicBool,
     logger: Logger,
@@ -62,7 +64,7 @@ impl RocksStateEngine {
     pub fn open(path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
         format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
-        manifest::mend(Engine::State, path, &logger)?;
+        Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.mend(&logger))?;
         let options = options::database(config, &logger);
         fail_point!("state-claimed");
         let db = DB::open_cf_descriptors(&options, path, options::families(config))
@@ -77,10 +79,26 @@ impl RocksStateEngine {
             persisted: options::persisted(),
             file_options: Arc::new(options::file(config)),
             file_list: FileList::default(),
+            manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
             is_short_of_room: AtomicBool::new(false),
             logger,
         })
+    }
+
+    /// Looks for the damage that [`open`](Self::open) would find, and changes nothing. A store asks before it opens its other
+    /// engine, so a start that refuses leaves both directories as they were.
+    ///
+    /// # Errors
+    /// As `open`. Some errors appear only there.
+    pub fn check(path: &Path) -> Result<()> {
+        if !matches!(Manifest::check(Engine::State, path), Err(EngineError::Corruption { .. })) {
+            return Ok(());
+        }
+        // The files of another format, or of a running store, may only look damaged.
+        format::claim(Engine::State, path)?;
+        in_use::refuse(Engine::State, path)?;
+        Manifest::check(Engine::State, path).map(drop)
     }
 
     /// RocksDB's own numbers, for metrics.
@@ -136,12 +154,16 @@ impl StateEngine for RocksStateEngine {
         // Two at a time gain nothing, and were seen to return before what they wrote could be read.
         let _one_at_a_time = self.flushing.lock();
         let flushed = self.db.flush_cfs_opt(&self.families(), &self.flush_options);
-        flushed.map_err(|error| Engine::State.error("flush", error))
+        flushed.map_err(|error| Engine::State.error("flush", error))?;
+        self.manifest.note();
+        Ok(())
     }
 
     fn persisted_round(&self, writer: WriterId) -> Result<Round> {
         let meta = family(&self.db, Family::Meta);
         let value = self.db.get_pinned_cf_opt(meta, writer.key(), &self.persisted).map_err(read_error)?;
+        // Behind the read: the note must include the flush on which the caller will rely.
+        self.manifest.note();
         let Some(value) = value else { return Ok(Round(0)) };
         let bytes: [u8; 8] = value[..].try_into().map_err(|_| EngineError::Corruption {
             engine: Engine::State.name(),

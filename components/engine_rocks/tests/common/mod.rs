@@ -45,6 +45,15 @@ pub fn open_state(path: &Path) -> RocksStateEngine {
     try_open_state(path).unwrap()
 }
 
+/// Copies the files of a closed engine.
+pub fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for file in from.read_dir().unwrap() {
+        let file = file.unwrap();
+        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+}
+
 /// In a child, what the parent told it: its directory and its argument.
 pub fn child_part() -> Option<(std::path::PathBuf, String)> {
     let directory = std::env::var_os(DIRECTORY)?;

@@ -15,6 +15,9 @@
 //! And releases without marks synced each write, except clean-ups, before the next one began; in their logs the order
 //! of the writes replaces the marks.
 //!
+//! The log must also continue the tables, and each of its files the file before. If sequence numbers are missing there, the same
+//! marks tell whether they were on disk. Then the manifest has lost a flush, or a file of the log is gone.
+//!
 //! Reading order: [`records`](crate::records), [`mark`], [`scan`], [`reach`], then this file.
 
 mod mark;
@@ -35,13 +38,15 @@ pub(super) use self::reach::ReachNotes;
 use self::scan::{End, Scan};
 use super::recover::corruption;
 use crate::error::Engine;
+use crate::manifest::is_made;
 use crate::records::for_each_block;
 
 /// Leaves a log in the directory that ends behind a whole write, and is on disk. No process has the database open.
+/// The tables hold the writes up to the sequence number `in_tables`.
 ///
 /// # Errors
 /// `Corruption` when something is missing that was synced.
-pub(super) fn mend(directory: &Path, logger: &Logger) -> Result<()> {
+pub(super) fn mend(directory: &Path, in_tables: u64, logger: &Logger) -> Result<()> {
     let io_error = |error| Engine::Log.file_error("open", directory, error);
     let log = Log::find(directory).map_err(io_error)?;
     if log.files.is_empty() && is_made(directory).map_err(io_error)? {
@@ -51,34 +56,22 @@ pub(super) fn mend(directory: &Path, logger: &Logger) -> Result<()> {
     if let Some(cause) = reach::missing(directory, &log).map_err(io_error)? {
         return Err(corruption(cause));
     }
-    match log.read().map_err(io_error)? {
-        (End::Sound, _) => {}
-        (End::Unfinished { place }, begins) => {
-            reach::forget(directory).map_err(io_error)?;
-            let bytes = log.cut(&begins, place).map_err(io_error)?;
-            slog::warn!(logger, "an unfinished write was cut off the log engine's log"; "bytes" => bytes);
-        }
-        (End::Damaged { place, what }, begins) => {
-            let file = begins.partition_point(|begin| *begin <= place) - 1;
-            let (path, place) = (log.files[file].1.display(), place - begins[file]);
-            return Err(corruption(format!("{path}, byte {place}: {what}")));
-        }
+    let (end, begins) = log.read(in_tables).map_err(io_error)?;
+    if let End::Damaged { place, what } = end {
+        let file = begins.partition_point(|begin| *begin <= place) - 1;
+        let (path, place) = (log.files[file].1.display(), place - begins[file]);
+        return Err(corruption(format!("{path}, byte {place}: {what}")));
+    }
+    // Behind all checks: a start that refuses changes nothing.
+    reach::migrate(directory).map_err(io_error)?;
+    if let End::Unfinished { place } = end {
+        reach::forget(directory).map_err(io_error)?;
+        let bytes = log.cut(&begins, place).map_err(io_error)?;
+        slog::warn!(logger, "an unfinished write was cut off the log engine's log"; "bytes" => bytes);
     }
     // A process that was killed leaves writes that are in the machine's memory alone. RocksDB replays them and never syncs these
     // files again, so that another power cut could bring the files back with gaps in front of synced writes.
     log.files.iter().try_for_each(|(_, path)| File::open(path)?.sync_all()).map_err(io_error)
-}
-
-/// Whether a database was ever opened to its end here. RocksDB notes its options last, when there is a log.
-fn is_made(directory: &Path) -> io::Result<bool> {
-    for file in directory.read_dir()? {
-        let name = file?.file_name();
-        let name = name.to_string_lossy();
-        if name.ends_with(".sst") || name.starts_with("OPTIONS-") {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// The files of a log and their numbers, the oldest first.
@@ -101,8 +94,8 @@ impl Log {
     }
 
     /// How the log ends, and the place at which each file begins.
-    fn read(&self) -> io::Result<(End, Vec<u64>)> {
-        let mut scan = Scan::default();
+    fn read(&self, in_tables: u64) -> io::Result<(End, Vec<u64>)> {
+        let mut scan = Scan::behind(in_tables);
         let mut begins = Vec::with_capacity(self.files.len());
         for (_, path) in &self.files {
             begins.push(scan.place());

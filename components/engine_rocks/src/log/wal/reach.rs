@@ -5,40 +5,21 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use types::codec::{DecodeError, Reader, Writer};
 
 use super::Log;
+use crate::format::sync_directory;
+use crate::reach::Reach;
 
-const FILE: &str = "LOG_REACH";
-const VERSION: u8 = 1;
+const FILE: &str = "REACH_WAL";
+/// The note's name in directories of earlier releases.
+const EARLIER_FILE: &str = "LOG_REACH";
 
 /// After so many writes that waited for the disk the note is written anew.
 const WRITES_BETWEEN: u64 = 1_024;
-
-/// Up to where one file of the log is on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Reach {
-    number: u64,
-    bytes: u64,
-}
-
-impl Reach {
-    fn encode(self) -> Vec<u8> {
-        Writer::record(VERSION).u64(self.number).u64(self.bytes).seal(crc32fast::hash)
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (_, mut reader) = Reader::open("log reach", VERSION, bytes, crc32fast::hash)?;
-        let reach = Self { number: reader.u64()?, bytes: reader.u64()? };
-        reader.finish()?;
-        Ok(reach)
-    }
-}
 
 /// Writes the note, while the log is in use.
 #[derive(Default)]
@@ -65,17 +46,14 @@ fn note(directory: &Path) -> io::Result<()> {
     let Some((number, path)) = Log::find(directory)?.files.pop() else { return Ok(()) };
     let file = File::open(path)?;
     let bytes = file.metadata()?.len();
-    // The note may reach the disk at any moment from here on, so that what it tells of must be there before.
     file.sync_data()?;
-    let notes = File::options().create(true).truncate(false).write(true).open(directory.join(FILE))?;
-    notes.write_all_at(&Reach { number, bytes }.encode(), 0)
+    Reach { number, bytes }.write(&directory.join(FILE))
 }
 
 /// What is missing at the end of the log, as far as the note tells. One that a power cut left unreadable tells nothing.
 pub(super) fn missing(directory: &Path, log: &Log) -> io::Result<Option<String>> {
-    let Some(Ok(noted)) = fs::read(directory.join(FILE)).ok().map(|bytes| Reach::decode(&bytes)) else {
-        return Ok(None);
-    };
+    let note = [EARLIER_FILE, FILE].into_iter().find_map(|name| Reach::read(&directory.join(name)));
+    let Some(noted) = note else { return Ok(None) };
     let Some((number, path)) = log.files.last() else { return Ok(None) };
     let bytes = fs::metadata(path)?.len();
     Ok(if *number < noted.number {
@@ -91,11 +69,19 @@ fn log_file(directory: &Path, number: u64) -> String {
     directory.join(format!("{number:06}.log")).display().to_string()
 }
 
+/// Gives the note of an earlier release its present name. A crash leaves the note under one of the two names, and both are read.
+pub(super) fn migrate(directory: &Path) -> io::Result<()> {
+    match fs::rename(directory.join(EARLIER_FILE), directory.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed.and_then(|()| sync_directory(directory)),
+    }
+}
+
 /// Forgets the note, for good: the log is about to lose an unfinished write, a part of which the note may count.
 pub(super) fn forget(directory: &Path) -> io::Result<()> {
     match fs::remove_file(directory.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| crate::format::sync_directory(directory)),
+        removed => removed.and_then(|()| sync_directory(directory)),
     }
 }
 
@@ -104,14 +90,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-
-    #[test]
-    fn version_1_keeps_its_bytes() {
-        let reach = Reach { number: 0x0102, bytes: 0x0304 };
-        let bytes = reach.encode();
-        assert_eq!(bytes[..17], *b"\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04");
-        assert_eq!(Reach::decode(&bytes), Ok(reach));
-    }
 
     #[test]
     fn an_unreadable_note_tells_nothing() {

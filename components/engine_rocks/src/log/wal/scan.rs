@@ -38,9 +38,18 @@ pub(super) struct Scan {
     last: Option<Write>,
     gap: Option<Gap>,
     damage: Option<End>,
+    /// Up to which sequence number, included, the tables and the writes so far leave nothing out.
+    complete_to: u64,
+    /// The first write that does not follow `complete_to`.
+    jump: Option<u64>,
 }
 
 impl Scan {
+    /// Begins with a log whose writes up to a sequence number are in tables.
+    pub(super) fn behind(in_tables: u64) -> Self {
+        Self { complete_to: in_tables, ..Self::default() }
+    }
+
     /// How many bytes were read.
     pub(super) fn place(&self) -> u64 {
         self.place
@@ -96,12 +105,29 @@ impl Scan {
         // Zeros at a file's end are no gap when the next file goes on with the next sequence number.
         self.gap.take_if(|gap| gap.place < self.file && gap.first == Some(write.sequence));
         let Some(gap) = &mut self.gap else {
+            self.follow(write);
             self.last = Some(write);
             return;
         };
         if gap.was_synced_before(&write) {
             let what = "a write is broken, and a later one knows that it was on disk";
             self.damage.get_or_insert(End::Damaged { place: gap.place, what });
+        }
+    }
+
+    /// Checks that no synced write is missing in front of a sound write. A power cut may take the unsynced end of one file, and
+    /// leave writes in the next file.
+    fn follow(&mut self, write: Write) {
+        if self.jump.is_none() && write.sequence <= self.complete_to.saturating_add(1) {
+            self.complete_to = self.complete_to.max(write.end.saturating_sub(1));
+            return;
+        }
+        let place = *self.jump.get_or_insert(write.place);
+        // Without marks only the log's beginning can be judged: a whole file is missing there.
+        if write.mark.map_or(self.last.is_none(), |mark| mark.synced > self.complete_to) {
+            let what = "synced writes before this one are in no table and in no file of the log: \
+                        the manifest has lost changes, or a file was deleted";
+            self.damage.get_or_insert(End::Damaged { place, what });
         }
     }
 
@@ -278,7 +304,7 @@ mod tests {
     }
 
     fn end(files: &[&[u8]]) -> End {
-        let mut scan = Scan::default();
+        let mut scan = Scan::behind(99);
         for file in files {
             file.chunks(BLOCK_BYTES).for_each(|block| scan.block(block));
             scan.end_file();
@@ -355,6 +381,19 @@ mod tests {
         assert!(is_damaged(log.clone().without(0, 0..90).end()));
         log = Log::new(true).cleaned_up(1).written(100);
         assert_eq!(log.clone().without(0, 0..45).end(), log.unfinished_at(0));
+    }
+
+    #[test]
+    fn a_log_continues_the_tables_and_its_own_files() {
+        for has_marks in [true, false] {
+            let log = Log::begun(has_marks);
+            assert!(is_damaged(end(&[&log.bytes[log.places[1]..]])), "the first write is in no table");
+        }
+        let log = Log::begun(true).cleaned_up(1).written(100).written(100);
+        let part = |writes: std::ops::Range<usize>| &log.bytes[log.places[writes.start]..log.places[writes.end]];
+        assert!(is_damaged(end(&[part(0..1), part(2..3)])), "a file between them is gone");
+        assert_eq!(end(&[part(0..3), part(4..5)]), End::Sound, "a power cut took the clean-up");
+        assert!(is_damaged(end(&[part(0..3), &log.bytes[log.places[4]..]])), "the clean-up was on disk");
     }
 
     #[test]
