@@ -60,7 +60,16 @@ impl Reserve {
         u64::try_from(share).unwrap_or(u64::MAX).min(self.max_bytes)
     }
 
-    /// How many of them are [real bytes](Disk::reserve): what the start of a store takes.
+    /// The same while compactions wait that may write so many bytes. A quarter of the usual bytes is meant for them, and a
+    /// larger backlog is kept back in addition.
+    pub fn with_backlog(&self, capacity: u64, compaction_bytes: u64) -> u64 {
+        match self.of(capacity) {
+            0 => 0,
+            usual => usual.saturating_add(compaction_bytes.saturating_sub(usual / 4)),
+        }
+    }
+
+    /// How many of the usual bytes are [real bytes](Disk::reserve): what the start of a store takes.
     pub fn real(&self, capacity: u64) -> u64 {
         self.of(capacity) / 4
     }
@@ -123,6 +132,13 @@ mod tests {
         assert_eq!(reserve.of(u64::MAX), 2 << 30);
         assert_eq!(reserve.real(240 << 20), 6 << 20);
         assert_eq!(Reserve::NONE.of(4 << 40), 0);
+    }
+
+    #[test]
+    fn a_backlog_of_compactions_is_kept_back_in_addition() {
+        let kept_back = |backlog| Reserve::default().with_backlog(4_000, backlog);
+        assert_eq!([0, 100, 101, 760, u64::MAX].map(kept_back), [400, 400, 401, 1_060, u64::MAX]);
+        assert_eq!(Reserve::NONE.with_backlog(4_000, 760), 0);
     }
 
     #[test]

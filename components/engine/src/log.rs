@@ -384,6 +384,11 @@ pub trait LogEngine: Send + Sync + 'static {
     /// wait for many of them.
     fn set_short_of_room(&self, _: bool) {}
 
+    /// About how many bytes the compactions that wait may write before they delete anything (D18).
+    fn compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// Counts for metrics and benchmarks.
     fn statistics(&self) -> LogStatistics;
 }

@@ -311,6 +311,11 @@ pub trait StateEngine: StateRead + 'static {
     /// once there is much of it.
     fn set_short_of_room(&self, _: bool) {}
 
+    /// About how many bytes the compactions that wait may write before they delete anything (D18).
+    fn compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// About how many bytes the keys of a range take in all user column families, memtables included.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 

@@ -90,9 +90,12 @@ impl Default for StateEngineConfig {
     }
 }
 
-/// Share of a disk that a memtable of the log engine may have at most, and one of the state engine. A compaction writes about
-/// twelve times as much before it deletes anything, and all memtables may have to be flushed meanwhile: all of that must fit
-/// into what a store [keeps back](engine::disk). So there is one compaction of each engine at a time, too.
+/// How many times the size of a memtable a compaction writes before it deletes anything, unless it has a backlog.
+pub(crate) const MEMTABLES_PER_COMPACTION: u64 = 12;
+
+/// Share of a disk that a memtable of the log engine may have at most, and one of the state engine. A compaction, and the flush
+/// of all memtables meanwhile, must fit into what a store [keeps back](engine::disk). So there is one compaction of each engine
+/// at a time, too.
 const MEMTABLE_SHARES: (u64, u64) = (512, 1024);
 
 /// One flush and one compaction.

@@ -69,3 +69,17 @@ pub(crate) fn level0_files(db: &DB, family: &ColumnFamily) -> u64 {
     let files = db.property_value_cf(family, &*properties::num_files_at_level(0)).ok().flatten();
     files.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
+
+/// About how many bytes the next compaction out of level 0 may write in a column family. It takes all of level 0 and all of
+/// the level below, and no option bounds it. Under steady writes both levels grow far beyond their target sizes.
+pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily) -> u64 {
+    let below = db.property_int_value_cf(family, properties::BASE_LEVEL).ok().flatten().unwrap_or(0);
+    // Only this table has the levels' sizes without a list of all files. A row is: level, files, MiB.
+    let table = db.property_value_cf(family, properties::LEVELSTATS).ok().flatten().unwrap_or_default();
+    let bytes_of = |row: &str| {
+        let mut numbers = row.split_whitespace().map(|number| number.parse::<u64>().ok());
+        let (level, mebibytes) = (numbers.next()??, numbers.nth(1)??);
+        (level <= below).then_some(mebibytes << 20)
+    };
+    table.lines().filter_map(bytes_of).sum()
+}

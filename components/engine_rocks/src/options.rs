@@ -3,7 +3,7 @@
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamily, DB, DBCompressionType, Error, InfoLogger, LogLevel, Options};
 use slog::Logger;
 
-use crate::config::{Compression, MEMTABLES};
+use crate::config::{Compression, MEMTABLES, MEMTABLES_PER_COMPACTION};
 use crate::open_files;
 
 /// RocksDB's levels; its default.
@@ -55,6 +55,8 @@ pub(crate) fn column_family(mut options: Options, memtable_bytes: u64, table: &B
     options.set_level_zero_file_num_compaction_trigger(COMPACTION_TRIGGER);
     options.set_max_bytes_for_level_base(4 * memtable_bytes);
     options.set_target_file_size_base(memtable_bytes.min(32 << 20));
+    // Bounds each step of a compaction below the first two levels, also of one by hand. The store counts the others (D18).
+    options.set_max_compaction_bytes(MEMTABLES_PER_COMPACTION * memtable_bytes);
     options.set_block_based_table_factory(table);
     options
 }

@@ -56,6 +56,7 @@ fn the_log_engine_runs_with_its_options() {
         &[
             ("write_buffer_size", "1048576"),
             ("max_write_buffer_number", "4"),
+            ("max_compaction_bytes", "12582912"),
             (
                 "compression_per_level",
                 "kNoCompression:kNoCompression:kLZ4Compression:kLZ4Compression:kLZ4Compression:kLZ4Compression:kLZ4Compression",
@@ -79,6 +80,7 @@ fn the_state_engine_runs_with_its_options_in_every_column_family() {
             &[
                 ("write_buffer_size", "1048576"),
                 ("max_write_buffer_number", "4"),
+                ("max_compaction_bytes", "12582912"),
                 ("memtable_max_range_deletions", "2000"),
                 ("bottommost_compression", "kZSTD"),
                 (

@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use slog::{Logger, info, warn};
 use snapshot::{Direction, TransferStatus};
 
+use crate::shared::Engines;
+
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
@@ -91,8 +93,8 @@ impl DiskWatch {
         before.unwrap_or_else(|left| left) <= bytes
     }
 
-    /// Looks at the disk, and sees to the reserve.
-    pub(crate) fn look(&self, metrics: &StoreMetrics, logger: &Logger) {
+    /// Looks at the disk and at the engines' backlog of compactions, and sees to the reserve.
+    pub(crate) fn look(&self, engines: &Engines, metrics: &StoreMetrics, logger: &Logger) {
         // One thread at a time. Another thread skips the look and uses this thread's result.
         let Some(mut last) = self.last.try_lock() else { return };
         let Some(DiskSpace { capacity, available }) = self.disk.space() else {
@@ -101,14 +103,16 @@ impl DiskWatch {
             self.free.store(u64::MAX, Ordering::Release);
             return self.enter(Room::Ample, last.status, metrics, logger);
         };
-        let (kept_back, reserved) = (self.reserve.of(capacity), self.disk.reserved());
+        // A compaction that has begun cannot be held back, so new data must leave its room free.
+        let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
+        let (kept_back, reserved) = (self.reserve.with_backlog(capacity, backlog), self.disk.reserved());
         let free = available.saturating_add(reserved);
         let room = self.found().next(free, kept_back);
         let for_data = free.saturating_sub(kept_back);
         let is_full = room != Room::Ample;
         last.status = DiskStatus { capacity, available: if is_full { 0 } else { for_data }, is_full };
         // A full disk is looked at as often as it takes to see that it gets fuller.
-        let allowance = if room == Room::Ample { for_data / 2 } else { kept_back / 16 };
+        let allowance = if room == Room::Ample { for_data / 2 } else { self.reserve.of(capacity) / 16 };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
         self.enter(room, last.status, metrics, logger);

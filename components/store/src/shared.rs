@@ -138,7 +138,7 @@ impl Shared {
     /// Looks at the disk.
     pub(crate) fn look_at_disk(&self) {
         let before = self.disk.room();
-        self.disk.look(&self.around.metrics, &self.around.logger);
+        self.disk.look(&self.engines, &self.around.metrics, &self.around.logger);
         if self.disk.room() != before {
             // Sleeping peers must tell their leaders, or hand their leaderships over (D18).
             self.ticks.wake(self.table.with_member_on(self.ident.store));

@@ -162,3 +162,18 @@ fn a_leader_whose_disk_is_full_hands_over() {
     assert_eq!(answer.lock().unwrap().take().unwrap(), Ok(CommandOutput::Written));
     all_run(&cluster);
 }
+
+#[test]
+fn the_room_that_compactions_need_is_not_given_to_data() {
+    let mut cluster = cluster(1, &[0]);
+    let backlog = CAPACITY / 2;
+    cluster.nodes[0].disk.set_compaction_bytes(backlog);
+    let (taken, error) = fill(&mut cluster);
+    assert!(matches!(error, RequestError::DiskFull { .. }) && taken > 0, "{taken} values, then {error}");
+    let available = cluster.nodes[0].disk.space().unwrap().available;
+    assert!(available > backlog, "{available} bytes are free");
+    cluster.nodes[0].disk.set_compaction_bytes(0);
+    pass(&mut cluster, 1);
+    assert_eq!(put(&mut cluster, taken), Ok(CommandOutput::Written), "the compactions have caught up");
+    all_run(&cluster);
+}

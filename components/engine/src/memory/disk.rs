@@ -76,6 +76,7 @@ pub(super) struct Shared {
     pub(super) faults: Faults,
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
+    pub(super) compaction_bytes: AtomicU64,
 }
 
 impl Default for MemDisk {
@@ -96,6 +97,7 @@ impl MemDisk {
             faults: Faults::default(),
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
+            compaction_bytes: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -180,6 +182,11 @@ impl MemDisk {
     /// Has the state engine say whether it is crowded.
     pub fn set_crowded(&self, is_crowded: bool) {
         self.shared.is_crowded.store(is_crowded, Ordering::Release);
+    }
+
+    /// Has the state engine say that its compactions may write so many bytes.
+    pub fn set_compaction_bytes(&self, bytes: u64) {
+        self.shared.compaction_bytes.store(bytes, Ordering::Release);
     }
 
     /// Bytes that are taken, about: logs, flushed data and files.

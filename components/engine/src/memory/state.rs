@@ -146,6 +146,10 @@ impl StateEngine for MemStateEngine {
         self.process.shared.is_crowded.load(Ordering::Acquire)
     }
 
+    fn compaction_bytes(&self) -> u64 {
+        self.process.shared.compaction_bytes.load(Ordering::Acquire)
+    }
+
     /// Exact.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(ColumnFamily::Default.into());

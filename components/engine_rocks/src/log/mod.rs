@@ -32,7 +32,7 @@ use self::table::RegionTable;
 use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
 use crate::error::Engine;
-use crate::gauges::EngineGauges;
+use crate::gauges::{EngineGauges, compaction_bytes};
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, TOLD_KEY, entry_key, marker_key, parse_entry_key, parse_instance_key,
 };
@@ -270,6 +270,10 @@ impl LogEngine for RocksLogEngine {
         {
             warn!(self.logger, "compactions of the log engine go on as before"; "cause" => %error);
         }
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).map_or(0, |family| compaction_bytes(&self.db, family))
     }
 
     fn statistics(&self) -> LogStatistics {

@@ -33,7 +33,7 @@ use self::snapshot::RocksSnapshot;
 use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::error::Engine;
-use crate::gauges::{EngineGauges, level0_files};
+use crate::gauges::{EngineGauges, compaction_bytes, level0_files};
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::options::hurry_compactions;
 use crate::{format, in_use};
@@ -199,6 +199,10 @@ impl StateEngine for RocksStateEngine {
         {
             warn!(self.logger, "compactions of the state engine go on as before"; "cause" => %error);
         }
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.families().iter().map(|family| compaction_bytes(&self.db, family)).sum()
     }
 
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {

@@ -120,6 +120,7 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
+    use engine::conformance::sample::noise;
     use engine::{StateBatch, StateEngine, StateRead};
     use rocksdb::statistics::Ticker;
     use rocksdb::{CompactionDecision, DB, WaitForCompactOptions, properties};
@@ -205,6 +206,31 @@ mod tests {
             release.send(()).unwrap();
             assert_eq!(other.expect("no other compaction has begun"), b"flushed");
         });
+    }
+
+    #[test]
+    fn the_backlog_of_compactions_is_what_the_first_two_levels_hold() {
+        const MIB: u64 = 1 << 20;
+        let directory = tempfile::tempdir().unwrap();
+        let config = StateEngineConfig { memtable_bytes: 2 * MIB, ..StateEngineConfig::default() };
+        let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+        let default = handle(&engine.db, ColumnFamily::Default.into());
+        engine.db.set_options_cf(default, &[("disable_auto_compactions", "true")]).unwrap();
+        let write = |numbers: std::ops::Range<u64>| {
+            for number in numbers {
+                let mut batch = StateBatch::default();
+                batch.put(ColumnFamily::Default, format!("{number:02}"), noise(number, MIB as usize));
+                engine.write(&batch).unwrap();
+                engine.flush().unwrap();
+            }
+        };
+        write(0..3);
+        assert_eq!(engine.compaction_bytes(), 3 * MIB);
+        engine.compact(&KeyRange::all());
+        write(3..10);
+        assert_eq!(engine.compaction_bytes(), 10 * MIB, "a small database has one level below level 0");
+        engine.compact(&KeyRange::all());
+        assert_eq!(engine.compaction_bytes(), 0, "now an empty level lies between");
     }
 
     /// A queue that was consumed: a scan for its next entry passes over all deletions that are still there.
