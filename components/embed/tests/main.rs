@@ -7,6 +7,7 @@ mod lost_disks;
 mod members;
 mod merges;
 mod reads;
+mod reclaim;
 mod snapshots;
 mod splits;
 mod support;

@@ -384,6 +384,12 @@ pub trait LogEngine: Send + Sync + 'static {
     /// wait for many of them.
     fn set_short_of_room(&self, _: bool) {}
 
+    /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine with
+    /// many writes frees the space by itself.
+    fn reclaim(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// About how many bytes the compactions that wait may write before they delete anything (D18).
     fn compaction_bytes(&self) -> u64 {
         0

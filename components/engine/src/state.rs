@@ -323,6 +323,11 @@ pub trait StateEngine: StateRead + 'static {
     /// again counts once for each value that no compaction has dropped yet.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64>;
 
+    /// About how many deletions of a range's keys are in files, where they may hide values that still take room.
+    fn approximate_deletions(&self, _: &KeyRange) -> Result<u64> {
+        Ok(0)
+    }
+
     /// Counts for metrics and benchmarks.
     fn statistics(&self) -> StateStatistics;
 }

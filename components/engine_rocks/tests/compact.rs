@@ -1,15 +1,18 @@
 //! Compaction by hand gives the room of what was deleted back.
 
-use engine::{Family, StateBatch, StateEngine, StateRead};
-use types::{ColumnFamily, KeyRange, Round};
+use engine::conformance::sample::{all_entries, append, entry_with, noise, write};
+use engine::{Family, LogEngine, LogOp, StateBatch, StateEngine, StateRead};
+use engine_rocks::{LogEngineConfig, RocksLogEngine};
+use testkit::wait::until;
+use types::{ColumnFamily, KeyRange, PeerId, RegionId, Round};
 
-use crate::common::open_state;
+use crate::common::{logger, open_state};
 
 #[test]
 fn what_was_deleted_gives_its_room_back() {
     let directory = tempfile::tempdir().unwrap();
     let state = open_state(directory.path());
-    let value = engine::conformance::sample::noise(1, 1000);
+    let value = noise(1, 1000);
     for number in 0..2000 {
         let mut batch = StateBatch::default();
         batch.put(ColumnFamily::Default, format!("key-{number:04}"), value.clone());
@@ -33,4 +36,28 @@ fn what_was_deleted_gives_its_room_back() {
     // The flush ahead of it was one of all families, that of the rounds included (D2, D3).
     assert_eq!(state.persisted_round(writer).unwrap(), Round(7));
     state.compact(&KeyRange::new("b", "b"));
+}
+
+#[test]
+fn the_log_engine_gives_back_the_room_of_regions_that_have_left() {
+    const ENTRY_BYTES: usize = 256 << 10;
+    for restarts in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || RocksLogEngine::open(directory.path(), &LogEngineConfig::default(), logger()).unwrap();
+        let entries = |region| vec![entry_with(1, 1, noise(region, ENTRY_BYTES))];
+        let remove = |region| LogOp::Remove { region: RegionId(region), next_peer: PeerId(2) };
+        write(&open(), (1..=32).map(|region| append(region, 1, entries(region))).collect());
+        let mut log = open();
+        write(&log, (28..=32).map(remove).collect());
+        log.reclaim().unwrap();
+        assert!(log.statistics().disk_bytes > 32 * ENTRY_BYTES as u64, "a small part is not worth a compaction");
+        write(&log, (2..28).map(remove).collect());
+        if restarts {
+            drop(log);
+            log = open();
+        }
+        log.reclaim().unwrap();
+        until("the room", || (log.statistics().disk_bytes < 2 * ENTRY_BYTES as u64).then_some(()));
+        assert_eq!(all_entries(&log, 1, 1), entries(1));
+    }
 }

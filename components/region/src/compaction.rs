@@ -9,6 +9,8 @@
 //! snapshot. [`max_log_bytes`](crate::RegionConfig::max_log_bytes) limits every log. While a disk is full, this limit
 //! is lower: see `room`.
 //!
+//! A leader also compacts a short log before it falls asleep. Otherwise many idle regions would keep their last writes for ever.
+//!
 //! A leader decides by the length of its own log. Other members may have a longer log than a leader that began from a
 //! snapshot. Such a leader once lets them compact to the start of its own log.
 
@@ -33,6 +35,10 @@ const COST_OF_LOG: u64 = 2;
 /// What is kept for a member that is away takes one in so many free bytes of the disk at most. So a hundred long logs take less than
 /// half of them, and no number of logs takes all.
 const SHARE_OF_DISK: u64 = 128;
+
+/// An idle region keeps one in so many of [`compact_bytes`](crate::RegionConfig::compact_bytes). A shorter log is not worth an
+/// entry after each pause of the clients.
+const IDLE_SHARE: u64 = 64;
 
 /// What the log is weighed against, as the region was told last. Before that neither bounds the log.
 #[derive(Clone, Copy, Debug)]
@@ -150,7 +156,7 @@ impl Region {
         let raft = &self.node.raft;
         // Its own short log says nothing about the others': they are told once where this one begins, or more.
         let shortens_others = self.began_at.is_some_and(|began| target >= began);
-        let worth = self.is_worth_compacting(target) || shortens_others;
+        let worth = self.is_worth_compacting(target) || shortens_others || self.has_idle_log();
         if !worth || self.freeze.is_some() || raft.lead_transferee.is_some() || !raft.commit_to_current_term() {
             return Ok(());
         }
@@ -164,6 +170,16 @@ impl Region {
             }
         }
         Ok(())
+    }
+
+    /// Whether the writes have ended, and a leader has a log to compact before it sleeps.
+    pub(crate) fn has_idle_log(&self) -> bool {
+        let least = self.config.compact_bytes / IDLE_SHARE;
+        if !self.is_idle() || self.log_bytes < least {
+            return false;
+        }
+        let target = self.compactable();
+        target > self.node.store().apply_state().truncated.next() && self.bytes_up_to(target) >= least
     }
 
     fn is_worth_compacting(&self, target: LogIndex) -> bool {

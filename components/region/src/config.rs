@@ -28,7 +28,7 @@ pub struct RegionConfig {
     pub max_waiting_requests: usize,
     /// A leader compacts its log once this many entries are matched by all members and not compacted.
     pub compact_entries: u64,
-    /// The same in bytes.
+    /// The same in bytes. When the writes have ended, a 64th of them is enough.
     pub compact_bytes: u64,
     /// Most bytes of log; members that need more are left to a snapshot. For a member that is away less is kept, by the size of
     /// the region's data and the room on the disk, but 16 times `compact_bytes` while there is room.

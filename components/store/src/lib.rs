@@ -6,7 +6,8 @@
 //! - **Apply pollers** execute the committed entries of a batch of regions in one batch of the state engine (D2).
 //! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2).
 //! - **The ticker** sends beats to the other stores, and ticks to the regions that are awake (P1, Q1).
-//! - **The split checker** splits regions that are too large or too busy, if the store leads them.
+//! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
+//!   space of deleted data and log entries.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
 //! - **The lifecycle** does what no raft log can replay: it creates peers for messages, installs snapshots and removes
 //!   peers (D6, D7, D9, D10, D11).

@@ -6,6 +6,7 @@ mod bootstrap;
 mod dozing;
 mod faults;
 mod full_disk;
+mod idle_logs;
 mod lifecycle;
 mod merge_races;
 mod merges;

@@ -28,7 +28,7 @@ use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use self::recover::{corruption, decoded, item, iterate, read_number};
 use self::stage::Staged;
-use self::table::RegionTable;
+use self::table::{RegionRecord, RegionTable};
 use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
 use crate::error::Engine;
@@ -42,6 +42,11 @@ use crate::{format, in_use};
 
 /// The version of the records that this module lays out itself.
 const LOG_RECORD_VERSION: u8 = 1;
+
+/// Deleted entries are worth a compaction from so many bytes on, and when they take one in so many bytes of the engine. So the
+/// cost of all such compactions stays in proportion to the bytes that were written.
+const LEAST_DEAD_BYTES: u64 = 1 << 20;
+const DEAD_SHARE: u64 = 4;
 
 /// Raft logs of all regions of a store, on RocksDB.
 pub struct RocksLogEngine {
@@ -64,6 +69,8 @@ pub struct RocksLogEngine {
     regions_in_use: RwLock<()>,
     /// The first write that failed: what it left on disk is unknown (D15).
     poison: OnceLock<String>,
+    /// About how many bytes of deleted entries may still be on disk.
+    dead_bytes: AtomicU64,
     is_short_of_room: AtomicBool,
     logger: Logger,
 }
@@ -88,7 +95,10 @@ impl RocksLogEngine {
         let db =
             DB::open_cf_descriptors(&options, path, [family]).map_err(|error| Engine::Log.open_error(path, error))?;
         fail_point!("log-opened");
-        let table = RegionTable::new(recover::load_regions(&db)?);
+        let regions = recover::load_regions(&db)?;
+        let entry_bytes = regions.values().map(RegionRecord::bytes).sum();
+        let dead_bytes = AtomicU64::new(table_bytes(&db).saturating_sub(entry_bytes));
+        let table = RegionTable::new(regions);
         let database = crc32fast::hash(&db.get_db_identity().map_err(|error| Engine::Log.error("open", error))?);
         // Recovery has flushed the whole log.
         let synced_to = AtomicU64::new(db.latest_sequence_number());
@@ -107,6 +117,7 @@ impl RocksLogEngine {
             manifest: ManifestNotes::begin(path, &logger),
             regions_in_use,
             poison,
+            dead_bytes,
             is_short_of_room,
             logger,
         })
@@ -169,7 +180,7 @@ impl LogEngine for RocksLogEngine {
             self.synced_to.fetch_max(self.db.latest_sequence_number(), Ordering::AcqRel);
             self.reach.synced(self.db.path());
         }
-        self.table.publish(records);
+        self.dead_bytes.fetch_add(self.table.publish(records), Ordering::Relaxed);
         drop(regions);
         if makes_room { self.flush() } else { Ok(()) }
     }
@@ -272,17 +283,29 @@ impl LogEngine for RocksLogEngine {
         }
     }
 
+    fn reclaim(&self) -> Result<()> {
+        let dead = self.dead_bytes.load(Ordering::Relaxed);
+        if dead < LEAST_DEAD_BYTES || dead < self.statistics().disk_bytes / DEAD_SHARE {
+            return Ok(());
+        }
+        self.dead_bytes.fetch_sub(dead, Ordering::Relaxed);
+        self.flush()?;
+        self.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options::compact());
+        // The compaction flushes too.
+        self.manifest.note();
+        Ok(())
+    }
+
     fn compaction_bytes(&self) -> u64 {
         self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).map_or(0, |family| compaction_bytes(&self.db, family))
     }
 
     fn statistics(&self) -> LogStatistics {
-        let files = self.db.property_int_value(properties::TOTAL_SST_FILES_SIZE).ok().flatten().unwrap_or(0);
         LogStatistics {
             bytes_written: self.options.get_ticker_count(Ticker::WalFileBytes),
             syncs: self.options.get_ticker_count(Ticker::WalFileSynced),
             sync_micros: self.options.get_histogram_data(Histogram::WalFileSyncMicros).sum(),
-            disk_bytes: files + options::wal_bytes(self.db.path()),
+            disk_bytes: table_bytes(&self.db) + options::wal_bytes(self.db.path()),
         }
     }
 }
@@ -309,6 +332,10 @@ impl<'a> RegionsInUse<'a> {
             Self::Own(lock.read())
         }
     }
+}
+
+fn table_bytes(db: &DB) -> u64 {
+    db.property_int_value(properties::TOTAL_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
 }
 
 fn gap(region: RegionId, wanted: LogIndex, found: LogIndex) -> EngineError {

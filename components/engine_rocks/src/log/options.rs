@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rocksdb::{BlockBasedOptions, Cache, DBRecoveryMode, Options, WriteOptions};
+use rocksdb::{BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DBRecoveryMode, Options, WriteOptions};
 use slog::Logger;
 
 use crate::config::{Compression, LogEngineConfig};
@@ -40,6 +40,14 @@ pub(crate) fn entries(config: &LogEngineConfig) -> Options {
 pub(crate) fn synced() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.set_sync(true);
+    options
+}
+
+/// How all tables are compacted. Automatic compactions go on beside it.
+pub(crate) fn compact() -> CompactOptions {
+    let mut options = CompactOptions::default();
+    options.set_exclusive_manual_compaction(false);
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     options
 }
 

@@ -24,6 +24,11 @@ impl RegionRecord {
         *self == Self::default()
     }
 
+    /// About how many bytes its entries take.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.span.map_or(0, |span| span.bytes)
+    }
+
     /// Checks whose log it is (D7). A region without a state belongs to nobody yet.
     pub(crate) fn check_peer(&self, region: RegionId, requested: PeerId) -> Result<()> {
         match self.state {
@@ -115,14 +120,18 @@ impl RegionTable {
         all
     }
 
-    /// Takes over what was written.
-    pub(crate) fn publish(&self, records: Vec<(RegionId, RegionRecord)>) {
+    /// Takes over what was written. Returns about how many bytes the logs have become shorter.
+    pub(crate) fn publish(&self, records: Vec<(RegionId, RegionRecord)>) -> u64 {
         let mut table = self.regions.write();
+        let mut deleted = 0;
         for (region, record) in records {
-            if !record.is_empty() {
-                table.insert(region, record);
+            if !record.is_empty()
+                && let Some(old) = table.insert(region, record)
+            {
+                deleted += old.bytes().saturating_sub(record.bytes());
             }
         }
+        deleted
     }
 }
 

@@ -84,6 +84,15 @@ pub(super) fn approximate_keys(db: &DB, list: &FileList, range: &KeyRange) -> Re
     Ok(keys)
 }
 
+/// About how many tombstones a range has in the files of all user column families.
+pub(super) fn approximate_deletions(db: &DB, list: &FileList, range: &KeyRange) -> Result<u64> {
+    let in_range = |file: &LiveFile| {
+        let of = ColumnFamily::ALL.into_iter().find(|of| file.column_family_name == of.name())?;
+        Some(share(db, of.into(), file, range, file.num_deletions))
+    };
+    Ok(list.get(db)?.iter().filter(|file| file.num_deletions > 0).filter_map(in_range).sum())
+}
+
 /// How many of a file's entries lie in a range, when they lie evenly between its keys.
 fn share(db: &DB, of: Family, file: &LiveFile, range: &KeyRange, entries: u64) -> u64 {
     let (Some(first), Some(last)) = (&file.start_key, &file.end_key) else { return 0 };

@@ -218,6 +218,10 @@ impl StateEngine for RocksStateEngine {
         if range.is_empty() { Ok(0) } else { files::approximate_keys(&self.db, &self.file_list, range) }
     }
 
+    fn approximate_deletions(&self, range: &KeyRange) -> Result<u64> {
+        files::approximate_deletions(&self.db, &self.file_list, range)
+    }
+
     fn statistics(&self) -> StateStatistics {
         let gauges = self.gauges();
         StateStatistics {

@@ -14,6 +14,7 @@ use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
 use super::config::SplitConfig;
 use super::flow::{Counters, Reader, RegionFlow};
 use super::quiet::QuietRegions;
+use super::reclaim::Reclaimer;
 use super::size::RegionSize;
 use super::{ids::SplitIds, load};
 use crate::error::StoreError;
@@ -27,7 +28,7 @@ const MAX_LOOKS: usize = 256;
 const MAX_CUTS: usize = 16;
 
 /// Passes after which a region is measured again while its size may still change.
-const PASSES_BETWEEN_LOOKS: u64 = 60;
+pub(super) const PASSES_BETWEEN_LOOKS: u64 = 60;
 
 /// What is known of a region that the store leads.
 struct Watch {
@@ -67,7 +68,6 @@ impl Look {
 struct Budget {
     looks: usize,
     cuts: usize,
-    compactions: usize,
 }
 
 /// One pass after the other over the regions that the store leads.
@@ -82,22 +82,24 @@ pub(crate) struct SplitChecker {
     /// The planned looks, by pass.
     due: BTreeSet<(u64, RegionId)>,
     quiet: QuietRegions,
+    reclaimer: Reclaimer,
 }
 
 impl SplitChecker {
     /// One pass. Bounded: what it does not get to waits for the next one.
     ///
     /// # Errors
-    /// The state engine's.
+    /// The engines'.
     pub(crate) fn run(&mut self, shared: &Arc<Shared>, now: Instant) -> Result<(), StoreError> {
         if !matches!(shared.status.get(), StoreState::Starting | StoreState::Serving) {
             return Ok(());
         }
         self.pass += 1;
         let due = self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(MAX_LOOKS).map(|(_, region)| *region);
-        let regions = shared.splits.flows.take_news(Reader::SplitChecker).into_iter().chain(due);
+        let news = shared.splits.flows.take_news(Reader::SplitChecker);
+        let regions = news.iter().copied().chain(due);
         let turn: BTreeSet<(bool, RegionId)> = regions.map(|region| (region <= self.cursor, region)).collect();
-        let mut budget = Budget { looks: MAX_LOOKS, cuts: MAX_CUTS, compactions: 1 };
+        let mut budget = Budget { looks: MAX_LOOKS, cuts: MAX_CUTS };
         for (_, region) in turn {
             if let Some(pass) = self.watches.get(&region).and_then(|watch| watch.due) {
                 self.due.remove(&(pass, region));
@@ -116,6 +118,14 @@ impl SplitChecker {
             }
         }
         self.previous = now;
+        // After the looks: a compaction takes long, and the regions would seem busier than they are.
+        for region in self.reclaimer.run(shared, &news, self.pass, now)? {
+            if let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), shared.splits.flows.get(region)) {
+                // The region is smaller now, and may be ready for a merge.
+                watch.measured = None;
+                counters.announce();
+            }
+        }
         self.quiet.run(shared, now)
     }
 
@@ -160,20 +170,6 @@ impl SplitChecker {
         if watch.measured.is_none_or(|look| look.next(config, flow).is_some_and(|next| next <= pass))
             && budget.looks > 0
         {
-            // Where much is written the engine compacts by itself.
-            let is_calm = watch.measured.is_some_and(|look| pass >= look.pass + PASSES_BETWEEN_LOOKS);
-            if is_calm
-                && let Some(bytes) = counters.hollow_bytes()
-                && shared.disk.takes_for_a_while(bytes)
-            {
-                if budget.compactions == 0 {
-                    return Ok(());
-                }
-                budget.compactions -= 1;
-                // First, so that a delete which comes meanwhile counts for the next time.
-                counters.forget_deleted();
-                shared.engines.state.compact(&region.range);
-            }
             budget.looks -= 1;
             self.cursor = region.id;
             let size = measure(shared, region)?;

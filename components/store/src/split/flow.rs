@@ -2,7 +2,6 @@
 //! all regions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -48,10 +47,6 @@ impl RegionFlow {
     }
 }
 
-/// Sizes at which a region is worth a compaction so that its size is right. A smaller one counts as small anyway, and a
-/// larger one takes long and is not about to merge.
-const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
-
 /// How long a split may take before another one is begun: the region's epoch lets only one of them through.
 const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -78,6 +73,7 @@ pub(crate) struct Counters {
     requests: AtomicU64,
     /// Keys that were deleted and may still take room on this store's disk.
     deleted_keys: AtomicU64,
+    has_new_deletes: AtomicBool,
     samples: Mutex<Samples>,
     size: Mutex<Option<RegionSize>>,
     /// Since when a split that the store began is under way.
@@ -99,6 +95,7 @@ impl Counters {
             read_bytes: AtomicU64::default(),
             requests: AtomicU64::default(),
             deleted_keys: AtomicU64::default(),
+            has_new_deletes: AtomicBool::default(),
             samples: Mutex::new(Samples::new(seed)),
             size: Mutex::new(None),
             splitting: Mutex::new(None),
@@ -151,11 +148,21 @@ impl Counters {
         self.samples.lock().take()
     }
 
-    /// The region's size on disk, if so many keys were deleted that it says little about what is there.
-    pub(crate) fn hollow_bytes(&self) -> Option<u64> {
-        let deleted = self.deleted_keys.load(Ordering::Relaxed);
-        let size = self.size().filter(|size| HOLLOW_BYTES.contains(&size.bytes) && deleted > size.keys / 2);
-        size.map(|size| size.bytes)
+    /// Counts deleted keys.
+    pub(crate) fn note_deleted(&self, keys: u64) {
+        if keys > 0 {
+            self.deleted_keys.fetch_add(keys, Ordering::Relaxed);
+            self.has_new_deletes.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Whether keys were deleted since this was asked last.
+    pub(crate) fn take_new_deletes(&self) -> bool {
+        self.has_new_deletes.swap(false, Ordering::SeqCst)
+    }
+
+    pub(crate) fn deleted_keys(&self) -> u64 {
+        self.deleted_keys.load(Ordering::Relaxed)
     }
 
     /// What was deleted is about to leave the disk.
@@ -247,7 +254,7 @@ impl Flows {
             let counters = self.open(region);
             counters.written_keys.fetch_add(written.keys, Ordering::Relaxed);
             counters.written_bytes.fetch_add(written.bytes, Ordering::Relaxed);
-            counters.deleted_keys.fetch_add(written.deleted_keys, Ordering::Relaxed);
+            counters.note_deleted(written.deleted_keys);
             counters.announce();
         }
     }
@@ -284,27 +291,6 @@ mod tests {
         assert_eq!(counters.flow(), expected);
         assert_eq!(counters.flow().since(RegionFlow { read_keys: 4, ..expected }).read_keys, 1);
         assert_eq!(counters.take_samples(), [KeyRange::new("a", "b"), KeyRange::new("c", "d")]);
-    }
-
-    #[test]
-    fn a_region_is_hollow_once_a_third_of_its_keys_are_deleted() {
-        let flows = Flows::new(Seed(1));
-        let counters = flows.open(RegionId(1));
-        let deleted =
-            |deleted_keys| flows.wrote(BTreeMap::from([(RegionId(1), Written { deleted_keys, ..Written::default() })]));
-        deleted(500);
-        assert!(counters.hollow_bytes().is_none(), "its size is not known");
-        counters.set_size(RegionSize { bytes: 2 << 20, keys: 1_000 });
-        assert!(counters.hollow_bytes().is_none());
-        deleted(1);
-        assert_eq!(counters.hollow_bytes(), Some(2 << 20));
-        for bytes in [1 << 19, 1 << 31] {
-            counters.set_size(RegionSize { bytes, keys: 1 });
-            assert!(counters.hollow_bytes().is_none(), "{bytes} bytes are not worth it");
-        }
-        counters.set_size(RegionSize { bytes: 2 << 20, keys: 0 });
-        counters.forget_deleted();
-        assert!(counters.hollow_bytes().is_none());
     }
 
     #[test]

@@ -10,10 +10,10 @@
 //! The split keys then wait for ids from the source of ids ([`ids`]), and are proposed under the epoch for which they
 //! were chosen. A region that has changed in the meantime refuses the split, and the checker looks at it again.
 //!
-//! The checker never reads a whole region and never waits. A look costs a few dozen seeks, and one pass has a bounded
-//! number of looks.
+//! A look never reads a whole region: it costs a few dozen seeks, and one pass has a bounded number of looks. After its
+//! looks, a pass frees the space of deleted data, on leaders and followers alike (`reclaim`).
 //!
-//! Reading order: [`config`], [`flow`], `samples`, [`size`], `load`, [`ids`], `checker`, `requests`, `quiet`.
+//! Reading order: [`config`], [`flow`], `samples`, [`size`], `load`, [`ids`], `checker`, `requests`, `quiet`, `reclaim`.
 
 pub(crate) mod checker;
 pub mod config;
@@ -21,6 +21,7 @@ pub mod flow;
 pub mod ids;
 pub(crate) mod load;
 pub(crate) mod quiet;
+mod reclaim;
 mod requests;
 pub(crate) mod samples;
 pub mod size;

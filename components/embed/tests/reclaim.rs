@@ -1,0 +1,69 @@
+//! Every member frees the space of deleted data and of its log, also when few writes follow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use embed::{Config, LocalNetwork, Store};
+use engine::conformance::sample::noise;
+use store::{SplitConfig, StoreConfig};
+use testkit::wait::until;
+use types::{ColumnFamily, KeyRange, StoreId};
+
+use crate::support::Members;
+
+const PHOTOS: u64 = 20;
+const PHOTO_BYTES: u64 = 200_000;
+
+/// A store whose minutes are fractions of a second.
+fn hurried(config: Config) -> Config {
+    let split = SplitConfig { check_interval: Duration::from_millis(5), ..SplitConfig::default() };
+    let (upkeep_interval, max_unflushed_age) = (Duration::from_millis(100), Duration::from_millis(500));
+    config.store_config(StoreConfig { split, upkeep_interval, max_unflushed_age, ..StoreConfig::default() })
+}
+
+/// Brings photos to the last level of each store, and deletes them. Small writes to another region keep RocksDB from
+/// taking the deletes for a reason to compact.
+fn write_and_delete(stores: &[Store]) {
+    let key = |number: u64| format!("photo {number:02}");
+    for number in 0..PHOTOS {
+        stores[0].put(key(number), noise(number, PHOTO_BYTES as usize)).wait().unwrap();
+    }
+    for store in stores {
+        let state = Arc::clone(&store.handle().engines().state);
+        until("the photos", || state.get(ColumnFamily::Default.into(), key(PHOTOS - 1).as_bytes()).unwrap());
+        state.compact(&KeyRange::all());
+        assert!(state.statistics().disk_bytes > PHOTOS * PHOTO_BYTES);
+    }
+    let journal = (0..3 * PHOTOS).map(|number| stores[0].put(format!("journal {number}"), "deleted"));
+    let deletes = (0..PHOTOS).map(|number| stores[0].delete(key(number)));
+    for write in journal.chain(deletes).collect::<Vec<_>>() {
+        write.wait().unwrap();
+    }
+}
+
+fn wait_for_room(store: &Store) {
+    let engines = store.handle().engines().clone();
+    until("the room of the data", || (engines.state.statistics().disk_bytes < PHOTO_BYTES).then_some(()));
+    // The log engine leaves less than a mebibyte of deleted entries alone.
+    until("the room of the log", || (engines.log.statistics().disk_bytes < 2 << 20).then_some(()));
+}
+
+#[test]
+fn leaders_and_followers_free_the_space_of_deleted_keys() {
+    let members = Members::start(|config| hurried(config).split_keys(["m"]));
+    write_and_delete(&members.stores);
+    members.stores.iter().for_each(wait_for_room);
+}
+
+#[test]
+fn a_restart_does_not_forget_deleted_keys() {
+    let data = tempfile::tempdir().unwrap();
+    let config = || {
+        Config::new(StoreId(1), data.path(), Arc::new(LocalNetwork::new())).members([StoreId(1)]).split_keys(["m"])
+    };
+    let stores = [Store::open(config().first_start(true)).unwrap()];
+    write_and_delete(&stores);
+    stores[0].handle().engines().state.flush().unwrap();
+    drop(stores);
+    wait_for_room(&Store::open(hurried(config())).unwrap());
+}

@@ -1,0 +1,179 @@
+//! Frees the space of deleted data and log entries, on every replica.
+//!
+//! An engine with many writes compacts by itself. With few writes, deletions stay in the newest files, and the values that they
+//! hide stay on disk. So each delete plans a look at its region, and the look compacts the region if much of it is gone. Regions
+//! without deletes cost nothing, except for one question to the engine after a start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use types::{Instant, KeyRange, RegionId};
+
+use super::checker::PASSES_BETWEEN_LOOKS;
+use super::flow::{Counters, RegionFlow};
+use super::size::RegionSize;
+use crate::error::StoreError;
+use crate::shared::Shared;
+
+/// Most regions that one pass measures, and most that it asks about after a start.
+const MAX_LOOKS: usize = 256;
+
+/// Sizes at which a region is worth a compaction. A smaller one gives back too little, and a larger one takes too long.
+const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
+
+/// A pass begins no compaction after so many bytes.
+const BYTES_PER_PASS: u64 = 256 << 20;
+
+/// What a compaction counts at least: it rewrites whole files.
+const LEAST_COMPACTION_BYTES: u64 = 16 << 20;
+
+/// Below this rate of writes, the log engine would take minutes to come to its next flush.
+const CALM_LOG_BYTES_PER_SECOND: u64 = 512 << 10;
+
+/// A planned look. It keeps range and counters, because the deleted data stay when the region splits or ends.
+struct Plan {
+    range: KeyRange,
+    counters: Arc<Counters>,
+    /// What had been written when the wait began.
+    flow: RegionFlow,
+    /// The pass of the look.
+    due: u64,
+    /// Whether a look has found too few deletes. The engine's count of keys lags until a flush, so there is a second look.
+    is_second: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Reclaimer {
+    plans: BTreeMap<RegionId, Plan>,
+    due: BTreeSet<(u64, RegionId)>,
+    /// How many regions are yet to be asked about after the start, and the last one that was.
+    unasked: Option<usize>,
+    cursor: RegionId,
+    /// The time of the last pass, and the bytes that the log engine had written by then.
+    logged: (Instant, u64),
+}
+
+impl Reclaimer {
+    /// One pass, after traffic in the regions of `news`. Returns the regions that it has compacted.
+    pub(super) fn run(
+        &mut self,
+        shared: &Shared,
+        news: &BTreeSet<RegionId>,
+        pass: u64,
+        now: Instant,
+    ) -> Result<Vec<RegionId>, StoreError> {
+        self.reclaim_log(shared, now)?;
+        self.find_earlier_deletes(shared, pass)?;
+        news.iter().for_each(|region| self.note_traffic(shared, *region, pass));
+        self.look(shared, pass)
+    }
+
+    fn reclaim_log(&mut self, shared: &Shared, now: Instant) -> Result<(), StoreError> {
+        let written = shared.engines.log.statistics().bytes_written;
+        let (then, before) = std::mem::replace(&mut self.logged, (now, written));
+        let calm = now.since(then).as_millis() * u128::from(CALM_LOG_BYTES_PER_SECOND) / 1000;
+        if u128::from(written.saturating_sub(before)) <= calm && shared.disk.takes_for_a_while(0) {
+            shared.engines.log.reclaim()?;
+        }
+        Ok(())
+    }
+
+    /// The counts of deletes are only in memory. So after a start the engine is asked about each region, once.
+    fn find_earlier_deletes(&mut self, shared: &Shared, pass: u64) -> Result<(), StoreError> {
+        let unasked = self.unasked.get_or_insert_with(|| shared.table.len());
+        let count = MAX_LOOKS.min(*unasked);
+        *unasked -= count;
+        for view in shared.table.next(&mut self.cursor, count) {
+            let deletions = shared.engines.state.approximate_deletions(&view.descriptor.range)?;
+            if deletions > 0 {
+                let counters = shared.splits.flows.open(view.descriptor.id);
+                // The deletes since the start may be in the files too.
+                counters.note_deleted(deletions.saturating_sub(counters.deleted_keys()));
+                self.note_traffic(shared, view.descriptor.id, pass);
+            }
+        }
+        Ok(())
+    }
+
+    /// Plans a look after a delete, and puts the look off while much is written.
+    fn note_traffic(&mut self, shared: &Shared, region: RegionId, pass: u64) {
+        let Some(counters) = shared.splits.flows.get(region) else { return };
+        let (flow, due) = (counters.flow(), pass + PASSES_BETWEEN_LOOKS);
+        if counters.take_new_deletes()
+            && let Some(view) = shared.table.get(region)
+        {
+            let range = view.descriptor.range.clone();
+            let fresh = Plan { range, counters, flow, due, is_second: false };
+            let plan = match self.take(region) {
+                Some(old) if old.range.encloses(&fresh.range) => {
+                    Plan { counters: fresh.counters, is_second: false, ..old }
+                }
+                _ => fresh,
+            };
+            self.put(region, plan);
+        }
+        if self.plans.get(&region).is_some_and(|plan| shared.config.split.is_due(flow.since(plan.flow)))
+            && let Some(plan) = self.take(region)
+        {
+            self.put(region, Plan { flow, due, ..plan });
+        }
+    }
+
+    fn look(&mut self, shared: &Shared, pass: u64) -> Result<Vec<RegionId>, StoreError> {
+        let due = self.due.iter().take_while(|(due, _)| *due <= pass).take(MAX_LOOKS);
+        let regions: Vec<RegionId> = due.map(|(_, region)| *region).collect();
+        let (state, mut bytes, mut compacted) = (&shared.engines.state, 0, Vec::new());
+        for region in regions {
+            if bytes >= BYTES_PER_PASS {
+                break;
+            }
+            let plan = self.take(region).expect("each planned look has its plan");
+            let range = &plan.range;
+            let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
+            let is_hollow = is_hollow(size, plan.counters.deleted_keys());
+            if is_hollow && shared.disk.takes_for_a_while(size.bytes) {
+                // First, so that a delete which comes meanwhile counts for the next time.
+                plan.counters.forget_deleted();
+                state.compact(range);
+                bytes += size.bytes.max(LEAST_COMPACTION_BYTES);
+                compacted.push(region);
+            } else if is_hollow || !plan.is_second {
+                let (flow, due) = (plan.counters.flow(), pass + PASSES_BETWEEN_LOOKS);
+                self.put(region, Plan { flow, due, is_second: true, ..plan });
+            }
+        }
+        Ok(compacted)
+    }
+
+    fn take(&mut self, region: RegionId) -> Option<Plan> {
+        let plan = self.plans.remove(&region)?;
+        self.due.remove(&(plan.due, region));
+        Some(plan)
+    }
+
+    fn put(&mut self, region: RegionId, plan: Plan) {
+        self.due.insert((plan.due, region));
+        self.plans.insert(region, plan);
+    }
+}
+
+/// Whether so many keys were deleted that a compaction pays.
+fn is_hollow(size: RegionSize, deleted_keys: u64) -> bool {
+    HOLLOW_BYTES.contains(&size.bytes) && deleted_keys > size.keys / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_region_is_hollow_once_a_third_of_its_keys_are_deleted() {
+        let size = RegionSize { bytes: 2 << 20, keys: 1_000 };
+        assert!(!is_hollow(size, 500) && is_hollow(size, 501));
+        for bytes in [1 << 19, 1 << 31] {
+            assert!(!is_hollow(RegionSize { bytes, keys: 1 }, 501), "{bytes} bytes are not worth it");
+        }
+        assert!(!is_hollow(RegionSize { keys: 0, ..size }, 0));
+    }
+}
