@@ -188,7 +188,6 @@ fn every_crate_behind_the_api_is_exported() {
         "crc32fast",
         "crossbeam-channel",
         "fail",
-        "fs2",
         "futures",
         "libc",
         "parking_lot",

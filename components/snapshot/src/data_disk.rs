@@ -1,12 +1,13 @@
 //! The real disk below a store's data directory.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use engine::{Disk, DiskSpace};
-use fs2::FileExt;
+use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
+use rustix::io::Errno;
 
 use crate::directory::failed;
 use crate::files::Result;
@@ -41,10 +42,24 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
+/// A file system without a size, such as a tmpfs with `size=0`, reports no blocks at all.
+fn space_of(found: &StatVfs) -> Option<DiskSpace> {
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    let space = DiskSpace { capacity: bytes(found.f_blocks), available: bytes(found.f_bavail) };
+    (space.capacity > 0).then_some(space)
+}
+
+/// Gives an empty file real blocks. Where the file system has no call for that, the blocks are written.
+fn allocate(mut file: File, bytes: u64) -> io::Result<()> {
+    match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+        Err(Errno::OPNOTSUPP) => io::copy(&mut io::repeat(0).take(bytes), &mut file).and_then(|_| file.sync_data()),
+        allocated => Ok(allocated?),
+    }
+}
+
 impl Disk for DataDisk {
     fn space(&self) -> Option<DiskSpace> {
-        let found = fs2::statvfs(&self.directory).ok()?;
-        Some(DiskSpace { capacity: found.total_space(), available: found.available_space() })
+        space_of(&statvfs(&self.directory).ok()?)
     }
 
     fn reserved(&self) -> u64 {
@@ -59,7 +74,7 @@ impl Disk for DataDisk {
             return Ok(());
         }
         let made = OpenOptions::new().write(true).create_new(true).open(&self.reserve);
-        let made = made.and_then(|file| file.allocate(bytes));
+        let made = made.and_then(|file| allocate(file, bytes));
         // What a failed try leaves would take room, and be none that a start could count on.
         made.or_else(|error| remove(&self.reserve).and(Err(error)))
     }
@@ -70,6 +85,13 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn a_file_system_without_a_size_has_no_end() {
+        let found = |f_blocks, f_bavail| StatVfs { f_blocks, f_bavail, f_frsize: 4096, ..statvfs(".").unwrap() };
+        assert_eq!(space_of(&found(0, 0)), None);
+        assert_eq!(space_of(&found(2, 0)), Some(DiskSpace { capacity: 8192, available: 0 }));
+    }
 
     #[test]
     fn the_reserve_is_made_of_real_bytes() {

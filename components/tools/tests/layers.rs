@@ -115,7 +115,7 @@ const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash"
 
 /// The machines that perform no IO, and what would let them.
 const SANS_IO: &[&str] = &["types", "region", "apply", "placement"];
-const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "fs2", "engine_rocks"];
+const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
 /// Crates in which threads start.
 const THREADED: &[&str] = &["runtime", "transport", "server", "tools"];
