@@ -1,5 +1,7 @@
 //! RocksDB options that both engines share.
 
+use std::path::Path;
+
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamily, DB, DBCompressionType, Error, InfoLogger, LogLevel, Options};
 use slog::Logger;
 
@@ -9,9 +11,23 @@ use crate::open_files;
 /// RocksDB's levels; its default.
 const LEVELS: i32 = 7;
 
+/// The kind of file system that a directory lies on, as `statfs` numbers it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FileSystem(u32);
+
+impl FileSystem {
+    const BTRFS: Self = Self(0x9123_683e);
+
+    /// The default stands for a kind that is not known.
+    pub(crate) fn of(directory: &Path) -> Self {
+        rustix::fs::statfs(directory).map_or_else(|_| Self::default(), |found| Self(found.f_type as u32))
+    }
+}
+
 /// Options of the database as a whole.
-pub(crate) fn database(background_jobs: u32, logger: &Logger) -> Options {
-    let mut options = Options::default();
+pub(crate) fn database(background_jobs: u32, file_system: FileSystem, logger: &Logger) -> Options {
+    // RocksDB allocates more than it writes to a file, and btrfs never takes the rest back.
+    let mut options = with(Options::default(), &format!("allow_fallocate={}", file_system != FileSystem::BTRFS));
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // Damage is reported, never skipped (D15).
@@ -115,4 +131,29 @@ pub(crate) fn info_logger(logger: Logger) -> InfoLogger {
             LogLevel::Error | LogLevel::Fatal => slog::error!(logger, "{message}"),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use rocksdb::ColumnFamilyDescriptor;
+    use slog::{Discard, o};
+
+    use super::*;
+
+    #[test]
+    fn files_are_preallocated_except_on_btrfs() {
+        const PROC: FileSystem = FileSystem(0x9fa0);
+        assert_eq!(FileSystem::of(Path::new("/proc")), PROC);
+        for (file_system, setting) in [(PROC, "allow_fallocate=true"), (FileSystem::BTRFS, "allow_fallocate=false")] {
+            let directory = tempfile::tempdir().unwrap();
+            let options = database(2, file_system, &Logger::root(Discard, o!()));
+            let family = ColumnFamilyDescriptor::new("default", Options::default());
+            drop(DB::open_cf_descriptors(&options, directory.path(), [family]).unwrap());
+            let files = directory.path().read_dir().unwrap().map(|file| file.unwrap().path());
+            let mut texts = files.filter_map(|path| std::fs::read_to_string(path).ok());
+            assert!(texts.any(|text| text.contains(setting)), "{setting}");
+        }
+    }
 }

@@ -90,7 +90,7 @@ impl RocksLogEngine {
             manifest.mend(&logger)?;
         }
         fail_point!("log-checked");
-        let options = options::database(config, &logger);
+        let options = options::database(config, path, &logger);
         let family = ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options::entries(config));
         let db =
             DB::open_cf_descriptors(&options, path, [family]).map_err(|error| Engine::Log.open_error(path, error))?;

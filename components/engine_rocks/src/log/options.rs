@@ -6,14 +6,14 @@ use rocksdb::{BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOption
 use slog::Logger;
 
 use crate::config::{Compression, LogEngineConfig};
-use crate::options;
+use crate::options::{self, FileSystem};
 
 /// Larger than the state engine's: the log is read in runs.
 const BLOCK_BYTES: u64 = 32 << 10;
 
 /// Options of the database.
-pub(crate) fn database(config: &LogEngineConfig, logger: &Logger) -> Options {
-    let mut options = options::database(config.background_jobs, logger);
+pub(crate) fn database(config: &LogEngineConfig, path: &Path, logger: &Logger) -> Options {
+    let mut options = options::database(config.background_jobs, FileSystem::of(path), logger);
     // D15: an unfinished record at the end of the log was never acknowledged; damage before it stops the store.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     // D15: with recycled files one bad byte in the middle ends the recovery there, without a word.

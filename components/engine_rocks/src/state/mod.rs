@@ -65,7 +65,7 @@ impl RocksStateEngine {
         format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
         Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.mend(&logger))?;
-        let options = options::database(config, &logger);
+        let options = options::database(config, path, &logger);
         fail_point!("state-claimed");
         let db = DB::open_cf_descriptors(&options, path, options::families(config))
             .map_err(|error| Engine::State.open_error(path, error))?;

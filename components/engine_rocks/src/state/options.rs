@@ -1,5 +1,7 @@
 //! RocksDB options of the state engine: no write-ahead log, all column families flushed at one cut.
 
+use std::path::Path;
+
 use engine::Family;
 use rocksdb::WriteOptions;
 use rocksdb::{
@@ -9,7 +11,7 @@ use rocksdb::{
 use slog::Logger;
 
 use crate::config::StateEngineConfig;
-use crate::options;
+use crate::options::{self, FileSystem};
 
 /// Bits of filter for each key: one lookup in a hundred reads a block for nothing.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
@@ -26,8 +28,8 @@ const CROWDED_NEIGHBOURS: usize = 2 * CROWDED_DELETIONS;
 pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 
 /// Options of the database.
-pub(crate) fn database(config: &StateEngineConfig, logger: &Logger) -> Options {
-    let mut options = options::database(config.background_jobs, logger);
+pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger) -> Options {
+    let mut options = options::database(config.background_jobs, FileSystem::of(path), logger);
     // D2: whatever causes a flush, all column families fall together, and come back together after a crash.
     options.set_atomic_flush(true);
     // D3: with it, a flush could persist a writer's round before an older batch of the same writer.
@@ -45,7 +47,6 @@ pub(crate) fn families(config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor
 fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     let mut table = options::table(config.block_bytes, cache);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
-    table.set_optimize_filters_for_memory(true);
     // A read then takes a small piece of a file's filter and index into the cache. In one piece they would push data out of it.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
@@ -130,7 +131,7 @@ mod tests {
     use super::super::{RocksStateEngine, family as handle};
     use super::*;
 
-    fn open(directory: &std::path::Path) -> RocksStateEngine {
+    fn open(directory: &Path) -> RocksStateEngine {
         RocksStateEngine::open(directory, &StateEngineConfig::default(), Logger::root(Discard, o!())).unwrap()
     }
 
@@ -188,7 +189,7 @@ mod tests {
             CompactionDecision::Keep
         });
         let descriptor = ColumnFamilyDescriptor::new("default", options);
-        let database = database(&config, &Logger::root(Discard, o!()));
+        let database = database(&config, directory.path(), &Logger::root(Discard, o!()));
         let db = DB::open_cf_descriptors(&database, directory.path(), [descriptor]).unwrap();
         let put = |key: &str| {
             db.put_opt(key, "value", &write()).unwrap();
