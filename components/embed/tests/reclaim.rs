@@ -58,9 +58,8 @@ fn leaders_and_followers_free_the_space_of_deleted_keys() {
 #[test]
 fn a_restart_does_not_forget_deleted_keys() {
     let data = tempfile::tempdir().unwrap();
-    let config = || {
-        Config::new(StoreId(1), data.path(), Arc::new(LocalNetwork::new())).members([StoreId(1)]).split_keys(["m"])
-    };
+    let config =
+        || Config::new(StoreId(1), data.path(), Arc::new(LocalNetwork::new())).members([StoreId(1)]).split_keys(["m"]);
     let stores = [Store::open(config().first_start(true)).unwrap()];
     write_and_delete(&stores);
     stores[0].handle().engines().state.flush().unwrap();

@@ -40,24 +40,27 @@ fn what_was_deleted_gives_its_room_back() {
 
 #[test]
 fn the_log_engine_gives_back_the_room_of_regions_that_have_left() {
-    const ENTRY_BYTES: usize = 256 << 10;
+    const LOG_BYTES: u64 = 1 << 20;
     for restarts in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let open = || RocksLogEngine::open(directory.path(), &LogEngineConfig::default(), logger()).unwrap();
-        let entries = |region| vec![entry_with(1, 1, noise(region, ENTRY_BYTES))];
+        let entries = |region| {
+            let data = |index| noise(region * 100 + index, LOG_BYTES as usize / 32);
+            (1..=32).map(|index| entry_with(index, 1, data(index))).collect::<Vec<_>>()
+        };
         let remove = |region| LogOp::Remove { region: RegionId(region), next_peer: PeerId(2) };
-        write(&open(), (1..=32).map(|region| append(region, 1, entries(region))).collect());
+        write(&open(), (1..=10).map(|region| append(region, 1, entries(region))).collect());
         let mut log = open();
-        write(&log, (28..=32).map(remove).collect());
+        write(&log, vec![remove(10)]);
         log.reclaim().unwrap();
-        assert!(log.statistics().disk_bytes > 32 * ENTRY_BYTES as u64, "a small part is not worth a compaction");
-        write(&log, (2..28).map(remove).collect());
+        assert!(log.statistics().disk_bytes > 10 * LOG_BYTES, "a small part is not worth a compaction");
+        write(&log, (2..10).map(remove).collect());
         if restarts {
             drop(log);
             log = open();
         }
         log.reclaim().unwrap();
-        until("the room", || (log.statistics().disk_bytes < 2 * ENTRY_BYTES as u64).then_some(()));
+        until("the room", || (log.statistics().disk_bytes < 2 * LOG_BYTES).then_some(()));
         assert_eq!(all_entries(&log, 1, 1), entries(1));
     }
 }

@@ -229,7 +229,8 @@ impl Region {
     /// The ticks that the peer needs if its store has time for them.
     fn needed_pace(&self) -> Pace {
         let is_applied = self.node.raft.raft_log.applied == self.last_index().0;
-        let leader_waits = |leader| !is_applied || self.needs_heartbeats(leader, self.last_index()) || self.has_idle_log();
+        let leader_waits =
+            |leader| !is_applied || self.needs_heartbeats(leader, self.last_index()) || self.has_idle_log();
         if !self.config.sleep
             || self.waiting.count() > 0
             || self.has_task()

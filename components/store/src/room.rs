@@ -101,7 +101,7 @@ impl DiskWatch {
             last.status = DiskStatus::default();
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
-            return self.enter(Room::Ample, last.status, metrics, logger);
+            return self.enter(Room::Ample, last.status, 0, metrics, logger);
         };
         // A compaction that has begun cannot be held back, so new data must leave its room free.
         let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
@@ -115,7 +115,7 @@ impl DiskWatch {
         let allowance = if room == Room::Ample { for_data / 2 } else { self.reserve.of(capacity) / 16 };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
-        self.enter(room, last.status, metrics, logger);
+        self.enter(room, last.status, backlog, metrics, logger);
         let wanted = self.reserve.real(capacity);
         // The size of some disks changes a little all the time.
         let is_as_wanted = (wanted / 2..=wanted * 2 + 4096).contains(&reserved);
@@ -130,13 +130,14 @@ impl DiskWatch {
         }
     }
 
-    fn enter(&self, room: Room, status: DiskStatus, metrics: &StoreMetrics, logger: &Logger) {
+    fn enter(&self, room: Room, status: DiskStatus, backlog: u64, metrics: &StoreMetrics, logger: &Logger) {
         metrics.disk_full.set(i64::from(room != Room::Ample));
         let before = ROOMS[usize::from(self.found.swap(room as u8, Ordering::AcqRel))];
         let (capacity, available) = (status.capacity, status.available);
         match (before, room) {
             (Room::Ample, Room::Full | Room::Spent) => {
-                warn!(logger, "the disk is full: delete data, or make room on it"; "capacity" => capacity);
+                warn!(logger, "the disk is full: delete data, or make room on it";
+                    "capacity" => capacity, "needed_by_compactions" => backlog);
             }
             (Room::Full, Room::Spent) => {
                 warn!(logger, "more than half of what was kept back on the full disk is gone"; "capacity" => capacity);

@@ -88,7 +88,11 @@ impl Manifest {
     pub(crate) fn mend(self, logger: &Logger) -> Result<()> {
         let Self { engine, path, unfinished: Some(place), .. } = self else { return Ok(()) };
         let cut = |file: File| file.set_len(place).and_then(|()| file.sync_all());
-        File::options().write(true).open(&path).and_then(cut).map_err(|error| engine.file_error("open", &path, error))?;
+        File::options()
+            .write(true)
+            .open(&path)
+            .and_then(cut)
+            .map_err(|error| engine.file_error("open", &path, error))?;
         slog::warn!(logger, "an unfinished change was cut off the manifest"; "engine" => engine.name(), "byte" => place);
         Ok(())
     }

@@ -74,6 +74,8 @@ pub(crate) struct Counters {
     /// Keys that were deleted and may still take room on this store's disk.
     deleted_keys: AtomicU64,
     has_new_deletes: AtomicBool,
+    /// `deleted_keys` when a count last found too many living keys for a compaction.
+    counted_at: AtomicU64,
     samples: Mutex<Samples>,
     size: Mutex<Option<RegionSize>>,
     /// Since when a split that the store began is under way.
@@ -96,6 +98,7 @@ impl Counters {
             requests: AtomicU64::default(),
             deleted_keys: AtomicU64::default(),
             has_new_deletes: AtomicBool::default(),
+            counted_at: AtomicU64::default(),
             samples: Mutex::new(Samples::new(seed)),
             size: Mutex::new(None),
             splitting: Mutex::new(None),
@@ -165,9 +168,21 @@ impl Counters {
         self.deleted_keys.load(Ordering::Relaxed)
     }
 
+    /// Whether the deleted keys have grown by a quarter since the last count of the living keys. So the cost of all counts stays
+    /// in proportion to the deletes.
+    pub(crate) fn is_worth_counting(&self) -> bool {
+        let counted_at = self.counted_at.load(Ordering::Relaxed);
+        self.deleted_keys() > counted_at.saturating_add(counted_at / 4)
+    }
+
+    pub(crate) fn note_counted(&self, deleted_keys: u64) {
+        self.counted_at.store(deleted_keys, Ordering::Relaxed);
+    }
+
     /// What was deleted is about to leave the disk.
     pub(crate) fn forget_deleted(&self) {
         self.deleted_keys.store(0, Ordering::Relaxed);
+        self.note_counted(0);
     }
 
     pub(crate) fn size(&self) -> Option<RegionSize> {

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use types::{Instant, KeyRange, RegionId};
+use engine::{IterRange, StateRead};
+use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
 use super::checker::PASSES_BETWEEN_LOOKS;
 use super::flow::{Counters, RegionFlow};
@@ -22,7 +23,10 @@ const MAX_LOOKS: usize = 256;
 /// Sizes at which a region is worth a compaction. A smaller one gives back too little, and a larger one takes too long.
 const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 
-/// A pass begins no compaction after so many bytes.
+/// A region is worth a compaction when fewer than so many keys are left for each deleted one: a third of its keys are gone.
+const LIVING_PER_DELETED: u64 = 2;
+
+/// A pass begins no further look after it has read or compacted so many bytes.
 const BYTES_PER_PASS: u64 = 256 << 20;
 
 /// What a compaction counts at least: it rewrites whole files.
@@ -39,8 +43,6 @@ struct Plan {
     flow: RegionFlow,
     /// The pass of the look.
     due: u64,
-    /// Whether a look has found too few deletes. The engine's count of keys lags until a flush, so there is a second look.
-    is_second: bool,
 }
 
 #[derive(Default)]
@@ -104,11 +106,9 @@ impl Reclaimer {
             && let Some(view) = shared.table.get(region)
         {
             let range = view.descriptor.range.clone();
-            let fresh = Plan { range, counters, flow, due, is_second: false };
+            let fresh = Plan { range, counters, flow, due };
             let plan = match self.take(region) {
-                Some(old) if old.range.encloses(&fresh.range) => {
-                    Plan { counters: fresh.counters, is_second: false, ..old }
-                }
+                Some(old) if old.range.encloses(&fresh.range) => Plan { counters: fresh.counters, ..old },
                 _ => fresh,
             };
             self.put(region, plan);
@@ -129,18 +129,31 @@ impl Reclaimer {
                 break;
             }
             let plan = self.take(region).expect("each planned look has its plan");
-            let range = &plan.range;
+            let (range, deleted) = (&plan.range, plan.counters.deleted_keys());
             let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
-            let is_hollow = is_hollow(size, plan.counters.deleted_keys());
-            if is_hollow && shared.disk.takes_for_a_while(size.bytes) {
+            if !HOLLOW_BYTES.contains(&size.bytes) {
+                continue;
+            }
+            // The estimate may be far too high: a file that spans several regions gives most of its keys to the largest one.
+            let most_left = deleted.saturating_mul(LIVING_PER_DELETED);
+            if size.keys >= most_left {
+                if !plan.counters.is_worth_counting() {
+                    continue;
+                }
+                bytes += size.bytes / size.keys.max(1) * most_left;
+                if has_keys(&**state, range, most_left)? {
+                    plan.counters.note_counted(deleted);
+                    continue;
+                }
+            }
+            if shared.disk.takes_for_a_while(size.bytes) {
                 // First, so that a delete which comes meanwhile counts for the next time.
                 plan.counters.forget_deleted();
                 state.compact(range);
                 bytes += size.bytes.max(LEAST_COMPACTION_BYTES);
                 compacted.push(region);
-            } else if is_hollow || !plan.is_second {
-                let (flow, due) = (plan.counters.flow(), pass + PASSES_BETWEEN_LOOKS);
-                self.put(region, Plan { flow, due, is_second: true, ..plan });
+            } else {
+                self.put(region, Plan { due: pass + PASSES_BETWEEN_LOOKS, ..plan });
             }
         }
         Ok(compacted)
@@ -158,22 +171,38 @@ impl Reclaimer {
     }
 }
 
-/// Whether so many keys were deleted that a compaction pays.
-fn is_hollow(size: RegionSize, deleted_keys: u64) -> bool {
-    HOLLOW_BYTES.contains(&size.bytes) && deleted_keys > size.keys / 2
+/// Whether a range has so many keys, or more. Reads no further than that.
+fn has_keys(state: &dyn StateRead, range: &KeyRange, count: u64) -> Result<bool, StoreError> {
+    let mut missing = count;
+    for family in ColumnFamily::ALL {
+        let keys = IterRange { key_only: true, skip_cache: true, ..IterRange::new(range.clone()) };
+        let mut iter = state.iter(family.into(), keys)?;
+        let mut is_valid = missing > 0 && iter.seek_to_first()?;
+        while is_valid {
+            missing -= 1;
+            is_valid = missing > 0 && iter.next()?;
+        }
+    }
+    Ok(missing == 0)
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use engine::memory::MemDisk;
+    use engine::{StateBatch, StateEngine};
+
     use super::*;
 
     #[test]
-    fn a_region_is_hollow_once_a_third_of_its_keys_are_deleted() {
-        let size = RegionSize { bytes: 2 << 20, keys: 1_000 };
-        assert!(!is_hollow(size, 500) && is_hollow(size, 501));
-        for bytes in [1 << 19, 1 << 31] {
-            assert!(!is_hollow(RegionSize { bytes, keys: 1 }, 501), "{bytes} bytes are not worth it");
+    fn the_keys_of_all_families_count() {
+        let (state, mut batch) = (MemDisk::default().open_state().unwrap(), StateBatch::default());
+        for family in ColumnFamily::ALL {
+            ["a", "b", "c"].into_iter().for_each(|key| batch.put(family, key, "value"));
         }
-        assert!(!is_hollow(RegionSize { keys: 0, ..size }, 0));
+        state.write(&batch).unwrap();
+        let has = |count| has_keys(&state, &KeyRange::new("b", ""), count).unwrap();
+        assert_eq!([0, 1, 6, 7].map(has), [true, true, true, false]);
     }
 }
