@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use embed::{Config, LocalNetwork, Store};
+use embed::{Config, LocalNetwork, Store, WriteBatch};
 use engine::conformance::sample::noise;
 use store::{SplitConfig, StoreConfig};
 use testkit::wait::until;
@@ -35,10 +35,10 @@ fn write_and_delete(stores: &[Store]) {
         assert!(state.statistics().disk_bytes > PHOTOS * PHOTO_BYTES);
     }
     let journal = (0..3 * PHOTOS).map(|number| stores[0].put(format!("journal {number}"), "deleted"));
-    let deletes = (0..PHOTOS).map(|number| stores[0].delete(key(number)));
-    for write in journal.chain(deletes).collect::<Vec<_>>() {
-        write.wait().unwrap();
-    }
+    journal.collect::<Vec<_>>().into_iter().for_each(|write| write.wait().unwrap());
+    // One batch: a look between two deletes could leave too little for another compaction.
+    let deletes = (0..PHOTOS).fold(WriteBatch::new(), |batch, number| batch.delete(ColumnFamily::Default, key(number)));
+    stores[0].batch(deletes).wait().unwrap();
 }
 
 fn wait_for_room(store: &Store) {
