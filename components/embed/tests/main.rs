@@ -8,6 +8,7 @@ mod members;
 mod merges;
 mod peer_ids;
 mod reads;
+mod reclaim;
 mod snapshots;
 mod splits;
 mod support;

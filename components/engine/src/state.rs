@@ -311,12 +311,22 @@ pub trait StateEngine: StateRead + 'static {
     /// once there is much of it.
     fn set_short_of_room(&self, _: bool) {}
 
+    /// About how many bytes the compactions that wait may write before they delete anything (D18).
+    fn compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// About how many bytes the keys of a range take in all user column families, memtables included.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 
     /// About how many keys a range holds in all user column families, memtables included. A key that was written
     /// again counts once for each value that no compaction has dropped yet.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64>;
+
+    /// About how many deletions of a range's keys are in files, where they may hide values that still take room.
+    fn approximate_deletions(&self, _: &KeyRange) -> Result<u64> {
+        Ok(0)
+    }
 
     /// Counts for metrics and benchmarks.
     fn statistics(&self) -> StateStatistics;

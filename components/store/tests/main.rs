@@ -8,6 +8,7 @@ mod dozing;
 mod entry_size;
 mod faults;
 mod full_disk;
+mod idle_logs;
 mod lifecycle;
 mod merge_races;
 mod merges;

@@ -28,19 +28,25 @@ use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use self::recover::{corruption, decoded, item, iterate, read_number};
 use self::stage::Staged;
-use self::table::RegionTable;
+use self::table::{RegionRecord, RegionTable};
 use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
 use crate::error::Engine;
-use crate::gauges::EngineGauges;
+use crate::gauges::{EngineGauges, compaction_bytes};
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, TOLD_KEY, entry_key, marker_key, parse_entry_key, parse_instance_key,
 };
+use crate::manifest::{Manifest, ManifestNotes};
 use crate::options::hurry_compactions;
-use crate::{format, in_use, manifest};
+use crate::{format, in_use};
 
 /// The version of the records that this module lays out itself.
 const LOG_RECORD_VERSION: u8 = 1;
+
+/// Deleted entries are worth a compaction from so many bytes on, and when they take one in so many bytes of the engine. So the
+/// cost of all such compactions stays in proportion to the bytes that were written.
+const LEAST_DEAD_BYTES: u64 = 1 << 20;
+const DEAD_SHARE: u64 = 4;
 
 /// Raft logs of all regions of a store, on RocksDB.
 pub struct RocksLogEngine {
@@ -55,6 +61,7 @@ pub struct RocksLogEngine {
     /// Up to which sequence number, included, the log is on disk.
     synced_to: AtomicU64,
     reach: ReachNotes,
+    manifest: ManifestNotes,
     /// Held shared by writers that write to regions of their own and wait for the disk. Two others hold it alone. Clean-up does not
     /// own the regions that it cleans: from the copy of a region's record to its publication no other writer may change the record.
     /// And a write that does not wait for the disk must not be under way when a synced one returns: the synced one then knows
@@ -62,6 +69,8 @@ pub struct RocksLogEngine {
     regions_in_use: RwLock<()>,
     /// The first write that failed: what it left on disk is unknown (D15).
     poison: OnceLock<String>,
+    /// About how many bytes of deleted entries may still be on disk.
+    dead_bytes: AtomicU64,
     is_short_of_room: AtomicBool,
     logger: Logger,
 }
@@ -71,19 +80,25 @@ impl RocksLogEngine {
     ///
     /// # Errors
     /// `Locked` when it is in use, `Record` when a newer build or another engine made it, `Corruption` when the
-    /// write-ahead log is damaged anywhere but at its unfinished end (D15).
+    /// write-ahead log or the manifest is damaged anywhere but at an unfinished end (D15).
     pub fn open(path: &Path, config: &LogEngineConfig, logger: Logger) -> Result<Self> {
         format::claim(Engine::Log, path)?;
         in_use::refuse(Engine::Log, path)?;
-        manifest::mend(Engine::Log, path, &logger)?;
-        wal::mend(path, &logger)?;
+        if let Some(manifest) = Manifest::check(Engine::Log, path)? {
+            // First: the log may show that the end of the manifest was on disk.
+            wal::mend(path, manifest.last_sequence, &logger)?;
+            manifest.mend(&logger)?;
+        }
         fail_point!("log-checked");
-        let options = options::database(config, &logger);
+        let options = options::database(config, path, &logger);
         let family = ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options::entries(config));
         let db =
             DB::open_cf_descriptors(&options, path, [family]).map_err(|error| Engine::Log.open_error(path, error))?;
         fail_point!("log-opened");
-        let table = RegionTable::new(recover::load_regions(&db)?);
+        let regions = recover::load_regions(&db)?;
+        let entry_bytes = regions.values().map(RegionRecord::bytes).sum();
+        let dead_bytes = AtomicU64::new(table_bytes(&db).saturating_sub(entry_bytes));
+        let table = RegionTable::new(regions);
         let database = crc32fast::hash(&db.get_db_identity().map_err(|error| Engine::Log.error("open", error))?);
         // Recovery has flushed the whole log.
         let synced_to = AtomicU64::new(db.latest_sequence_number());
@@ -99,8 +114,10 @@ impl RocksLogEngine {
             database,
             synced_to,
             reach: ReachNotes::default(),
+            manifest: ManifestNotes::begin(path, &logger),
             regions_in_use,
             poison,
+            dead_bytes,
             is_short_of_room,
             logger,
         })
@@ -127,14 +144,16 @@ impl RocksLogEngine {
         Engine::Log.error("write", error)
     }
 
-    /// Entries were deleted while the disk is short of room. What hides them must reach a file before they can go, and the
-    /// write-ahead log that holds them as well goes with the memtable.
-    fn give_room_back(&self) -> Result<()> {
-        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
+    /// Deleted entries keep their room until their deletion is in a table. The write-ahead log that holds them too goes with
+    /// the memtable.
+    fn flush(&self) -> Result<()> {
+        let families: Vec<_> = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).into_iter().collect();
         let mut options = FlushOptions::default();
-        options.set_wait(false);
-        let families: Vec<_> = family.into_iter().collect();
-        self.db.flush_cfs_opt(&families, &options).map_err(|error| Engine::Log.error("flush", error))
+        options.set_wait(true);
+        self.db.flush_cfs_opt(&families, &options).map_err(|error| Engine::Log.error("flush", error))?;
+        // The next file of the log may stay empty, and then cannot show that the manifest has lost this flush.
+        self.manifest.note();
+        Ok(())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<rocksdb::DBPinnableSlice<'_>>> {
@@ -146,7 +165,7 @@ impl LogEngine for RocksLogEngine {
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()> {
         self.check_poison()?;
         let makes_room = durability == Durability::Buffered && self.is_short_of_room.load(Ordering::Acquire);
-        let _regions = RegionsInUse::by(&batch, durability, &self.regions_in_use);
+        let regions = RegionsInUse::by(&batch, durability, &self.regions_in_use);
         let mark = Mark { database: self.database, synced: self.synced_to.load(Ordering::Acquire) };
         let Staged { batch, records } = stage::stage(batch, &self.table, mark)?;
         let options = match durability {
@@ -161,8 +180,9 @@ impl LogEngine for RocksLogEngine {
             self.synced_to.fetch_max(self.db.latest_sequence_number(), Ordering::AcqRel);
             self.reach.synced(self.db.path());
         }
-        self.table.publish(records);
-        if makes_room { self.give_room_back() } else { Ok(()) }
+        self.dead_bytes.fetch_add(self.table.publish(records), Ordering::Relaxed);
+        drop(regions);
+        if makes_room { self.flush() } else { Ok(()) }
     }
 
     fn ident(&self) -> Result<Option<StoreIdent>> {
@@ -263,13 +283,29 @@ impl LogEngine for RocksLogEngine {
         }
     }
 
+    fn reclaim(&self) -> Result<()> {
+        let dead = self.dead_bytes.load(Ordering::Relaxed);
+        if dead < LEAST_DEAD_BYTES || dead < self.statistics().disk_bytes / DEAD_SHARE {
+            return Ok(());
+        }
+        self.dead_bytes.fetch_sub(dead, Ordering::Relaxed);
+        self.flush()?;
+        self.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options::compact());
+        // The compaction flushes too.
+        self.manifest.note();
+        Ok(())
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).map_or(0, |family| compaction_bytes(&self.db, family))
+    }
+
     fn statistics(&self) -> LogStatistics {
-        let files = self.db.property_int_value(properties::TOTAL_SST_FILES_SIZE).ok().flatten().unwrap_or(0);
         LogStatistics {
             bytes_written: self.options.get_ticker_count(Ticker::WalFileBytes),
             syncs: self.options.get_ticker_count(Ticker::WalFileSynced),
             sync_micros: self.options.get_histogram_data(Histogram::WalFileSyncMicros).sum(),
-            disk_bytes: files + options::wal_bytes(self.db.path()),
+            disk_bytes: table_bytes(&self.db) + options::wal_bytes(self.db.path()),
         }
     }
 }
@@ -296,6 +332,10 @@ impl<'a> RegionsInUse<'a> {
             Self::Own(lock.read())
         }
     }
+}
+
+fn table_bytes(db: &DB) -> u64 {
+    db.property_int_value(properties::TOTAL_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
 }
 
 fn gap(region: RegionId, wanted: LogIndex, found: LogIndex) -> EngineError {
