@@ -322,6 +322,8 @@ fn the_layout_comes_with_the_last_store_and_survives() {
     assert!(parts.iter().all(|part| *part == parts[0]), "three replicas on three stores");
     assert_eq!(regions.len(), 3);
     assert_eq!(regions[1].range, KeyRange::new("h", "q"));
+    // Stores that fetch their parts before and after a change of the configuration still get one layout.
+    bench.config.split_keys = vec!["m".into()];
     bench.crash(false);
     bench.elect();
     bench.settle();

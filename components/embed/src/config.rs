@@ -16,7 +16,8 @@ use crate::failure::StoreFailure;
 use crate::network::Network;
 use crate::settings::Settings;
 
-/// The configuration of one member of a static cluster. All members must agree on cluster, members and split keys.
+/// The configuration of one member of a static cluster. All members must be created with the same cluster id, members and split
+/// keys; otherwise they refuse each other with [`Error::Disagreement`](crate::Error::Disagreement).
 #[derive(Clone)]
 pub struct Config {
     pub(crate) cluster: ClusterId,
@@ -82,7 +83,7 @@ impl Config {
         self
     }
 
-    /// Where the key space is cut into regions: ascending, without the empty key.
+    /// Where the key space is cut into regions: ascending, without the empty key. The keys count only when the store is created.
     #[must_use]
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.split_keys = keys.into_iter().map(Into::into).collect();

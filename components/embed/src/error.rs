@@ -30,6 +30,20 @@ pub enum Error {
         /// A member that knows better.
         known_by: u64,
     },
+    /// The store and another member were created with different cluster ids, members or split keys. Together they would lose
+    /// writes.
+    #[error(
+        "store {store} and store {other} disagree on {difference}; in a new cluster, correct the configuration, remove the data \
+         directory of the wrong member, and open the members again; in a cluster that has served, replace the wrong member"
+    )]
+    Disagreement {
+        /// The store that does not take part.
+        store: u64,
+        /// A member that disagrees with it.
+        other: u64,
+        /// The setting and its two values, for people.
+        difference: String,
+    },
     /// The store cannot start or go on.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -87,6 +101,7 @@ impl Error {
             Self::TimedOut { .. } => ErrorCode("RY-EMBED-005"),
             Self::OtherDisk { .. } => ErrorCode("RY-EMBED-006"),
             Self::DiskFull { .. } => ErrorCode("RY-EMBED-007"),
+            Self::Disagreement { .. } => ErrorCode("RY-EMBED-008"),
         }
     }
 }

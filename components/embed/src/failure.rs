@@ -9,8 +9,8 @@ use types::ErrorCode;
 use crate::error::Error;
 use crate::member::Standing;
 
-/// Why a store has stopped by itself: its disk failed, it met damaged data, or the other members know that its disk is not the one that
-/// voted. Written out, it is one sentence that says what to do.
+/// Why a store has stopped by itself: its disk failed, it met damaged data, or the other members refuse its disk or its first
+/// layout. Written out, it is one sentence that says what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFailure {
     code: ErrorCode,

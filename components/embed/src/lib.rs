@@ -12,13 +12,16 @@
 //! - An operation with an unknown outcome ends with [`Error::Undetermined`] and is never repeated automatically.
 //! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14), and continue
 //!   without it. [`Store::replace`] moves its regions to a new member.
+//! - Members that were created with different cluster ids, members or split keys do not form a cluster.
 //!
 //! This crate must never know gRPC: how members reach each other is a [`Network`].
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Reading order: [`config`] with [`settings`], [`store`], [`failure`], [`network`], [`member`], [`sealed`], [`request`], [`ids`], `carrier`.
+//! Reading order: [`config`] with [`settings`], [`store`], [`failure`], [`network`], [`member`], [`agreement`], [`sealed`],
+//! [`request`], [`ids`], `carrier`.
 
+pub mod agreement;
 mod carrier;
 pub mod config;
 #[doc(hidden)]

@@ -11,22 +11,30 @@
 //! - **Who joins later says so,** and comes under an id that no region has ever named. It, too, takes part only when all others remember
 //!   its disk.
 //!
-//! Members of one process are [introduced](introduce) together. Those of different processes tell each other their [`Card`]s.
+//! Before a new member remembers another one, the two [compare](Member::compare) what they were created with.
+//!
+//! Members of one process are [introduced](introduce) together. Those of different processes tell each other their [`Card`]s
+//! and [`Setup`]s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::{RegionLog, StoreIdent};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use runtime::spawn::{Spawner, ThreadSpawner};
-use slog::{Logger, warn};
+use slog::{Logger, error, warn};
 use store::{StoreError, StoreHandle};
 use types::limits::INITIAL_LOG_TERM;
-use types::{InstanceId, StoreId};
+use types::{ClusterId, InstanceId, StoreId};
 
+use crate::agreement::{Difference, Setup};
 use crate::config::OnFailure;
 use crate::error::Error;
 use crate::failure::StoreFailure;
+
+/// Most differences to other members that one member logs.
+const MAX_LOGGED: usize = 256;
 
 /// A store among the members of its cluster. Clones are the same member.
 #[derive(Clone)]
@@ -39,6 +47,9 @@ struct Inner {
     /// Whether it had promised anything to anybody when it was opened.
     has_promised: bool,
     joins: bool,
+    setup: Setup,
+    /// The differences that are in the log. Members meet again and again.
+    logged: Mutex<BTreeSet<String>>,
     standing: Standing,
     logger: Logger,
 }
@@ -68,9 +79,27 @@ impl Card {
 
     /// Whether both are members of one cluster. One network may carry several.
     fn is_with(&self, other: &Self) -> bool {
-        self.ident.cluster == other.ident.cluster
-            && (self.others().any(|known| known == other.ident.store)
-                || other.others().any(|known| known == self.ident.store))
+        self.ident.cluster == other.ident.cluster && (self.knows(other.ident.store) || other.knows(self.ident.store))
+    }
+
+    fn knows(&self, other: StoreId) -> bool {
+        self.others().any(|known| known == other)
+    }
+
+    /// Whether it cannot have served yet, because it waits for its first meeting.
+    fn waits_to_begin(&self) -> bool {
+        self.is_new() && self.others().next().is_some()
+    }
+
+    /// Whether it refuses the other as the successor of a lost disk. That says more than a difference between their lists.
+    fn takes_for_successor(&self, other: &Self) -> bool {
+        self.refuses(other) && (self.met.contains_key(&other.ident.store) || !self.hosts.is_subset(&other.hosts))
+    }
+
+    /// What the card alone shows of the setup, for members of earlier releases.
+    fn setup(&self) -> Setup {
+        let members = if self.has_begun { BTreeSet::new() } else { self.hosts.clone() };
+        Setup { members, ..Setup::default() }
     }
 
     /// Whether it belongs to a cluster that has not begun.
@@ -99,6 +128,7 @@ impl Member {
         store: StoreHandle,
         named: &[StoreId],
         joins: bool,
+        election_timeout: Duration,
         standing: Standing,
         logger: Logger,
     ) -> Result<Self, StoreError> {
@@ -107,7 +137,9 @@ impl Member {
         let has_voted =
             |log: &RegionLog| log.state.as_ref().is_some_and(|state| state.hard_state.term.0 > INITIAL_LOG_TERM);
         let has_promised = store.engines().log.regions()?.iter().any(has_voted);
-        Ok(Self(Arc::new(Inner { store, named, has_promised, joins, standing, logger })))
+        let setup = Setup::of(store.regions().iter().map(|view| &*view.descriptor), election_timeout);
+        let logged = Mutex::default();
+        Ok(Self(Arc::new(Inner { store, named, has_promised, joins, setup, logged, standing, logger })))
     }
 
     /// The store.
@@ -120,7 +152,8 @@ impl Member {
         self.0.store.ident().store
     }
 
-    /// Whether another member knows that the disk which voted under this id was another one.
+    /// Whether it is out of its cluster for good: another member knows that the disk which voted under this id was another one,
+    /// or disagrees with it.
     pub fn is_refused(&self) -> bool {
         self.0.standing.refusal().is_some()
     }
@@ -128,6 +161,11 @@ impl Member {
     /// Whether it takes part in its cluster: all other members remember its disk.
     pub fn has_begun(&self) -> bool {
         self.0.has_promised || self.0.store.instance_of(self.id()).is_some()
+    }
+
+    /// Whether it may exchange raft messages: it has begun, and is not refused.
+    pub fn takes_part(&self) -> bool {
+        self.has_begun() && !self.is_refused()
     }
 
     /// What it tells of itself now.
@@ -138,9 +176,91 @@ impl Member {
         Card { ident: store.ident(), hosts, named, met, has_begun: self.has_begun(), joins: self.0.joins }
     }
 
+    /// What it was created with. A network carries this with each card.
+    pub fn setup(&self) -> &Setup {
+        &self.0.setup
+    }
+
     /// The other members that it knows of.
     pub fn others(&self) -> BTreeSet<StoreId> {
         self.card().others().collect()
+    }
+
+    /// Compares its setup with those of other members, and logs the differences. A network calls this before [`greet`](Self::greet)
+    /// and [`meet`](Self::meet), with the same cards. Members of earlier releases tell no setup.
+    ///
+    /// A new member [is refused](Self::is_refused) by any difference. A member that may have served is refused only when most of
+    /// its cluster differ from it: earlier releases let such clusters form, and the majority goes on.
+    pub fn compare(&self, others: &[(Card, Option<Setup>)]) {
+        let own = self.card();
+        let mut against = Vec::new();
+        for (card, setup) in others {
+            let other = card.ident.store;
+            if !own.knows(other) && !card.knows(own.ident.store) {
+                continue;
+            }
+            self.warn_of_doubts(&own, other, setup.as_ref());
+            let difference = match setup {
+                _ if card.ident.cluster != own.ident.cluster => {
+                    Some(Difference::Cluster([own.ident.cluster, card.ident.cluster]))
+                }
+                Some(setup) => self.0.setup.difference(setup),
+                None => self.0.setup.difference(&card.setup()),
+            };
+            let Some(disagreement) = difference.map(|difference| self.disagree(other, &difference)) else { continue };
+            if own.waits_to_begin() {
+                if !card.takes_for_successor(&own) {
+                    self.0.standing.set(disagreement);
+                }
+            } else if own.hosts.contains(&other) && own.is_with(card) && !card.is_new() && !own.refuses(card) {
+                against.push(disagreement);
+            }
+        }
+        if against.len() * 2 > own.hosts.len() {
+            self.0.standing.set(against.swap_remove(0));
+        }
+    }
+
+    /// The same for a store of another cluster, with which a network exchanges no cards.
+    pub fn compare_cluster(&self, other: StoreId, cluster: ClusterId) {
+        let own = self.card();
+        if own.knows(other) && cluster != own.ident.cluster {
+            let disagreement = self.disagree(other, &Difference::Cluster([own.ident.cluster, cluster]));
+            if own.waits_to_begin() {
+                self.0.standing.set(disagreement);
+            }
+        }
+    }
+
+    /// Logs a difference, and gives the state of a member that is refused for it.
+    fn disagree(&self, other: StoreId, difference: &Difference) -> State {
+        let state = State::Disagrees { store: self.id(), other, difference: difference.describe([self.id(), other]) };
+        if let Some(error) = state.refusal().filter(|error| self.is_news(error.to_string())) {
+            error!(self.0.logger, "{error}"; "code" => error.code().0);
+        }
+        state
+    }
+
+    /// Logs what is no reason to refuse the other member.
+    fn warn_of_doubts(&self, own: &Card, other: StoreId, setup: Option<&Setup>) {
+        let doubt = match (self.0.setup.election_timeout, setup.map(|setup| setup.election_timeout)) {
+            (_, None) if own.waits_to_begin() && !own.joins => format!(
+                "store {other} runs an earlier release, which does not tell its split keys: see that they are the same"
+            ),
+            (Some(here), Some(Some(there))) if here.as_micros() != there.as_micros() => format!(
+                "Settings::election_timeout is {here:?} here and {there:?} at store {other}: regions may lose their leaders \
+                 until all members have the same"
+            ),
+            _ => return,
+        };
+        if self.is_news(doubt.clone()) {
+            warn!(self.0.logger, "{doubt}"; "store_id" => self.id().0);
+        }
+    }
+
+    fn is_news(&self, line: String) -> bool {
+        let mut logged = self.0.logged.lock();
+        logged.len() < MAX_LOGGED && logged.insert(line)
     }
 
     /// Remembers a member that runs in another process and joins the cluster. Gives its own card back. Blocks on the log engine.
@@ -160,6 +280,9 @@ impl Member {
     /// Takes the cards of members that run in other processes, as they are now. Says whether it has nothing to wait for. Blocks on the
     /// log engine.
     pub fn meet(&self, cards: &[Card]) -> bool {
+        if self.is_refused() {
+            return true;
+        }
         let own = self.card();
         let with: Vec<&Card> = cards.iter().filter(|card| own.is_with(card)).collect();
         if let Some(by) = with.iter().find(|card| card.refuses(&own)) {
@@ -213,12 +336,15 @@ impl Member {
 /// Blocks on the log engines of those who meet for the first time: not to be called where messages come through.
 pub fn introduce(members: &[Member]) {
     let cards: Vec<Card> = members.iter().map(Member::card).collect();
+    let setups = members.iter().map(|member| Some(member.setup().clone()));
+    let told: Vec<_> = cards.iter().cloned().zip(setups).collect();
+    members.iter().for_each(|member| member.compare(&told));
     let mut present: BTreeMap<StoreId, (&Member, &Card)> = BTreeMap::new();
     // All are judged before anybody is told or remembered: what is remembered here is no reason to refuse.
     for (member, card) in members.iter().zip(&cards) {
         match cards.iter().find(|other| other.refuses(card)) {
+            _ if member.is_refused() => {}
             Some(by) => member.refuse(by.ident.store),
-            None if member.is_refused() => {}
             None => drop(present.insert(member.id(), (member, card))),
         }
     }
@@ -257,6 +383,8 @@ enum State {
     Waits { missing: Vec<StoreId> },
     /// Another member knows the disk that voted, and it was not this one.
     Refused { store: StoreId, by: StoreId },
+    /// It was created with other settings than another member.
+    Disagrees { store: StoreId, other: StoreId, difference: String },
     /// Its network does not take it.
     TurnedAway(String),
 }
@@ -265,7 +393,7 @@ impl Standing {
     fn set(&self, state: State) {
         self.change(|inside| {
             // For good: every operation is told so until the store is closed.
-            if !matches!(inside.state, State::Refused { .. } | State::TurnedAway(_)) {
+            if matches!(inside.state, State::Met | State::Waits { .. }) {
                 inside.state = state;
             }
         });
@@ -337,6 +465,9 @@ impl State {
     fn refusal(&self) -> Option<Error> {
         match self {
             Self::Refused { store, by } => Some(Error::OtherDisk { store: store.0, known_by: by.0 }),
+            Self::Disagrees { store, other, difference } => {
+                Some(Error::Disagreement { store: store.0, other: other.0, difference: difference.clone() })
+            }
             Self::TurnedAway(reason) => Some(Error::Config(reason.clone())),
             Self::Met | Self::Waits { .. } => None,
         }

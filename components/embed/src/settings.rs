@@ -30,7 +30,7 @@ pub struct Settings {
     /// About how large a region is, in bytes: at half as much again the region is split. From 1 MiB; 256 MiB by default.
     pub region_bytes: u64,
     /// How long the others wait for a leader that is silent, before they elect another: up to twice this time. From 100 milliseconds; half a
-    /// second by default, for members in one data centre. All members must have the same.
+    /// second by default, for members in one data centre. All members should have the same, and warn when they do not.
     pub election_timeout: Duration,
     /// Bytes a second that copies of regions may take from the network in each direction; 0 for no bound. 100 MiB by default.
     pub copy_bytes_per_second: u64,

@@ -12,7 +12,9 @@ use runtime::clock::{Clock, MonotonicClock};
 use runtime::spawn::ThreadSpawner;
 use slog::{info, o};
 use store::{Engines, RegionView, RunningStore, StopProgress, StoreError, StoreHandle, StoreState, Surroundings};
-use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
+use types::{
+    ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId,
+};
 
 use crate::config::Config;
 use crate::engines::open;
@@ -156,9 +158,10 @@ impl Store {
     ///
     /// # Errors
     /// See [`Error`]: a wrong configuration, a directory that belongs to another member or is in use, damaged data, a disk
-    /// that is not the one which the other members know.
+    /// that is not the one which the other members know, a member that was created with other settings.
     pub fn open(config: Config) -> Result<Self, Error> {
-        let regions = ::store::layout::static_regions(&config.members, &config.split_keys).map_err(Error::Config)?;
+        let mut regions =
+            ::store::layout::static_regions(&config.members, &config.split_keys).map_err(Error::Config)?;
         if config.joins && config.first_start {
             return Err(Error::Config(
                 "first_start is for new clusters, joins for old ones: say one of them".to_owned(),
@@ -187,8 +190,10 @@ impl Store {
         let mut store_config = config.store_config.clone();
         store_config.split.merge_quiet_after = config.merge_after.unwrap_or_default();
         store_config.region.seed = types::seed::Seed(runtime::clock::entropy_seed());
+        let election_timeout = store_config.tick * store_config.region.election_ticks;
         let store = ::store::Store::open(store_config, engines, around)?;
         let handle = store.handle();
+        regions.extend(last_region(&handle)?);
         let ids = IdAllocator::new(
             handle.downgrade(),
             Arc::clone(&config.network),
@@ -199,7 +204,14 @@ impl Store {
         handle.attach_split_ids(Arc::new(ids));
         let running = store.start(&ThreadSpawner)?;
         let beat = Beat::start(&ThreadSpawner, config.store, clock)?;
-        let member = Member::new(handle.clone(), &config.members, config.joins, standing.clone(), config.logger)?;
+        let member = Member::new(
+            handle.clone(),
+            &config.members,
+            config.joins,
+            election_timeout,
+            standing.clone(),
+            config.logger,
+        )?;
         config.network.join(member);
         if let Err(refusal) = standing.watch(config.on_failure) {
             config.network.leave(&handle);
@@ -488,6 +500,18 @@ fn bring_up(config: &Config, engines: &Engines, regions: &[RegionDescriptor]) ->
             Ok(ident)
         }
     }
+}
+
+/// The region with the highest id that this store has ever had, with the ids that its peers have in a first layout.
+///
+/// The counter of ids must begin above the first layout. The configuration may name fewer split keys by now, and the last of the
+/// first regions may have ended in a merge. But the log engine keeps a record of every region (D7).
+fn last_region(store: &StoreHandle) -> Result<Option<RegionDescriptor>, Error> {
+    let last = store.engines().log.regions()?.iter().map(|log| log.region).max();
+    Ok(last.map(|id| {
+        let peers = store.hosts().into_iter().zip(id.0 + 1..).map(|(host, peer)| Peer::voter(peer.into(), host));
+        RegionDescriptor { id, peers: peers.collect(), ..RegionDescriptor::default() }
+    }))
 }
 
 fn check_enclosed(routing: &Routing, region: &RegionDescriptor, keys: &KeyRange) -> Result<(), Error> {

@@ -9,10 +9,10 @@ use engine::StoreIdent;
 use region::RegionMessage;
 use store::Signal;
 use transport::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
-use types::{InstanceId, RequestError, Responder, StoreId};
+use types::{ClusterId, InstanceId, RequestError, Responder, StoreId};
 
 use crate::address_book::AddressBook;
-use crate::wire::{self, Asked};
+use crate::wire::{self, Asked, Introduction};
 
 /// A member as the transport sees it.
 pub(crate) struct Inbox {
@@ -24,13 +24,13 @@ pub(crate) struct Inbox {
 impl Receiver for Inbox {
     fn receive(&self, message: RegionMessage) {
         // Before that it promises nothing: the others might not know its disk again.
-        if self.member.has_begun() {
+        if self.member.takes_part() {
             self.member.store().receive(message);
         }
     }
 
     fn signal(&self, signal: Signal) {
-        if self.member.has_begun() {
+        if self.member.takes_part() {
             self.member.store().receive_signal(signal);
         }
     }
@@ -38,16 +38,19 @@ impl Receiver for Inbox {
     fn call(&self, from: StoreIdentity, question: Bytes, answer: Answer) {
         let from = StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance };
         match wire::decode_question(question) {
-            Ok(Asked::Meet(card, address)) if card.ident == from => {
+            Ok(Asked::Meet(Introduction { card, setup, address })) if card.ident == from => {
                 self.book.learn(from.store, &address);
                 let (member, own) = (self.member.clone(), self.address.clone());
                 // It may write the guest's disk down.
-                tokio::task::spawn_blocking(move || answer.give(wire::card_answer(&member.greet(&card), &own)));
+                tokio::task::spawn_blocking(move || {
+                    member.compare(&[(card.clone(), setup)]);
+                    answer.give(wire::card_answer(&member.greet(&card), member.setup(), &own));
+                });
             }
             Ok(Asked::Region(header, request)) => {
                 let store = self.member.store();
                 let responder = Responder::new(move |answered| answer.give(wire::region_answer(answered)));
-                match Sealed::received(from, request).open(store) {
+                match Sealed::received(from, request).open(store).filter(|_| !self.member.is_refused()) {
                     Some(request) => execute(store, header, request, responder),
                     None => responder.respond(Err(RequestError::ServerIsBusy { reason: "the members have not met" })),
                 }
@@ -57,6 +60,10 @@ impl Receiver for Inbox {
                 answer.give(wire::region_answer(Err(RequestError::Invalid { reason })));
             }
         }
+    }
+
+    fn other_cluster(&self, store: StoreId, cluster: ClusterId) {
+        self.member.compare_cluster(store, cluster);
     }
 
     fn unreachable(&self, store: StoreId) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use embed::Member;
+use embed::agreement::Setup;
 use embed::member::Card;
 use futures::future::join_all;
 use tokio::sync::oneshot;
@@ -12,7 +13,7 @@ use transport::Transport;
 use types::StoreId;
 
 use crate::address_book::AddressBook;
-use crate::wire;
+use crate::wire::{self, Introduction};
 
 /// Pause between two rounds of questions while a member waits for others, and once it has met all.
 const QUICK: Duration = Duration::from_millis(100);
@@ -41,21 +42,25 @@ impl Introductions {
     pub(crate) async fn round(&self) -> bool {
         let own = self.member.card();
         let asked = self.member.others().into_iter().map(|other| self.ask(other, &own));
-        let cards: Vec<Card> = join_all(asked).await.into_iter().flatten().collect();
+        let told: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
         let member = self.member.clone();
-        tokio::task::spawn_blocking(move || member.meet(&cards)).await.unwrap_or(false)
+        let meet = move || {
+            member.compare(&told);
+            member.meet(&told.into_iter().map(|(card, _)| card).collect::<Vec<_>>())
+        };
+        tokio::task::spawn_blocking(meet).await.unwrap_or(false)
     }
 
-    async fn ask(&self, other: StoreId, own: &Card) -> Option<Card> {
+    async fn ask(&self, other: StoreId, own: &Card) -> Option<(Card, Option<Setup>)> {
         let (answered, answer) = oneshot::channel();
         let told = Box::new(move |result| {
             // An answer that comes too late is not waited for any more.
             let _ = answered.send(result);
         });
-        self.transport.call(other, wire::meet(own, &self.address), told);
+        self.transport.call(other, wire::meet(own, self.member.setup(), &self.address), told);
         let answer = timeout(PATIENCE, answer).await.ok()?.ok()?.ok()?;
-        let (card, address) = wire::decode_card_answer(answer).ok()?;
+        let Introduction { card, setup, address } = wire::decode_card_answer(answer).ok()?;
         self.book.learn(card.ident.store, &address);
-        (card.ident.store == other).then_some(card)
+        (card.ident.store == other).then_some((card, setup))
     }
 }

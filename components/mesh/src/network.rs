@@ -168,7 +168,7 @@ impl TcpNetwork {
 
     /// The member, if it may take part.
     fn begun(&self) -> Option<Arc<Joined>> {
-        self.joined().filter(|joined| joined.member.has_begun())
+        self.joined().filter(|joined| joined.member.takes_part())
     }
 
     fn connect(&self, member: Member) -> io::Result<Joined> {

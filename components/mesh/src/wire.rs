@@ -1,8 +1,10 @@
 //! What members ask each other, as it travels.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use embed::agreement::{Digest, Setup};
 use embed::member::Card;
 use embed::request::{RegionRequest, RegionResponse};
 use engine::StoreIdent;
@@ -21,11 +23,21 @@ use types::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unknown;
 
+/// What a member tells of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Introduction {
+    pub(crate) card: Card,
+    /// `None` from an earlier release.
+    pub(crate) setup: Option<Setup>,
+    /// Where the member is reached.
+    pub(crate) address: String,
+}
+
 /// What a member is asked.
 #[derive(Debug)]
 pub(crate) enum Asked {
-    /// Who are you? Says who asks, and where that member is reached.
-    Meet(Card, String),
+    /// Who are you? Says who asks.
+    Meet(Introduction),
     /// For a region that it leads.
     Region(RequestHeader, RegionRequest),
 }
@@ -33,8 +45,8 @@ pub(crate) enum Asked {
 type Answered = Result<RegionResponse, RequestError>;
 
 /// "Who are you?"
-pub(crate) fn meet(card: &Card, address: &str) -> Bytes {
-    question(QuestionKind::Meet(encode_card(card, address)))
+pub(crate) fn meet(card: &Card, setup: &Setup, address: &str) -> Bytes {
+    question(QuestionKind::Meet(encode_card(card, setup, address)))
 }
 
 /// A request for a region.
@@ -67,10 +79,7 @@ fn question(kind: QuestionKind) -> Bytes {
 pub(crate) fn decode_question(bytes: Bytes) -> Result<Asked, Unknown> {
     let question = Question::decode(bytes).map_err(|_| Unknown)?;
     match question.kind.ok_or(Unknown)? {
-        QuestionKind::Meet(card) => {
-            let (card, address) = decode_card(card);
-            Ok(Asked::Meet(card, address))
-        }
+        QuestionKind::Meet(card) => Ok(Asked::Meet(decode_card(card))),
         QuestionKind::Region(call) => {
             let header = RequestHeader {
                 region_id: call.region_id.into(),
@@ -104,8 +113,8 @@ fn decode_request(request: Request) -> Result<RegionRequest, Unknown> {
 }
 
 /// "This is who I am."
-pub(crate) fn card_answer(card: &Card, address: &str) -> Bytes {
-    answer(AnswerKind::Card(encode_card(card, address)))
+pub(crate) fn card_answer(card: &Card, setup: &Setup, address: &str) -> Bytes {
+    answer(AnswerKind::Card(encode_card(card, setup, address)))
 }
 
 /// How a request for a region ended.
@@ -132,7 +141,7 @@ fn answer(kind: AnswerKind) -> Bytes {
     Answer { kind: Some(kind) }.encode_to_vec().into()
 }
 
-pub(crate) fn decode_card_answer(bytes: Bytes) -> Result<(Card, String), Unknown> {
+pub(crate) fn decode_card_answer(bytes: Bytes) -> Result<Introduction, Unknown> {
     match Answer::decode(bytes).map_err(|_| Unknown)?.kind {
         Some(AnswerKind::Card(card)) => Ok(decode_card(card)),
         _ => Err(Unknown),
@@ -160,7 +169,7 @@ pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
     }))
 }
 
-fn encode_card(card: &Card, address: &str) -> wire::Card {
+fn encode_card(card: &Card, setup: &Setup, address: &str) -> wire::Card {
     let ids = |stores: &std::collections::BTreeSet<StoreId>| stores.iter().map(|store| store.0).collect();
     wire::Card {
         cluster_id: card.ident.cluster.0,
@@ -172,16 +181,33 @@ fn encode_card(card: &Card, address: &str) -> wire::Card {
         met: card.met.iter().map(|(store, disk)| wire::Disk { store_id: store.0, instance: disk.0 }).collect(),
         has_begun: card.has_begun,
         joins: card.joins,
+        setup: Some(wire::Setup {
+            members: ids(&setup.members),
+            ends: setup
+                .ends
+                .iter()
+                .map(|(region, key)| wire::RegionEnd { region_id: region.0, key: key.clone() })
+                .collect(),
+            split_keys: setup.split_keys.map(|Digest { count, hash }| wire::Digest { count, hash }),
+            election_timeout_us: setup.election_timeout.and_then(|timeout| timeout.as_micros().try_into().ok()),
+        }),
     }
 }
 
-fn decode_card(card: wire::Card) -> (Card, String) {
+fn decode_card(card: wire::Card) -> Introduction {
     let ids = |stores: Vec<u64>| stores.into_iter().map(StoreId).collect();
     let ident =
         StoreIdent { cluster: card.cluster_id.into(), store: card.store_id.into(), instance: card.instance.into() };
     let met: BTreeMap<_, _> = card.met.iter().map(|disk| (disk.store_id.into(), disk.instance.into())).collect();
     let (hosts, named) = (ids(card.hosts), ids(card.named));
-    (Card { ident, hosts, named, met, has_begun: card.has_begun, joins: card.joins }, card.address)
+    let setup = card.setup.map(|setup| Setup {
+        members: ids(setup.members),
+        ends: setup.ends.into_iter().map(|end| (end.region_id.into(), end.key)).collect(),
+        split_keys: setup.split_keys.map(|wire::Digest { count, hash }| Digest { count, hash }),
+        election_timeout: setup.election_timeout_us.map(Duration::from_micros),
+    });
+    let (has_begun, joins) = (card.has_begun, card.joins);
+    Introduction { card: Card { ident, hosts, named, met, has_begun, joins }, setup, address: card.address }
 }
 
 fn encode_error(error: RequestError) -> wire::Failure {
@@ -328,9 +354,17 @@ mod tests {
             has_begun: true,
             joins: true,
         };
-        assert_eq!(decode_card_answer(card_answer(&card, "a:1")), Ok((card.clone(), "a:1".to_owned())));
-        let asked = decode_question(meet(&card, "a:1"));
-        assert!(matches!(asked, Ok(Asked::Meet(found, address)) if found == card && address == "a:1"));
+        let setup = Setup {
+            members: [1, 2].map(StoreId).into(),
+            ends: [(RegionId(1000), "m".into()), (RegionId(1003), Bytes::new())].into(),
+            split_keys: Some(Digest { count: 1, hash: u64::MAX }),
+            election_timeout: Some(Duration::from_millis(500)),
+        };
+        let told = Introduction { card: card.clone(), setup: Some(setup.clone()), address: "a:1".to_owned() };
+        assert_eq!(decode_card_answer(card_answer(&card, &setup, "a:1")), Ok(told.clone()));
+        assert!(matches!(decode_question(meet(&card, &setup, "a:1")), Ok(Asked::Meet(found)) if found == told));
+        let of_earlier_release = wire::Card { setup: None, ..encode_card(&card, &setup, "a:1") };
+        assert_eq!(decode_card(of_earlier_release), Introduction { setup: None, ..told });
     }
 
     proptest! {

@@ -8,7 +8,7 @@ use mesh::{TcpNetwork, TcpOptions};
 use store::StoreConfig;
 use tempfile::TempDir;
 use testkit::wait::until;
-use types::{ColumnFamily, KeyRange, RequestError, StoreId};
+use types::{ClusterId, ColumnFamily, KeyRange, RequestError, StoreId};
 
 const ONE: StoreId = StoreId(1);
 const TWO: StoreId = StoreId(2);
@@ -190,6 +190,38 @@ fn who_comes_to_an_old_cluster_says_so() {
     drop(alone);
     let again = members.try_open(FOUR, &[ONE, TWO, FOUR], quick).unwrap();
     assert!(matches!(again.get("a").wait(), Err(Error::TimedOut { .. })));
+}
+
+#[test]
+fn new_members_that_differ_refuse_each_other_and_name_the_difference() {
+    type Change = fn(Config) -> Config;
+    let all = [ONE, TWO, THREE];
+    let cases: [(&[StoreId], Change, &str); 3] = [
+        (
+            &all,
+            |config| config.first_start(true).split_keys(["h"]),
+            r#"store 3 was created with "h", store 1 with "m""#,
+        ),
+        (&[ONE, THREE], |config| config.first_start(true).split_keys(["m"]), "[1, 3], store 1 with [1, 2, 3]"),
+        (&all, |config| config.first_start(true).cluster(ClusterId(9)), "store 3 was created with 9, store 1 with 1"),
+    ];
+    let right: Change = |config| config.first_start(true).split_keys(["m"]);
+    let mut members = Members::new();
+    for (list, change, named) in cases {
+        members.open(ONE, &all, right);
+        // On a busy machine the first meeting may come after `open`.
+        let said = match members.try_open(THREE, list, change) {
+            Ok(store) => until("the refusal", || store.failure()).to_string(),
+            Err(error) => error.to_string(),
+        };
+        assert!(said.contains(named), "{said}");
+        until("the refusal of the member that waited", || members.stores[&ONE].failure());
+        assert!(matches!(members.stores[&ONE].put("k", "one").wait(), Err(Error::Disagreement { other: 3, .. })));
+        members.stores.clear();
+        std::fs::remove_dir_all(members.data.path().join("3")).unwrap();
+    }
+    all.into_iter().for_each(|id| members.open(id, &all, right));
+    members.put(THREE, "k", "one");
 }
 
 #[test]

@@ -14,8 +14,9 @@ use tokio::task::JoinHandle;
 use types::StoreId;
 
 use crate::collaborators::StoreIdentity;
-use crate::dial::Dial;
+use crate::dial::{Dial, DialError};
 use crate::frames::{Frames, Purpose, Turn};
+use crate::handshake::refusing_cluster;
 use crate::shared::Shared;
 
 /// Most calls to one store that wait for a connection, and most that a store answers for another at a time.
@@ -92,6 +93,11 @@ impl Calls {
                 }
                 Err(error) => {
                     slog::debug!(self.shared.logger, "store cannot be asked"; "to_store" => self.store.0, "cause" => %error);
+                    if let DialError::Ended(status) = &error
+                        && let Some(cluster) = refusing_cluster(status)
+                    {
+                        self.shared.collaborators.receiver.other_cluster(self.store, cluster);
+                    }
                     first.1(Err(CallError::NotSent));
                     while let Ok((_, answered)) = self.waiting.try_recv() {
                         answered(Err(CallError::NotSent));

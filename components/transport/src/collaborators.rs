@@ -34,6 +34,9 @@ pub trait Receiver: Send + Sync + 'static {
     /// answer drops the responder.
     fn call(&self, _from: StoreIdentity, _question: Bytes, _answer: Answer) {}
 
+    /// A connection to or from a store was refused, because that store belongs to another cluster.
+    fn other_cluster(&self, _: StoreId, _: ClusterId) {}
+
     /// Messages to a store get lost just now. Reported at most once in each
     /// [`unreachable_interval`](crate::TransportConfig::unreachable_interval).
     fn unreachable(&self, store: StoreId);

@@ -6,7 +6,7 @@ use proto::transport::{Hello, Welcome};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
-use types::StoreId;
+use types::{ClusterId, StoreId};
 
 use crate::collaborators::{InstanceError, StoreIdentity};
 use crate::shared::Shared;
@@ -81,6 +81,9 @@ impl Handshakes {
             return Err(Refused::Version(hello.version));
         }
         if hello.cluster_id != own.cluster.0 {
+            if hello.to_store == own.store.0 {
+                self.shared.collaborators.receiver.other_cluster(hello.from_store.into(), hello.cluster_id.into());
+            }
             return Err(Refused::Cluster { came: hello.cluster_id, own: own.cluster.0 });
         }
         if hello.to_store != own.store.0 {
@@ -91,6 +94,12 @@ impl Handshakes {
         }
         Ok(())
     }
+}
+
+/// The cluster of a store that has answered with [`Refused::Cluster`]. Every release tells the id in these words alone.
+pub(crate) fn refusing_cluster(status: &Status) -> Option<ClusterId> {
+    let (cluster, _) = status.message().strip_prefix("this store is of cluster ")?.split_once(',')?;
+    cluster.parse().ok().map(ClusterId)
 }
 
 /// Why a stream was refused.

@@ -40,6 +40,39 @@ pub struct Card {
     pub has_begun: bool,
     #[prost(bool, tag = "9")]
     pub joins: bool,
+    /// Earlier releases neither send nor read this.
+    #[prost(message, optional, tag = "10")]
+    pub setup: ::core::option::Option<Setup>,
+}
+/// What a member was created with: docs/embedding.md, "What members agree on".
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Setup {
+    /// The voters of the first regions; empty when they are not known.
+    #[prost(uint64, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    /// Of some regions that still have their first epoch.
+    #[prost(message, repeated, tag = "2")]
+    pub ends: ::prost::alloc::vec::Vec<RegionEnd>,
+    /// Absent once a region has changed.
+    #[prost(message, optional, tag = "3")]
+    pub split_keys: ::core::option::Option<Digest>,
+    #[prost(uint64, optional, tag = "4")]
+    pub election_timeout_us: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionEnd {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// How many keys a list has, and XXH3 of the keys, each behind its length as 8 big-endian bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Digest {
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    #[prost(fixed64, tag = "2")]
+    pub hash: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Disk {
