@@ -10,7 +10,7 @@ use observe::{Registry, StoreMetrics};
 use proto::log::Operation as KeyOperation;
 use runtime::clock::{Clock, MonotonicClock};
 use runtime::spawn::ThreadSpawner;
-use slog::{info, o};
+use slog::{info, o, warn};
 use store::{Engines, RegionView, RunningStore, StopProgress, StoreError, StoreHandle, StoreState, Surroundings};
 use types::{
     ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId,
@@ -190,6 +190,12 @@ impl Store {
         let mut store_config = config.store_config.clone();
         store_config.split.merge_quiet_after = config.merge_after.unwrap_or_default();
         store_config.region.seed = types::seed::Seed(runtime::clock::entropy_seed());
+        if store_config.region.lease_reads
+            && let Some(sign) = runtime::pauses::hypervisor()
+        {
+            warn!(config.logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it \
+                runs, turn Settings::lease_reads off"; "sign" => sign);
+        }
         let election_timeout = store_config.tick * store_config.region.election_ticks;
         let store = ::store::Store::open(store_config, engines, around)?;
         let handle = store.handle();

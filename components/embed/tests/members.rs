@@ -197,3 +197,15 @@ fn a_task_that_reads_under_a_lease_lets_other_tasks_run() {
     };
     futures::executor::block_on(futures::future::join(reading, async { has_run.set(true) }));
 }
+
+#[test]
+fn a_store_with_leases_warns_in_a_virtual_machine() {
+    for lease_reads in [true, false] {
+        let (data, (log, logged)) = (tempfile::tempdir().unwrap(), std::sync::mpsc::channel());
+        let logger = observe::closure_logger(slog::Level::Warning, move |_, line| drop(log.send(line.to_owned())));
+        let config = config(data.path(), &Arc::default(), MEMBERS[0]).logger(logger).first_start(true);
+        let _store = Store::open(config.settings(embed::Settings { lease_reads, ..Default::default() })).unwrap();
+        let has_warned = logged.try_iter().any(|line| line.contains("turn Settings::lease_reads off"));
+        assert_eq!(has_warned, lease_reads && runtime::pauses::hypervisor().is_some());
+    }
+}

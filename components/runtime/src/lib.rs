@@ -22,6 +22,7 @@
 pub mod clock;
 pub mod jobs;
 mod mailbox;
+pub mod pauses;
 pub mod pool;
 pub mod spawn;
 pub mod system;

@@ -211,8 +211,11 @@ async fn start(
     if is_registered && !pd.is_coordinator().await.unwrap_or(true) {
         store_config.region.joint_ticks = JOINT_PATIENCE.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
-    if store_config.region.lease_reads {
-        warn_of_hidden_pauses(&logger);
+    if store_config.region.lease_reads
+        && let Some(sign) = runtime::pauses::hypervisor()
+    {
+        slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
+            set raftstore.lease-reads = false"; "sign" => sign);
     }
     let split_sizes = store_config.split;
     let store = Store::open(store_config, engines.clone(), around)?;
@@ -323,13 +326,4 @@ fn describe(config: &Config, address: &str, status_address: &str, started: u64) 
         ..metapb::Store::default()
     };
     Description { store }
-}
-
-/// Under a hypervisor's clock, no clock of the machine shows for how long the machine was paused.
-fn warn_of_hidden_pauses(logger: &Logger) {
-    let source = std::fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource");
-    if source.is_ok_and(|source| source.trim() == "kvm-clock") {
-        slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
-            set raftstore.lease-reads = false"; "clock_source" => "kvm-clock");
-    }
 }
