@@ -242,37 +242,12 @@ impl Text<'_> {
         self.refuse("give one of the location labels, or nothing")
     }
 
-    /// `90s`, `30m`, `1h30m`, `500ms`.
+    /// `90s`, `30m`, `1h30m`, `1.5d`. A number needs its unit: no name of a setting says one.
     fn duration(&self) -> Result<Duration, ConfigError> {
-        parse_duration(self.value)
+        types::units::duration(self.value)
             .filter(|duration| !duration.is_zero())
             .map_or_else(|| self.refuse("give a duration such as 90s, 30m or 1h30m"), Ok)
     }
-}
-
-fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text;
-    let mut total = Duration::ZERO;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, behind) = rest.split_at(digits);
-        let letters = behind.bytes().take_while(u8::is_ascii_alphabetic).count();
-        let (unit, next) = behind.split_at(letters);
-        let unit_ms: u64 = match unit {
-            "h" => 3_600_000,
-            "m" => 60_000,
-            "s" => 1000,
-            "ms" => 1,
-            _ => return None,
-        };
-        let part = Duration::from_millis(number.parse::<u64>().ok()?.checked_mul(unit_ms)?);
-        total = total.checked_add(part)?;
-        rest = next;
-    }
-    Some(total)
 }
 
 /// A duration as people write it.
@@ -346,6 +321,7 @@ mod tests {
             ("replication.isolation-level", "zone"),
             ("schedule.max-store-down-time", ""),
             ("schedule.max-store-down-time", "0s"),
+            ("schedule.max-store-down-time", "30"),
             ("schedule.max-store-down-time", "5 parsecs"),
             ("schedule.max-store-down-time", "99999999999999999999h"),
             ("schedule.low-space-ratio", "NaN"),
@@ -357,6 +333,15 @@ mod tests {
         let unknown = config.set("schedule.max-replicas", "3").unwrap_err();
         assert!(unknown.to_string().contains("replication.max-replicas"), "{unknown}");
         assert_eq!(config, PlacementConfig::default());
+    }
+
+    #[test]
+    fn durations_are_written_as_in_the_file_of_a_process() {
+        let mut config = PlacementConfig::default();
+        for (written, read) in [("1d", "24h"), ("1.5h", "1h30m"), ("1h 5 min", "1h5m"), ("30s1m", "1m30s")] {
+            config.set("schedule.max-store-down-time", written).unwrap();
+            assert_eq!(config.get("schedule.max-store-down-time").unwrap(), read);
+        }
     }
 
     #[test]

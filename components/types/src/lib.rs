@@ -30,6 +30,7 @@ pub mod seed;
 pub mod split;
 pub mod store_state;
 pub mod time;
+pub mod units;
 
 pub use bounds::Bounds;
 pub use column_family::ColumnFamily;

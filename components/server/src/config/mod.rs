@@ -13,7 +13,6 @@ mod raftstore;
 mod server;
 mod text;
 mod tikv;
-mod units;
 mod value;
 
 use std::path::Path;

@@ -4,8 +4,7 @@
 //! unless its value asks for nothing; a key that only tunes a part that does not exist here is ignored, with a warning in the log.
 
 use toml::Value;
-
-use super::units;
+use types::units;
 
 /// What a key of TiKV means here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,7 @@
 use std::fmt::Display;
 
 use toml::{Table, Value};
-
-use super::units;
+use types::units;
 
 /// What a number means, by its key's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

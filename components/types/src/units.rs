@@ -1,7 +1,9 @@
 //! Sizes and durations as people write them: `64MiB`, `1.5 GB`, `1m30s`.
 
+use std::time::Duration;
+
 /// A size in bytes. A unit is a power of 1024, as in TiKV: `KB` and `KiB` are the same. A number alone is in bytes.
-pub(super) fn size(text: &str) -> Option<u64> {
+pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = Number::split(text.trim())?;
     let power = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => 0,
@@ -15,16 +17,22 @@ pub(super) fn size(text: &str) -> Option<u64> {
     number.times(1 << (10 * power))
 }
 
-/// A duration in milliseconds: numbers with units, the largest unit first. A number alone is in milliseconds.
-pub(super) fn milliseconds(text: &str) -> Option<u64> {
-    let mut rest = text.trim();
-    let (mut sum, mut last) = (0_u64, u64::MAX);
-    while !rest.is_empty() {
+/// A [`duration`] in milliseconds, for settings whose names say so: a number alone is in milliseconds.
+pub fn milliseconds(text: &str) -> Option<u64> {
+    match Number::split(text.trim())? {
+        (number, "") => number.times(1),
+        _ => duration(text)?.as_millis().try_into().ok(),
+    }
+}
+
+/// A duration: the sum of numbers that each have a unit, from `ms` to `d`.
+pub fn duration(text: &str) -> Option<Duration> {
+    let (mut rest, mut sum) = (text.trim(), Duration::ZERO);
+    loop {
         let (number, behind) = Number::split(rest)?;
         let behind = behind.trim_start();
         let (unit, behind) = behind.split_at(behind.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(behind.len()));
         let milliseconds = match unit.to_ascii_lowercase().as_str() {
-            "" if last == u64::MAX && behind.is_empty() => 1,
             "ms" => 1,
             "s" => 1000,
             "m" | "min" => 60_000,
@@ -32,14 +40,12 @@ pub(super) fn milliseconds(text: &str) -> Option<u64> {
             "d" => 86_400_000,
             _ => return None,
         };
-        if milliseconds >= last {
-            return None;
-        }
-        last = milliseconds;
-        sum = sum.checked_add(number.times(milliseconds)?)?;
+        sum = sum.checked_add(Duration::from_millis(number.times(milliseconds)?))?;
         rest = behind.trim_start();
+        if rest.is_empty() {
+            return Some(sum);
+        }
     }
-    (last != u64::MAX).then_some(sum)
 }
 
 /// A decimal number without a sign: its digits, and how many of them stand behind the point.
@@ -121,11 +127,12 @@ mod tests {
             ("1.3m", 78_000),
             ("2d", 172_800_000),
             ("0s", 0),
+            ("30s1m", 90_000),
+            ("1s1s", 2000),
         ] {
             assert_eq!(milliseconds(text), Some(expected), "{text}");
         }
-        for text in ["", "s", "-1s", "30s1m", "1s1s", "1m30", "30 1m", "1.5", "0.5ms", "10 parsecs", "999999999999999d"]
-        {
+        for text in ["", "s", "-1s", "1m30", "30 1m", "1.5", "0.5ms", "10 parsecs", "999999999999999d"] {
             assert_eq!(milliseconds(text), None, "{text}");
         }
     }
