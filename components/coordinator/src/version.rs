@@ -1,26 +1,16 @@
 //! Versions of stores, ordered as Semantic Versioning 2.0.0 says.
 
-use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-/// A semantic version; what a store runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Version {
-    /// Changes with incompatible interfaces.
-    pub major: u64,
-    /// Changes with features.
-    pub minor: u64,
-    /// Changes with corrections.
-    pub patch: u64,
-    /// Identifiers of a version before the release; empty for the release.
-    pub pre: String,
-}
+/// A semantic version without build metadata; what a store runs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(semver::Version);
 
 impl Version {
     /// Whether a store of this version may join a cluster whose oldest store runs `cluster`.
     pub fn may_join(&self, cluster: &Self) -> bool {
-        self >= cluster || (self.major, self.minor) == (cluster.major, cluster.minor)
+        self >= cluster || (self.0.major, self.0.minor) == (cluster.0.major, cluster.0.minor)
     }
 }
 
@@ -35,67 +25,17 @@ impl FromStr for Version {
     /// A leading `v` and build metadata are ignored. The empty string stands for 1.0.0, as in the ecosystem's driver.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.is_empty() {
-            return Ok(Self { major: 1, minor: 0, patch: 0, pre: String::new() });
+            return Ok(Self(semver::Version::new(1, 0, 0)));
         }
-        let parse = || {
-            let text = text.strip_prefix('v').unwrap_or(text);
-            let text = text.split_once('+').map_or(text, |(version, _)| version);
-            let (numbers, pre) = match text.split_once('-') {
-                Some((_, "")) => return None,
-                Some((numbers, pre)) => (numbers, pre),
-                None => (text, ""),
-            };
-            let mut numbers = numbers.split('.').map(parse_number);
-            let version =
-                Self { major: numbers.next()??, minor: numbers.next()??, patch: numbers.next()??, pre: pre.to_owned() };
-            numbers.next().is_none().then_some(version)
-        };
-        parse().ok_or_else(|| VersionError(text.to_owned()))
+        let bare = text.strip_prefix('v').unwrap_or(text);
+        let bare = bare.split_once('+').map_or(bare, |(version, _)| version);
+        bare.parse().map(Self).map_err(|_| VersionError(text.to_owned()))
     }
-}
-
-/// Digits only: `parse` by itself would take a sign.
-fn parse_number(text: &str) -> Option<u64> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
-}
-
-impl Ord for Version {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let numbers = |version: &Self| (version.major, version.minor, version.patch);
-        numbers(self).cmp(&numbers(other)).then_with(|| match (self.pre.is_empty(), other.pre.is_empty()) {
-            (true, true) => Ordering::Equal,
-            (true, false) => Ordering::Greater,
-            (false, true) => Ordering::Less,
-            (false, false) => compare_identifiers(&self.pre, &other.pre),
-        })
-    }
-}
-
-impl PartialOrd for Version {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// Numbers by value and below words, words by their bytes, a longer list above its own beginning.
-fn compare_identifiers(left: &str, right: &str) -> Ordering {
-    let mut pairs = left.split('.').zip(right.split('.'));
-    let differing = pairs.find_map(|(left, right)| {
-        let order = match (parse_number(left), parse_number(right)) {
-            (Some(left), Some(right)) => left.cmp(&right),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (None, None) => left.cmp(right),
-        };
-        order.is_ne().then_some(order)
-    });
-    differing.unwrap_or_else(|| left.split('.').count().cmp(&right.split('.').count()))
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.major, self.minor, self.patch)?;
-        if self.pre.is_empty() { Ok(()) } else { write!(f, "-{}", self.pre) }
+        self.0.fmt(f)
     }
 }
 

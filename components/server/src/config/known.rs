@@ -31,33 +31,7 @@ pub(super) fn unknown(defaults: &Table, key: &str) -> ConfigError {
 }
 
 fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<String> {
-    let nearest = candidates.map(|candidate| (distance(name, candidate), candidate)).min();
+    let nearest = candidates.map(|candidate| (strsim::levenshtein(name, candidate), candidate)).min();
     let near = nearest.filter(|(distance, candidate)| *distance <= candidate.len().max(3) / 2);
     near.map(|(_, candidate)| candidate.to_owned())
-}
-
-/// How many characters must be added, removed or replaced to make one name of the other (Levenshtein).
-fn distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, l) in left.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, r) in right.bytes().enumerate() {
-            let replaced = diagonal + usize::from(l != r);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn distances() {
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("same", "same"), 0);
-    }
 }
