@@ -7,14 +7,14 @@ use slog::{error, warn};
 
 use super::Failure;
 
-/// Starts to log as the configuration asks for, and logs what it has that is ignored.
+/// Starts to log as the configuration asks for, and logs the warnings about the configuration.
 ///
 /// # Errors
 /// When that has no meaning, or the file cannot be opened.
 pub fn start(loaded: &Loaded) -> Result<Logging, Failure> {
     let logging = Logging::start(&loaded.config.log.logging()?)?;
-    if let Some(ignored) = ignored(loaded) {
-        warn!(logging.logger(), "{}", ignored);
+    for warning in loaded.warnings() {
+        warn!(logging.logger(), "{}", warning);
     }
     Ok(logging)
 }
@@ -36,11 +36,4 @@ pub fn record(config: &LogConfig, failure: &Failure) {
     if let Ok(logging) = Logging::start(&config) {
         error!(logging.logger(), "the start failed"; "reason" => %failure);
     }
-}
-
-/// What is said of keys that have no effect.
-pub fn ignored(loaded: &Loaded) -> Option<String> {
-    let names: Vec<&str> = loaded.ignored.iter().copied().collect();
-    let said = || format!("these keys of a TiKV configuration have no effect here: {}", names.join(", "));
-    (!names.is_empty()).then(said)
 }

@@ -108,8 +108,8 @@ impl ProcessArgs {
 
 /// Finds what a start would fail at, and changes nothing.
 fn check(loaded: &Loaded, role: NodeRole) -> Result<(), Failure> {
-    if let Some(ignored) = logging::ignored(loaded) {
-        eprintln!("raftyard: warning: {ignored}");
+    for warning in loaded.warnings() {
+        eprintln!("raftyard: warning: {warning}");
     }
     let log = logging::check(&loaded.config.log).err();
     let problems = log.into_iter().chain(check::start(&loaded.config, role).into_iter().map(Failure::from));

@@ -6,6 +6,7 @@ use std::path::Path;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
+use super::derived::{self, Name};
 use super::tikv::Meaning;
 use super::{Config, ConfigError, ENVIRONMENT_PREFIX, Place, defaults, known, text, tikv, value};
 
@@ -18,9 +19,38 @@ pub struct Loaded {
     pub ignored: BTreeSet<&'static str>,
     read: Config,
     places: BTreeMap<String, Place>,
+    names: BTreeMap<String, Name>,
 }
 
 impl Loaded {
+    /// What works, but not as the writer of the settings may expect: one sentence for each case.
+    pub fn warnings(&self) -> Vec<String> {
+        let Config { server, raftstore, security, .. } = &self.config;
+        let mut warnings = Vec::new();
+        if !self.ignored.is_empty() {
+            let names: Vec<&str> = self.ignored.iter().copied().collect();
+            warnings.push(format!("these keys of a TiKV configuration have no effect here: {}", names.join(", ")));
+        }
+        for (ours, tikvs, ticks) in [
+            ("raftstore.election-ticks", "raft-election-timeout-ticks", raftstore.election_ticks),
+            ("raftstore.heartbeat-ticks", "raft-heartbeat-ticks", raftstore.heartbeat_ticks),
+        ] {
+            if self.names.get(ours) == Some(&Name::Tikv) && !self.names.contains_key("raftstore.tick-ms") {
+                warnings.push(format!(
+                    "raftstore.{tikvs} = {ticks} means {} ms here and {ticks} s in TiKV, which has longer ticks: \
+                     set raftstore.raft-base-tick-interval too",
+                    raftstore.tick_ms.saturating_mul(ticks.into())
+                ));
+            }
+        }
+        if let Some(endpoint) = server.pd_endpoints.iter().find(|endpoint| endpoint.starts_with("https://"))
+            && security.ca_path.as_os_str().is_empty()
+        {
+            warnings.push(format!("the connection to {endpoint} is not encrypted: set the certificates in [security]"));
+        }
+        warnings
+    }
+
     /// Checks every value. Errors say where the value is written, unless a flag has changed it since.
     ///
     /// # Errors
@@ -59,8 +89,13 @@ pub(super) fn load(
     // By lines, and variables last: they override the file. One for all labels comes before those for one label.
     settings.sort_by(|left, right| left.place.cmp(&right.place));
 
-    let mut loading =
-        Loading { defaults: defaults(), table: Table::new(), places: BTreeMap::new(), ignored: BTreeSet::new() };
+    let mut loading = Loading {
+        defaults: defaults(),
+        table: Table::new(),
+        places: BTreeMap::new(),
+        names: BTreeMap::new(),
+        ignored: BTreeSet::new(),
+    };
     let mut errors: Vec<ConfigError> = Vec::new();
     let mut unknown = BTreeSet::new();
     for setting in settings {
@@ -73,8 +108,10 @@ pub(super) fn load(
         }
     }
     ConfigError::all(errors.into_iter().map(Err))?;
-    let config: Config = loading.table.try_into().expect("each setting was checked by itself");
-    Ok(Loaded { read: config.clone(), config, ignored: loading.ignored, places: loading.places })
+    let Loading { table, places, names, ignored, .. } = loading;
+    let mut config: Config = table.try_into().expect("each setting was checked by itself");
+    derived::complete(&mut config.raftstore, |key| names.get(&format!("raftstore.{key}")).copied());
+    Ok(Loaded { read: config.clone(), config, ignored, places, names })
 }
 
 /// Keys may be written in capitals, and with underscores for dashes.
@@ -132,6 +169,7 @@ struct Loading {
     defaults: Table,
     table: Table,
     places: BTreeMap<String, Place>,
+    names: BTreeMap<String, Name>,
     ignored: BTreeSet<&'static str>,
 }
 
@@ -178,6 +216,7 @@ impl Loading {
         let (section, name) = ours.split_once('.').expect("settings are in sections");
         let value = check(section, name, value).map_err(wrong)?;
         let given = self.section(section).insert(name.to_owned(), value.clone());
+        self.names.insert(ours.clone(), if ours == key { Name::Ours } else { Name::Tikv });
         let before = self.places.insert(ours.clone(), place.clone());
         match (before, given, &place) {
             (Some(before @ Place::Line { .. }), Some(given), Place::Line { .. }) if given != value => {
@@ -467,6 +506,58 @@ log-writer-thread = true
         assert_eq!(config.state_engine.block_cache_bytes, 1 << 30);
         let expected = ["log.file.max-days", "rocksdb", "storage.scheduler-worker-pool-size"];
         assert_eq!(ignored.into_iter().collect::<Vec<_>>(), expected);
+    }
+
+    /// A file that a process starts with.
+    fn valid(file: &str) -> Loaded {
+        let loaded = load(file.as_bytes(), &[]).unwrap();
+        loaded.validate().unwrap_or_else(|error| panic!("{file}: {error}"));
+        loaded
+    }
+
+    #[test]
+    fn endpoints_may_have_a_scheme() {
+        let loaded = valid("[pd]\nendpoints = ['http://a:1', 'http://[::1]:2/', 'c:3']");
+        assert_eq!(loaded.config.server.endpoints(), ["a:1", "[::1]:2", "c:3"]);
+        assert!(loaded.warnings().is_empty());
+        let loaded = valid("[pd]\nendpoints = ['https://a:1']");
+        assert_eq!(loaded.config.server.endpoints(), ["a:1"]);
+        assert!(loaded.warnings()[0].contains("https://a:1 is not encrypted"));
+        assert!(load(b"[pd]\nendpoints = ['ftp://a:1']", &[]).unwrap().validate().is_err());
+    }
+
+    #[test]
+    fn sizes_follow_from_the_split_size() {
+        const MIB: u64 = 1 << 20;
+        for (file, expected) in [
+            ("coprocessor.region-split-size = '512MB'", [768 * MIB, 5_120_000, 7_680_000, 32 * MIB]),
+            ("coprocessor.region-split-size = '96MB'", [144 * MIB, 960_000, 1_440_000, 6 * MIB]),
+            ("coprocessor.region-split-size = '1KB'", [1536, 16, 24, 64]),
+            ("coprocessor.region-split-keys = 5_000_000", [384 * MIB, 5_000_000, 7_500_000, 16 * MIB]),
+            (
+                "[coprocessor]\nregion-split-size = '1GB'\nregion-max-size = '1GB'\nregion-max-keys = 3_000_000",
+                [1024 * MIB + 1, 2_000_000, 3_000_000, 64 * MIB],
+            ),
+            // Our own key changes only the defaults that cannot stay.
+            ("raftstore.region-split-size = '96MB'", [384 * MIB, 2_560_000, 3_840_000, 16 * MIB]),
+            ("raftstore.region-split-size = '1GB'", [1536 * MIB, 2_560_000, 3_840_000, 16 * MIB]),
+            ("[raftstore]\nregion-split-size = '1GB'\nregion-max-size = 0", [0, 2_560_000, 3_840_000, 16 * MIB]),
+        ] {
+            let store = valid(file).config.raftstore;
+            let found =
+                [store.region_max_size, store.region_split_keys, store.region_max_keys, store.region_split_check_diff];
+            assert_eq!(found, expected, "{file}");
+        }
+    }
+
+    #[test]
+    fn ticks_of_tikv_without_their_length_are_a_warning() {
+        let warnings = |keys: &str| valid(&format!("[raftstore]\n{keys}")).warnings().concat();
+        assert!(warnings("raft-election-timeout-ticks = 20").contains("= 20 means 1000 ms here and 20 s in TiKV"));
+        assert!(warnings("raft-heartbeat-ticks = 3").contains("raft-heartbeat-ticks = 3 means 150 ms"));
+        assert_eq!(warnings("raft-election-timeout-ticks = 20\nraft-base-tick-interval = '1s'"), "");
+        // The waits that are counted in election timeouts grow with it.
+        assert_eq!(warnings("election-ticks = 400"), "");
     }
 
     #[test]

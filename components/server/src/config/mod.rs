@@ -1,9 +1,11 @@
 //! The configuration of a store's process and of a coordinator's: one TOML file, overridden by the environment, then by flags.
 //!
 //! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A section has a file here. `load` takes settings
-//! as people write them, with the help of `text`, `value` and `units`; `tikv` knows the keys of a TiKV configuration.
+//! as people write them, with the help of `text` and `value`; `derived` fills in what follows from them; `tikv` knows the keys of
+//! a TiKV configuration.
 
 mod coordinator;
+mod derived;
 mod error;
 mod known;
 mod load;

@@ -7,6 +7,9 @@ use store::{SplitConfig, StoreConfig};
 
 use super::ConfigError;
 
+/// Least keys of the parts that a region is cut into.
+pub(super) const MIN_SPLIT_KEYS: u64 = 16;
+
 /// Raft and the pollers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
@@ -199,7 +202,7 @@ impl RaftstoreConfig {
         least("stale-ticks", self.stale_ticks.into(), u64::from(self.election_ticks) * 2)?;
         least("split-region-check-tick-interval-ms", self.split_region_check_tick_interval_ms, 1)?;
         least("region-split-size", self.region_split_size, 1 << 10)?;
-        least("region-split-keys", self.region_split_keys, 16)?;
+        least("region-split-keys", self.region_split_keys, MIN_SPLIT_KEYS)?;
         least("region-split-check-diff", self.region_split_check_diff, 1)?;
         // Zero switches the reason off. What is cut into parts must be larger than they are, or it is cut for ever.
         if self.region_max_size > 0 {

@@ -37,7 +37,7 @@ pub struct ServerConfig {
     pub reserve_percent: u64,
     /// Most bytes that are kept back.
     pub max_reserve_bytes: u64,
-    /// The coordinator's addresses: `host:port` each.
+    /// The coordinator's addresses: `host:port` each. A scheme before it is ignored: see [`endpoints`](Self::endpoints).
     pub pd_endpoints: Vec<String>,
     /// What the store is to placement, such as `zone = "a"`.
     pub labels: BTreeMap<String, String>,
@@ -83,7 +83,7 @@ impl ServerConfig {
         let status = self.advertised_status();
         ConfigError::all([
             address::check("server", [&self.addr, self.advertised(), &self.status_addr, &status]),
-            address::check_endpoints("server.pd-endpoints", &self.pd_endpoints),
+            address::check_endpoints("server.pd-endpoints", &self.endpoints()),
             paths::check_required("server.data-dir", &self.data_dir),
             self.validate_messages(),
             self.validate_snapshots(),
@@ -125,6 +125,15 @@ impl ServerConfig {
     /// What is kept back of the disk.
     pub(crate) fn reserve(&self) -> Reserve {
         Reserve { percent: self.reserve_percent, max_bytes: self.max_reserve_bytes }
+    }
+
+    /// The coordinator's addresses without `http://` or `https://`, which TiKV allows. `[security]` alone decides on encryption.
+    pub fn endpoints(&self) -> Vec<String> {
+        let bare = |endpoint: &String| {
+            let url = endpoint.strip_prefix("http://").or_else(|| endpoint.strip_prefix("https://"));
+            url.map_or(endpoint.as_str(), |rest| rest.trim_end_matches('/')).to_owned()
+        };
+        self.pd_endpoints.iter().map(bare).collect()
     }
 
     /// Where others reach this process.

@@ -150,18 +150,17 @@ async fn start(
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
     let met = Arc::new(Acquaintances::open(&server.data_dir, logger));
-    let page =
-        page::routes(Watch::new(&Cluster::new(server.pd_endpoints.clone(), PATIENCE).secured(security.clone()), {
-            let met = Arc::clone(&met);
-            move || met.to_ask()
-        }));
+    let page = page::routes(Watch::new(&Cluster::new(server.endpoints(), PATIENCE).secured(security.clone()), {
+        let met = Arc::clone(&met);
+        move || met.to_ask()
+    }));
     status.show(starting.clone(), page.clone());
     let witness = StoreWitness::new(engines.clone(), description.store.clone(), Arc::clone(&met));
     // The placement driver may be waiting for this store's word.
     let alone = witness.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
     let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
     starting.wait_for("the store looks for the placement driver");
-    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(&server.pd_endpoints) };
+    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
     let Membership { pd, ident, is_registered } = match made {
         // One that was made and is not confirmed joins to the end.
         Some(ident) if intent::read(&server.data_dir)?.is_none() => {
