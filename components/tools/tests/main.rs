@@ -4,5 +4,6 @@
 
 mod errors;
 mod layers;
+mod package;
 mod programs;
 mod scenarios;
