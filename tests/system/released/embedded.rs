@@ -5,7 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftyard::{ClusterId, ColumnFamily, Config, Error, KeyRange, LocalNetwork, ScanOptions, Store, StoreId};
+use raftyard::{
+    ClusterId, ColumnFamily, Config, Error, KeyRange, LocalNetwork, ScanOptions, Store, StoreId, TcpNetwork, TcpOptions,
+};
+use testkit::wait::until;
 
 use super::archive::unpack;
 
@@ -92,4 +95,48 @@ fn a_disk_that_was_lost_before_is_refused() {
     assert!(matches!(lost.get("s").wait(), Err(Error::OtherDisk { store: 1, .. })));
     check(&[second, third], &written());
     drop(lost);
+}
+
+/// The program of that time had members in different processes. Its regions have merged, and member 4 has replaced member 3.
+#[test]
+fn members_go_on_after_merges_and_a_replacement() {
+    let (data, port) = (unpack("format-1/members"), testkit::ports::free_port());
+    let members = [1, 2, 4].map(StoreId);
+    let address = |id: StoreId| format!("127.0.0.{id}:{port}");
+    let open = |id: StoreId| {
+        let options = TcpOptions { listen: address(id), ..Default::default() };
+        let network = TcpNetwork::start(members.map(|id| (id, address(id))), options).unwrap();
+        let config = Config::new(id, data.path().join(id.to_string()), network);
+        Store::open(config.members(members).split_keys(["e", "l", "r", "w"])).unwrap()
+    };
+    let check = |stores: &[Store], expected: &Pairs| {
+        for store in stores {
+            // From each member's own disk.
+            let snapshots = starts(store)
+                .into_iter()
+                .map(|start| until("a snapshot", || store.replica().snapshot(start.clone()).wait()));
+            let options = ScanOptions { limit: usize::MAX, ..ScanOptions::default() };
+            let found: Pairs =
+                snapshots.flat_map(|snapshot| snapshot.scan(KeyRange::all(), options).unwrap()).collect();
+            assert!(found == *expected, "{} keys are there of {}, or some differ", found.len(), expected.len());
+            assert_eq!(store.handle().hosts(), members.into());
+        }
+    };
+    let key = |number: usize| format!("{}/{number:05}", ["a", "f", "m", "s", "x"][number % 5]);
+    let mut expected: Pairs = (0..2000).map(|number| (key(number).into(), number.to_string().into())).collect();
+    expected.insert("last".into(), "word".into());
+    let stores = members.map(open);
+    check(&stores, &expected);
+    assert_eq!(starts(&stores[0]), ["", "l"]);
+
+    until("a split", || stores[2].split(["r"]).wait());
+    for number in 2000..2030 {
+        until("a write", || stores[number % 3].put(key(number), "new").wait());
+        expected.insert(key(number).into(), "new".into());
+    }
+    drop(stores);
+    // The member that joined is one of the majority.
+    let stores = [members[1], members[2]].map(open);
+    stores.iter().for_each(|store| until("the split is applied", || starts(store) == ["", "l", "r"]));
+    check(&stores, &expected);
 }

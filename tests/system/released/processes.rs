@@ -13,9 +13,11 @@ use crate::support::{Cluster, ClusterShape, run};
 
 type Pairs = BTreeMap<Bytes, Bytes>;
 
-/// What the playground of that version loaded: so many keys, with values of 128 bytes that its run alone had.
-fn load(keys: u64, run: Seed) -> Pairs {
-    let value = |number: u64| (0..8).map(|word| format!("{:016x}", run.hash(&[number, word]))).collect::<String>();
+/// What the playground of that version loaded: so many keys, with values that its run alone had.
+fn load(keys: u64, value_bytes: u64, run: Seed) -> Pairs {
+    let value = |number: u64| {
+        (0..value_bytes / 16).map(|word| format!("{:016x}", run.hash(&[number, word]))).collect::<String>()
+    };
     let key = |number: u64| format!("{:016x}", Seed::default().hash(&[number]));
     (0..keys).map(|number| (key(number).into(), value(number).into())).collect()
 }
@@ -67,7 +69,7 @@ async fn go_on(name: &str, split_keys: &[&str], stores: usize, mut expected: Pai
 #[test]
 fn a_cluster_that_was_stopped_goes_on() {
     let written = [("fruit", "apple"), ("a b", "c d"), ("emoji", "🍎")];
-    let expected = with(load(3000, Seed(0x839f_8b8b_5640_61c1)), &written);
+    let expected = with(load(3000, 128, Seed(0x839f_8b8b_5640_61c1)), &written);
     let regions = ["4000", "8000", "c000", "fruit", "veg"];
     run(go_on("format-1/cluster", &regions, 4, expected, async |process| {
         process.stop().await;
@@ -77,6 +79,14 @@ fn a_cluster_that_was_stopped_goes_on() {
 #[test]
 fn a_cluster_that_was_killed_has_all_that_it_acknowledged() {
     let written = [("fruit", "apple"), ("veg", "leek"), ("nut", "hazel")];
-    let expected = with(load(2000, Seed(0x560d_d2a2_0b54_1e67)), &written);
+    let expected = with(load(2000, 128, Seed(0x560d_d2a2_0b54_1e67)), &written);
     run(go_on("format-1/killed", &["5555", "aaaa", "m"], 3, expected, async |process| process.kill()));
+}
+
+#[test]
+fn a_cluster_that_was_killed_after_merges_has_all_that_it_acknowledged() {
+    let written = [("veg", "leek"), ("nut", "hazel"), ("last", "word")];
+    let expected = with(load(2000, 64, Seed(0x353f_4344_d49d_bc44)), &written);
+    let regions = ["9000", "a000", "c000", "d000", "e000", "f000", "fruit", "veg"];
+    run(go_on("format-1/merged", &regions, 3, expected, async |process| process.kill()));
 }
