@@ -14,7 +14,7 @@ use crate::support::process::{Process, this_version};
 const MOVES: usize = 4;
 /// Leaderships that are handed over at each step.
 const TRANSFERS: usize = 4;
-/// Regions that end in their neighbours once every process is of this version.
+/// Regions that end in their neighbours at each step at which all processes know merges.
 const MERGES: usize = 3;
 /// Where regions are cut, one key at each step.
 const CUTS: [&str; 5] = ["b", "f", "k", "p", "t"];
@@ -29,6 +29,12 @@ pub async fn one_by_one(seed: u64, released: &Path) {
     let placement = Placement::of(&cluster).await;
     let clients = Clients::start(&cluster).await;
     clients.progress().await;
+    // The first release alone knows no merges.
+    let released_merges = std::env::var_os("RAFTYARD_RELEASED_MERGES").is_some();
+    if released_merges {
+        // So this version also restarts on merges that the released version has written.
+        placement.merge_and_cut(&mut rng, MERGES).await;
+    }
 
     let mut order: Vec<Option<usize>> = (0..cluster.stores.len()).map(Some).chain([None]).collect();
     for (step, cut) in CUTS.into_iter().enumerate() {
@@ -49,14 +55,15 @@ pub async fn one_by_one(seed: u64, released: &Path) {
         placement.spread_over(&ids).await;
         placement.shuffle(&mut rng, &ids, MOVES).await;
         placement.hand_over(&mut rng, TRANSFERS).await;
-        clients.progress().await;
-        // The first release alone knows no merges.
-        if !order.is_empty() && std::env::var_os("RAFTYARD_RELEASED_MERGES").is_none() {
+        if released_merges || order.is_empty() {
+            placement.merge_and_cut(&mut rng, MERGES).await;
+            println!("step {step}: {MERGES} regions have merged");
+        } else {
             println!("no merge yet: {}", placement.refuses_merge().await);
         }
+        clients.progress().await;
     }
     assert!(order.is_empty(), "every process was upgraded");
-    placement.merge_and_cut(&mut rng, MERGES).await;
 
     // With the fourth store gone, each of the others holds everything.
     let mut fourth = cluster.stores.split_off(3);
