@@ -108,8 +108,8 @@ impl ProcessArgs {
 
 /// Finds what a start would fail at, and changes nothing.
 fn check(loaded: &Loaded, role: NodeRole) -> Result<(), Failure> {
-    if let Some(ignored) = logging::ignored(loaded) {
-        eprintln!("raftyard: warning: {ignored}");
+    for warning in loaded.warnings() {
+        eprintln!("raftyard: warning: {warning}");
     }
     if let Some(lowered) = loaded.config.raftstore.store_config(0).fit_to_transport() {
         eprintln!("raftyard: warning: {lowered}");

@@ -151,7 +151,7 @@ async fn start(
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
     let met = Arc::new(Acquaintances::open(&server.data_dir, logger));
-    let cluster = Cluster::new(server.pd_endpoints.clone(), PATIENCE).secured(security.clone());
+    let cluster = Cluster::new(server.endpoints(), PATIENCE).secured(security.clone());
     let page = page::routes(Arc::new(Watch::new(&cluster, {
         let met = Arc::clone(&met);
         move || met.to_ask()
@@ -162,7 +162,7 @@ async fn start(
     let alone = witness.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
     let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
     starting.wait_for("the store looks for the placement driver");
-    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(&server.pd_endpoints) };
+    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
     let Membership { pd, ident, is_registered } = match made {
         // One that was made and is not confirmed joins to the end.
         Some(ident) if intent::read(&server.data_dir)?.is_none() => {
@@ -212,8 +212,11 @@ async fn start(
     if is_registered && !pd.is_coordinator().await.unwrap_or(true) {
         store_config.region.joint_ticks = JOINT_PATIENCE.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
-    if store_config.region.lease_reads {
-        warn_of_hidden_pauses(&logger);
+    if store_config.region.lease_reads
+        && let Some(sign) = runtime::pauses::hypervisor()
+    {
+        slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
+            set raftstore.lease-reads = false"; "sign" => sign);
     }
     let split_sizes = store_config.split;
     let store = Store::open(store_config, engines.clone(), around)?;
@@ -331,13 +334,4 @@ fn describe(config: &Config, address: &str, status_address: &str, started: u64) 
         ..metapb::Store::default()
     };
     Description { store }
-}
-
-/// Under a hypervisor's clock, no clock of the machine shows for how long the machine was paused.
-fn warn_of_hidden_pauses(logger: &Logger) {
-    let source = std::fs::read_to_string("/sys/devices/system/clocksource/clocksource0/current_clocksource");
-    if source.is_ok_and(|source| source.trim() == "kvm-clock") {
-        slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
-            set raftstore.lease-reads = false"; "clock_source" => "kvm-clock");
-    }
 }
