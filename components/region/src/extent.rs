@@ -34,8 +34,8 @@ pub(crate) enum Wholeness {
     Whole(Arc<AtomicBool>),
     /// A split at this index is on its way through apply: reads wait until it is adopted.
     Splitting(LogIndex),
-    /// The region ends in its neighbour, unless it thaws.
-    Frozen,
+    /// The region ends in its neighbour, unless it thaws. A split behind the thaw may be on its way already, at this index.
+    Frozen(Option<LogIndex>),
     /// They are not, or not for long, and this `RawNode` does not see them whole again.
     Over,
 }
@@ -49,40 +49,46 @@ impl Wholeness {
     pub(crate) fn extent(&self, descriptor: &Arc<RegionDescriptor>) -> Option<Extent> {
         match self {
             Self::Whole(ended) => Some(Extent { descriptor: Arc::clone(descriptor), ended: Arc::clone(ended) }),
-            Self::Splitting(_) | Self::Frozen | Self::Over => None,
+            Self::Splitting(_) | Self::Frozen(_) | Self::Over => None,
         }
     }
 
     /// Whether they are not whole now, and may be again.
     pub(crate) fn may_return(&self) -> bool {
-        matches!(self, Self::Splitting(_) | Self::Frozen)
+        matches!(self, Self::Splitting(_) | Self::Frozen(_))
     }
 
     /// A split is about to go to apply, or to be adopted.
     pub(crate) fn split(&mut self, index: LogIndex) {
-        if !matches!(self, Self::Frozen | Self::Over) {
-            self.end(Self::Splitting(index));
+        match self {
+            Self::Whole(_) | Self::Splitting(_) => self.end(Self::Splitting(index)),
+            Self::Frozen(split) => *split = Some(index),
+            Self::Over => {}
         }
     }
 
     /// The region is frozen.
     pub(crate) fn freeze(&mut self) {
-        if !matches!(self, Self::Over) {
-            self.end(Self::Frozen);
+        match *self {
+            Self::Whole(_) => self.end(Self::Frozen(None)),
+            Self::Splitting(split) => *self = Self::Frozen(Some(split)),
+            Self::Frozen(_) | Self::Over => {}
         }
     }
 
     /// The region has thawed.
     pub(crate) fn thaw(&mut self) {
-        if matches!(self, Self::Frozen) {
-            *self = Self::new();
+        if let Self::Frozen(split) = *self {
+            *self = split.map_or_else(Self::new, Self::Splitting);
         }
     }
 
     /// Everything up to an index is applied and adopted.
     pub(crate) fn applied(&mut self, index: LogIndex) {
-        if matches!(self, Self::Splitting(split) if *split <= index) {
-            *self = Self::new();
+        match *self {
+            Self::Splitting(split) if split <= index => *self = Self::new(),
+            Self::Frozen(Some(split)) if split <= index => *self = Self::Frozen(None),
+            _ => {}
         }
     }
 
@@ -128,6 +134,25 @@ mod tests {
         assert!(before.has_ended() && whole.extent(&region).is_none(), "entries behind the freeze change nothing");
         whole.thaw();
         assert!(!whole.extent(&region).unwrap().has_ended());
+    }
+
+    #[test]
+    fn a_thaw_begins_no_extent_while_a_later_split_is_on_its_way() {
+        // The split at 9 goes to apply before the freeze at 7 is adopted, or after that.
+        for is_early in [true, false] {
+            let (mut whole, region) = (Wholeness::new(), Arc::default());
+            whole.split(LogIndex(if is_early { 9 } else { 7 }));
+            whole.freeze();
+            whole.applied(LogIndex(7));
+            if !is_early {
+                whole.split(LogIndex(9));
+            }
+            whole.thaw();
+            whole.applied(LogIndex(8));
+            assert!(whole.extent(&region).is_none(), "{is_early}");
+            whole.applied(LogIndex(9));
+            assert!(whole.extent(&region).is_some(), "{is_early}");
+        }
     }
 
     #[test]
