@@ -98,12 +98,14 @@ async fn transfer(
     Ok(Json(json!({ "region_id": region.0, "leader_store_id": to.0 })))
 }
 
-/// The neighbour decides as long as it has a peer here.
+/// The neighbour decides as long as its peer here has not passed the epoch of the freeze.
 async fn thaw(State(store): Store, Path(id): Path<String>) -> Answer {
     let region = store.led(&id)?.descriptor.id;
     let freeze = inspect(&store.store, region).await.and_then(|status| status.freeze);
     let freeze = freeze.ok_or_else(|| refuse(StatusCode::CONFLICT, format!("region {region} is not frozen")))?;
-    if store.store.region(freeze.target).is_some() {
+    let awaited = freeze.target_epoch;
+    let epoch = store.store.region(freeze.target).map(|target| target.descriptor.epoch);
+    if epoch.is_some_and(|epoch| epoch.version <= awaited.version && epoch.conf_ver <= awaited.conf_ver) {
         let words = format!("region {} is on this store, and decides by itself: wait for it", freeze.target);
         return Err(refuse(StatusCode::CONFLICT, words));
     }
