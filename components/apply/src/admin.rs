@@ -8,8 +8,8 @@ use engine::meta::{
 use engine::{ApplyState, ChangeKind, Child, Family, HashTask};
 use proto::log::CompactLog;
 use types::{
-    CommandKind, EndedRegion, Freeze, FrozenRegion, LogIndex, MemberChange, PlantedBug, RangeChanges, RegionDescriptor,
-    RegionId, RequestError, SplitPlan, SplitRegions, StoreId,
+    CommandKind, End, EndedRegion, Freeze, FrozenRegion, Gap, LogIndex, MemberChange, PlantedBug, RangeChanges,
+    RegionDescriptor, RegionId, RequestError, SplitPlan, SplitRegions, StoreId,
 };
 
 use crate::applier::{ApplyError, RegionApplier, compact_log};
@@ -132,9 +132,9 @@ impl ApplyRound {
         // The change before it may be pending still, and is then read from nowhere.
         self.write()?;
         let mut changes = read_range_changes(&*self.engine, region)?;
-        changes.push(state.applied, state.applied_term);
+        changes.push(state.applied, state.applied_term, self.capacities.range_changes);
         if let Some(ended) = ended {
-            changes.push_ended(ended, &read_range_changes(&*self.engine, ended.region)?);
+            changes.push_ended(ended, &read_range_changes(&*self.engine, ended.region)?, self.capacities.ended_regions);
         }
         put_range_changes(&mut self.pending.batch, region, &changes);
         Ok(changes)
@@ -179,8 +179,11 @@ impl ApplyRound {
             Ok(merged) => merged,
             Err(error) => return Ok(ChangeKind::Refused(error)),
         };
-        // Writes what is pending, the source's last entries too, before the source's records are read.
+        // What is pending, the source's last entries too, is written before the source's records are read.
+        self.write()?;
         let ended = source.ended(&merged);
+        // Before the lists change: a gap without a record follows from the list.
+        let gap = self.gap_of(merged.id)?.absorb(self.gap_of(ended.region)?);
         let range_changes = self.note_range_change(merged.id, state, Some(ended))?;
         let own = applier.descriptor.peer(applier.peer).expect("nothing is applied behind the peer's removal");
         let gone = self.end_source(&source, own.store_id, merged.id)?.map_err(|cause| ApplyError::Source {
@@ -190,8 +193,16 @@ impl ApplyRound {
             cause,
         })?;
         meta::put_gone(&mut self.pending.batch, &gone);
+        meta::put_end(&mut self.pending.batch, &End { ended, heir: merged.id, is_direct: true });
+        meta::put_gap(&mut self.pending.batch, merged.id, ended.version, gap);
         let descriptor = self.replace(applier, merged);
-        Ok(ChangeKind::Absorbed { descriptor, ended, source_peer: gone.peer, range_changes })
+        Ok(ChangeKind::Absorbed { descriptor, ended, source_peer: gone.peer, gap, range_changes })
+    }
+
+    fn gap_of(&self, region: RegionId) -> engine::Result<Gap> {
+        let changes = read_range_changes(&*self.engine, region)?;
+        let kept = meta::read_gap(&*self.engine, region, &changes)?;
+        Ok(kept.unwrap_or_else(|| changes.gap(self.capacities.ended_regions)))
     }
 
     /// What is to be noted of the source's peer here, or why the peer cannot end yet. The peer must have applied every entry in front of the freeze: the freeze itself

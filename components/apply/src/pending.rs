@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use engine::{StateBatch, StateRead};
-use types::{ColumnFamily, PlantedBug, PlantedBugs};
+use types::{Capacities, ColumnFamily, PlantedBug, PlantedBugs};
 
 use crate::overlay::{Overlay, Pending};
 
@@ -12,7 +12,7 @@ pub const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A batch that holds this many changes is written at the next entry's end: changes cost memory even when their keys
 /// are short.
-pub const MAX_BATCH_CHANGES: usize = 64 << 10;
+pub const MAX_BATCH_CHANGES: usize = Capacities::DEFAULT.batch_changes;
 
 /// Changes that are not written yet, and can be read.
 #[derive(Debug, Default)]
@@ -41,8 +41,8 @@ impl PendingBatch {
     }
 
     /// Whether the batch has reached its bound.
-    pub fn is_full(&self) -> bool {
-        self.batch.bytes() >= MAX_BATCH_BYTES || self.batch.ops().len() >= MAX_BATCH_CHANGES
+    pub fn is_full(&self, most_changes: usize) -> bool {
+        self.batch.bytes() >= MAX_BATCH_BYTES || self.batch.ops().len() >= most_changes
     }
 
     /// Forgets the changes, keeping their memory.

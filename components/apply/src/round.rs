@@ -7,7 +7,7 @@ use engine::meta::apply_state_key;
 use engine::{ApplyState, Change, Entry, Family, StateEngine, StateOp, WriterId};
 use proto::log::Command;
 use types::{
-    Generation, LogIndex, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, RequestError, Round,
+    Capacities, Generation, LogIndex, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, RequestError, Round,
     WriteResponder, WriteResult,
 };
 
@@ -116,6 +116,7 @@ pub struct ApplyRound {
     /// What the next [`RoundOutcome`] holds so far; its `applied` and `round` are filled in at the end.
     pub(crate) outcome: RoundOutcome,
     failed: bool,
+    pub(crate) capacities: Capacities,
     pub(crate) planted: PlantedBugs,
 }
 
@@ -138,6 +139,7 @@ impl ApplyRound {
             regions: BTreeMap::new(),
             outcome: RoundOutcome::default(),
             failed: false,
+            capacities: Capacities::DEFAULT,
             planted: PlantedBugs::NONE,
         }
     }
@@ -146,6 +148,12 @@ impl ApplyRound {
     #[must_use]
     pub fn planting(self, planted: PlantedBugs) -> Self {
         Self { planted, pending: self.pending.planting(planted), ..self }
+    }
+
+    /// The same with other bounds than those of a real store.
+    #[must_use]
+    pub fn with_capacities(self, capacities: Capacities) -> Self {
+        Self { capacities, ..self }
     }
 
     /// The same round with another arbiter than [`SplitsAlone`].
@@ -201,7 +209,7 @@ impl ApplyRound {
             applier.apply_state = apply_state;
             self.note_progress(task.region, task.generation, apply_state, change);
             // Between two entries only: see the crate's documentation.
-            if self.pending.is_full() {
+            if self.pending.is_full(self.capacities.batch_changes) {
                 self.write()?;
             }
         }

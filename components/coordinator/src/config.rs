@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use placement::PlacementConfig;
-use types::{ClusterId, PlantedBugs, limits};
+use types::{Capacities, ClusterId, PlantedBugs, limits};
 
 use crate::error::CoordinatorError;
 
@@ -28,6 +28,8 @@ pub struct CoordinatorConfig {
     /// How regions are placed, where people have not changed it since. Its number of replicas does not count: that is the
     /// one which the cluster was made with.
     pub placement: PlacementConfig,
+    /// Bounds that only tests change.
+    pub capacities: Capacities,
     /// Bugs to be found by the simulator; always none in a build for users.
     pub planted: PlantedBugs,
 }
@@ -41,6 +43,7 @@ impl CoordinatorConfig {
             split_keys: Vec::new(),
             expected_stores: 3,
             placement: PlacementConfig::default(),
+            capacities: Capacities::DEFAULT,
             planted: PlantedBugs::NONE,
         }
     }

@@ -20,12 +20,6 @@ use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
 use crate::transaction::{Transaction, check_id_count};
 
-/// Most changes that one write carries.
-const MAX_CHANGES_PER_WRITE: usize = 128;
-
-/// Most changes that wait for the write before theirs.
-const MAX_WAITING_CHANGES: usize = 4096;
-
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
 
@@ -79,6 +73,7 @@ pub(crate) struct Leader {
     oracle: TimestampOracle,
     ids: IdAllocator,
     changes: VecDeque<(Moment, Change)>,
+    most_changes: usize,
     waiting: VecDeque<WaitingTimestamps>,
 }
 
@@ -104,7 +99,7 @@ impl Leader {
         });
         let mut leader = Self {
             term,
-            regions: RoutingTable::default(),
+            regions: RoutingTable::with_remnants(config.capacities.remnants),
             heard: BTreeMap::new(),
             since: at.now,
             totals: Totals::default(),
@@ -117,6 +112,7 @@ impl Leader {
             oracle: TimestampOracle::resume(meta.timestamp_bound_ms),
             ids: IdAllocator::resume(meta.id_bound),
             changes: VecDeque::new(),
+            most_changes: config.capacities.coordinator_queue,
             waiting: VecDeque::new(),
             meta,
         };
@@ -161,7 +157,7 @@ impl Leader {
                 let last = self.ids.take(u64::from(count));
                 Some(reply.answer(last.map(|last| IdBatch { last, count })))
             }
-            Request::Change(change) if self.changes.len() >= MAX_WAITING_CHANGES => {
+            Request::Change(change) if self.changes.len() >= self.most_changes => {
                 Some(change.refuse(CoordinatorError::Busy { queue: "the queue of changes" }))
             }
             Request::Change(change) => {
@@ -292,7 +288,7 @@ impl Leader {
         let leaving = self.meta.live_stores().filter(|record| record.is_leaving());
         let leaving: Vec<StoreId> = leaving.map(|record| record.description.id).collect();
         for store in leaving {
-            if self.looks_empty(at, store) && !self.is_being_buried(store) && self.changes.len() < MAX_WAITING_CHANGES {
+            if self.looks_empty(at, store) && !self.is_being_buried(store) && self.changes.len() < self.most_changes {
                 self.changes.push_back((at, Change::BuryStore { store, reply: Reply::new(drop) }));
             }
         }
@@ -357,7 +353,7 @@ impl Leader {
         if needs_ids {
             transaction.reserve_ids();
         }
-        let count = self.changes.len().min(MAX_CHANGES_PER_WRITE);
+        let count = self.changes.len().min(config.capacities.coordinator_batch);
         let held = self.changes.drain(..count).map(|(at, change)| transaction.execute(at, change)).collect();
         let Transaction { meta, writes, totals, .. } = transaction;
         self.totals.ids += totals.ids;

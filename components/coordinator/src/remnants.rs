@@ -10,12 +10,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{KeyRange, RegionDescriptor};
+use types::{Capacities, KeyRange, RegionDescriptor};
 
 use crate::routing::RegionInfo;
-
-/// Most remnants that are kept. Beyond this limit, unclaimed keys have no region.
-pub(crate) const MAX_REMNANTS: usize = 16 << 10;
 
 /// What is left of a region that reported another range since, or made way for others.
 #[derive(Debug)]
@@ -27,15 +24,28 @@ pub(crate) struct Remnant {
 }
 
 /// Remnants by the first key that is left of them. They share no key with each other, nor with any region.
-#[derive(Debug, Default)]
-pub(crate) struct Remnants(BTreeMap<Bytes, Remnant>);
+#[derive(Debug)]
+pub(crate) struct Remnants {
+    kept: BTreeMap<Bytes, Remnant>,
+    most: usize,
+}
+
+impl Default for Remnants {
+    fn default() -> Self {
+        Self::new(Capacities::DEFAULT.remnants)
+    }
+}
 
 impl Remnants {
+    pub(crate) fn new(most: usize) -> Self {
+        Self { kept: BTreeMap::new(), most }
+    }
+
     /// A region claims a range.
     pub(crate) fn claim(&mut self, range: &KeyRange) {
         let starts: Vec<Bytes> = self.overlapping(range).map(|remnant| remnant.left.start().clone()).collect();
         for start in starts {
-            let remnant = self.0.remove(&start).expect("it was just found");
+            let remnant = self.kept.remove(&start).expect("it was just found");
             self.keep(&remnant.whole, &remnant.left.descriptor.range, range);
         }
     }
@@ -43,24 +53,24 @@ impl Remnants {
     /// Keeps what a region had of `range` and `claimed` leaves of it.
     pub(crate) fn keep(&mut self, whole: &RegionInfo, range: &KeyRange, claimed: &KeyRange) {
         for range in outside(range, claimed).into_iter().filter(|range| !range.is_empty()) {
-            if self.0.len() >= MAX_REMNANTS {
+            if self.kept.len() >= self.most {
                 return;
             }
             let descriptor = Arc::new(RegionDescriptor { range, ..(*whole.descriptor).clone() });
             let left = RegionInfo { descriptor, ..whole.clone() };
-            self.0.insert(left.start().clone(), Remnant { left, whole: whole.clone() });
+            self.kept.insert(left.start().clone(), Remnant { left, whole: whole.clone() });
         }
     }
 
     /// The one that holds a key.
     pub(crate) fn at(&self, key: &[u8]) -> Option<&Remnant> {
-        let (_, remnant) = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
+        let (_, remnant) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
         Some(remnant).filter(|remnant| remnant.left.descriptor.range.contains(key))
     }
 
     /// The one that ends right before a key.
     pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&Remnant> {
-        let (_, remnant) = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
+        let (_, remnant) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
         Some(remnant).filter(|remnant| remnant.left.descriptor.range.end == *key)
     }
 
@@ -68,7 +78,7 @@ impl Remnants {
     pub(crate) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Remnant> {
         let first = self.at(&range.start).map_or_else(|| range.start.clone(), |found| found.left.start().clone());
         let range = range.clone();
-        let behind = self.0.range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded));
+        let behind = self.kept.range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded));
         behind
             .map(|(_, remnant)| remnant)
             .take_while(move |found| !range.is_empty() && range.is_below_end(found.left.start()))
@@ -158,11 +168,11 @@ mod tests {
     #[test]
     fn there_is_a_bound() {
         let mut remnants = Remnants::default();
-        for at in 0..MAX_REMNANTS + 10 {
+        for at in 0..Capacities::DEFAULT.remnants + 10 {
             let had = KeyRange::new(format!("{at:08}"), format!("{at:08}x"));
             let whole = info("-");
             remnants.keep(&whole, &had, &range("zz-"));
         }
-        assert_eq!(remnants.0.len(), MAX_REMNANTS);
+        assert_eq!(remnants.kept.len(), Capacities::DEFAULT.remnants);
     }
 }

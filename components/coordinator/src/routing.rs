@@ -189,6 +189,11 @@ pub(crate) struct RoutingTable {
 }
 
 impl RoutingTable {
+    /// An empty table that keeps at most so many remnants.
+    pub(crate) fn with_remnants(most: usize) -> Self {
+        Self { remnants: Remnants::new(most), ..Self::default() }
+    }
+
     /// Takes over the layout that the cluster was born with. Only into an empty table: reports know better.
     pub(crate) fn seed(&mut self, regions: &[RegionDescriptor]) {
         assert!(self.regions.is_empty(), "only an empty table is seeded");

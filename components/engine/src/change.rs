@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use types::{EndedRegion, Freeze, LogIndex, MemberChange, Peer, PeerId, RangeChanges, RegionDescriptor, RequestError};
+use types::{
+    EndedRegion, Freeze, Gap, LogIndex, MemberChange, Peer, PeerId, RangeChanges, RegionDescriptor, RequestError,
+};
 
 use crate::state::StateRead;
 
@@ -54,6 +56,8 @@ pub enum ChangeKind {
         ended: EndedRegion,
         /// The neighbour's peer on this store.
         source_peer: PeerId,
+        /// The merges that this store may have missed.
+        gap: Gap,
         /// The last changes of the region's range, this one included.
         range_changes: RangeChanges,
     },

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
-use types::{Freeze, KeyRange, LogIndex, PeerId, RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Term};
+use types::{
+    End, EndedRegion, Freeze, Gap, KeyRange, LogIndex, PeerId, RangeChanges, RegionDescriptor, RegionEpoch, RegionId,
+    Term,
+};
 
 use crate::log::StoreIdent;
 use crate::state::{Family, IterRange, StateBatch, StateRead};
@@ -16,6 +19,8 @@ const REGION_TAG: u8 = 0x01;
 const GONE_TAG: u8 = 0x02;
 const ROUND_TAG: u8 = 0x03;
 const IDENT_TAG: u8 = 0x04;
+const GAP_TAG: u8 = 0x05;
+const END_TAG: u8 = 0x06;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -75,6 +80,16 @@ pub fn ident_key() -> Bytes {
     Bytes::from_static(&[IDENT_TAG])
 }
 
+/// The key of a region's gap: `05 | region: u64`.
+pub fn gap_key(region: RegionId) -> Bytes {
+    Writer::default().u8(GAP_TAG).u64(region.0).into_bytes().into()
+}
+
+/// The key of a region's end: `06 | region: u64`.
+pub fn end_key(region: RegionId) -> Bytes {
+    Writer::default().u8(END_TAG).u64(region.0).into_bytes().into()
+}
+
 /// A descriptor as a record: version, descriptor, checksum.
 pub fn encode_descriptor(descriptor: &RegionDescriptor) -> Bytes {
     Writer::record(META_FORMAT_VERSION).descriptor(descriptor).seal(crc32fast::hash).into()
@@ -121,6 +136,40 @@ pub fn decode_freeze(bytes: &[u8]) -> std::result::Result<Freeze, DecodeError> {
     let target_epoch = RegionEpoch { conf_ver: reader.u64()?, version: reader.u64()? };
     reader.finish()?;
     Ok(Freeze { index, last_term, target, target_epoch })
+}
+
+/// A gap as a record: version, the region's version after the merge that wrote the record, both gaps, checksum.
+pub fn encode_gap(&(version, gap): &(u64, Gap)) -> Bytes {
+    Writer::record(META_FORMAT_VERSION).u64(version).u64(gap.own).u64(gap.all).seal(crc32fast::hash).into()
+}
+
+/// Reads what [`encode_gap`] wrote.
+pub fn decode_gap(bytes: &[u8]) -> std::result::Result<(u64, Gap), DecodeError> {
+    let (_, mut reader) = Reader::open("gap", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let (version, gap) = (reader.u64()?, Gap { own: reader.u64()?, all: reader.u64()? });
+    reader.finish()?;
+    Ok((version, gap))
+}
+
+/// An end as a record: version, region, its last index and term, the merge's version, heir, whether that is the target, checksum.
+pub fn encode_end(end: &End) -> Bytes {
+    let EndedRegion { region, last, last_term, version } = end.ended;
+    let record = Writer::record(META_FORMAT_VERSION).u64(region.0).u64(last.0).u64(last_term.0).u64(version);
+    record.u64(end.heir.0).u8(end.is_direct.into()).seal(crc32fast::hash).into()
+}
+
+/// Reads what [`encode_end`] wrote.
+pub fn decode_end(bytes: &[u8]) -> std::result::Result<End, DecodeError> {
+    let (_, mut reader) = Reader::open("end", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let (region, last, last_term) = (reader.u64()?.into(), reader.u64()?.into(), reader.u64()?.into());
+    let (ended, heir) = (EndedRegion { region, last, last_term, version: reader.u64()? }, reader.u64()?.into());
+    let is_direct = match reader.u8()? {
+        0 => false,
+        1 => true,
+        other => return Err(reader.impossible("direct", other.into())),
+    };
+    reader.finish()?;
+    Ok(End { ended, heir, is_direct })
 }
 
 /// How far a region's log is applied, and where its log begins; in the same batch as the data that it speaks of (D2).
@@ -236,11 +285,22 @@ pub fn put_freeze(batch: &mut StateBatch, region: RegionId, freeze: Option<&Free
     }
 }
 
-/// Adds to a batch that all of a region's records are removed.
+/// Adds a region's gap to a batch, as of the merge that gives the region this version.
+pub fn put_gap(batch: &mut StateBatch, region: RegionId, version: u64, gap: Gap) {
+    batch.put(Family::Meta, gap_key(region), encode_gap(&(version, gap)));
+}
+
+/// Adds to a batch how a region has ended. The record is never removed.
+pub fn put_end(batch: &mut StateBatch, end: &End) {
+    batch.put(Family::Meta, end_key(end.ended.region), encode_end(end));
+}
+
+/// Adds to a batch that the records of a region's peer are removed.
 pub fn delete_region(batch: &mut StateBatch, region: RegionId) {
     for key in [descriptor_key(region), apply_state_key(region), range_changes_key(region), freeze_key(region)] {
         batch.delete(Family::Meta, key);
     }
+    batch.delete(Family::Meta, gap_key(region));
 }
 
 /// Adds to a batch that a peer is gone: its records are removed, and what is still to be done for it is noted (D9).
@@ -254,16 +314,23 @@ pub fn put_gone(batch: &mut StateBatch, gone: &Gone) {
 /// # Errors
 /// `Record` when a record does not read.
 pub fn read_gone(state: &dyn StateRead) -> Result<Vec<Gone>> {
-    let tag = |tag: u8| Bytes::copy_from_slice(&[tag]);
-    let range = IterRange::new(KeyRange { start: tag(GONE_TAG), end: tag(GONE_TAG + 1) });
-    let mut iter = state.iter(Family::Meta, range)?;
-    let mut gone = Vec::new();
+    read_all(state, GONE_TAG, Gone::decode)
+}
+
+/// The records whose keys begin with a tag.
+fn read_all<T>(
+    state: &dyn StateRead,
+    tag: u8,
+    decode: fn(&[u8]) -> std::result::Result<T, DecodeError>,
+) -> Result<Vec<T>> {
+    let mut iter = state.iter(Family::Meta, IterRange::new(KeyRange::new(vec![tag], vec![tag + 1])))?;
+    let mut records = Vec::new();
     let mut valid = iter.seek_to_first()?;
     while valid {
-        gone.push(Gone::decode(iter.value()).map_err(record_error)?);
+        records.push(decode(iter.value()).map_err(record_error)?);
         valid = iter.next()?;
     }
-    Ok(gone)
+    Ok(records)
 }
 
 /// All regions that S holds, ordered by id.
@@ -346,6 +413,26 @@ pub fn read_range_changes(state: &dyn StateRead, region: RegionId) -> Result<Ran
     record.map_or_else(|| Ok(RangeChanges::default()), |bytes| decode_range_changes(&bytes).map_err(record_error))
 }
 
+/// The gap of a region with these changes of range. `None` when the store has not applied the newest merge from the log, or did
+/// so with a release that kept no gap. Then [`RangeChanges::gap`] holds.
+///
+/// # Errors
+/// `Record` when the record does not read.
+pub fn read_gap(state: &dyn StateRead, region: RegionId, changes: &RangeChanges) -> Result<Option<Gap>> {
+    let Some(newest) = changes.ended().last() else { return Ok(None) };
+    let record = state.get(Family::Meta, &gap_key(region))?;
+    let found = record.map(|bytes| decode_gap(&bytes).map_err(record_error)).transpose()?;
+    Ok(found.filter(|(version, _)| *version == newest.version).map(|(_, gap)| gap))
+}
+
+/// The ends of all regions that had a peer here, ordered by region.
+///
+/// # Errors
+/// `Record` when a record does not read.
+pub fn read_ends(state: &dyn StateRead) -> Result<Vec<End>> {
+    read_all(state, END_TAG, decode_end)
+}
+
 /// Why one region is frozen; `None` when it is not.
 ///
 /// # Errors
@@ -419,7 +506,7 @@ mod tests {
     #[test]
     fn changes_of_range_lie_beside_their_region_and_go_with_it() {
         let mut changes = RangeChanges::default();
-        changes.push(LogIndex(7), Term(6));
+        changes.push(LogIndex(7), Term(6), 8);
         let fill = |batch: &mut StateBatch| {
             [1, 2, 3].map(region).iter().for_each(|region| put_region(batch, region));
             [1, 2].map(RegionId).iter().for_each(|region| put_range_changes(batch, *region, &changes));
@@ -449,7 +536,7 @@ mod tests {
         let target_epoch = RegionEpoch { conf_ver: 4, version: 5 };
         let freeze = Freeze { index: LogIndex(7), last_term: Term(6), target: RegionId(3), target_epoch };
         let mut changes = RangeChanges::default();
-        changes.push(LogIndex(7), Term(6));
+        changes.push(LogIndex(7), Term(6), 8);
         let fill = |batch: &mut StateBatch| {
             [1, 2, 3].map(region).iter().for_each(|region| put_region(batch, region));
             put_range_changes(batch, RegionId(1), &changes);

@@ -17,8 +17,8 @@ use engine::{
 };
 use types::codec::DecodeError;
 use types::{
-    Bounds, ClusterId, EndedRegion, Freeze, InstanceId, KeyRange, LogIndex, Peer, PeerId, PeerRole, RangeChanges,
-    RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
+    Bounds, ClusterId, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer, PeerId, PeerRole,
+    RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
 };
 
 fn folder() -> PathBuf {
@@ -164,6 +164,14 @@ fn changes_of_range() {
 }
 
 #[test]
+fn gaps_and_ends() {
+    check("gap", (90, Gap { own: 7, all: 26 }), |value| meta::encode_gap(value).to_vec(), meta::decode_gap);
+    let end = End { ended: range_changes().ended()[0], heir: RegionId(258), is_direct: true };
+    check("end", end, |value| meta::encode_end(value).to_vec(), meta::decode_end);
+    assert!(matches!(meta::decode_end(&reseal(&golden("end"), 41, 2)), Err(DecodeError::Value { .. })));
+}
+
+#[test]
 fn store_ident() {
     let ident = StoreIdent { cluster: ClusterId(7), store: StoreId(2), instance: InstanceId(0xFEDC_BA98_7654_3210) };
     check("store_ident", ident, StoreIdent::encode, StoreIdent::decode);
@@ -232,6 +240,8 @@ fn keys() {
     assert_eq!(meta::range_changes_key(RegionId(258)), golden("range_changes_key"));
     assert_eq!(meta::freeze_key(RegionId(258)), golden("freeze_key"));
     assert_eq!(meta::gone_key(RegionId(258), PeerId(51)), golden("gone_key"));
+    assert_eq!(meta::gap_key(RegionId(258)), golden("gap_key"));
+    assert_eq!(meta::end_key(RegionId(258)), golden("end_key"));
     assert_eq!(meta::ident_key(), golden("ident_key"));
     assert_eq!(WriterId::Bootstrap.key(), golden("round_bootstrap_key"));
     assert_eq!(WriterId::Lifecycle.key(), golden("round_lifecycle_key"));

@@ -71,6 +71,7 @@ pub struct Neighbours {
     life: Life,
     timing: Timing,
     planted: PlantedBugs,
+    most_questions: usize,
     ticks: AtomicU64,
     numbers: AtomicU64,
     /// Renewing and ending a promise happen under this lock (P2).
@@ -82,7 +83,21 @@ impl Neighbours {
     pub fn new(life: Life, timing: Timing, planted: PlantedBugs) -> Self {
         // From a random place on, so that no earlier process has used the same numbers. The shift leaves room to count.
         let numbers = AtomicU64::new(life.0 >> 1);
-        Self { life, timing, planted, ticks: AtomicU64::new(0), numbers, stores: Mutex::default() }
+        Self {
+            life,
+            timing,
+            planted,
+            most_questions: MAX_QUESTIONS,
+            ticks: AtomicU64::new(0),
+            numbers,
+            stores: Mutex::default(),
+        }
+    }
+
+    /// The same with fewer questions in a beat.
+    #[must_use]
+    pub fn asking_at_most(self, questions: usize) -> Self {
+        Self { most_questions: questions.min(MAX_QUESTIONS), ..self }
     }
 
     /// The times of the protocol.
@@ -199,7 +214,7 @@ impl Neighbours {
     /// Puts a question into the next beat to a store.
     pub fn ask(&self, store: StoreId, mut question: Question) {
         if let Some(Neighbour { questions, .. }) = self.stores.lock().get_mut(&store)
-            && questions.len() < MAX_QUESTIONS
+            && questions.len() < self.most_questions
             && !self.planted.has(PlantedBug::NoQuestion)
         {
             question.wants_heartbeat |= questions.get(&question.region).is_some_and(|earlier| earlier.wants_heartbeat);

@@ -11,13 +11,16 @@ use engine::Entry;
 use prost::Message as _;
 use proto::log::{Admin, EntryBatch, admin};
 use slog::{error, info};
-use types::{CommandKind, FrozenRegion, LogIndex, PlantedBug, RegionEpoch, RegionId};
+use types::limits::INITIAL_LOG_INDEX;
+use types::{CommandKind, FrozenRegion, LogIndex, Peer, PlantedBug, RegionEpoch, RegionId};
 
 use crate::admin::InFlightCommand;
 use crate::effect::{Absorbed, Decline, Drain, Effect};
 use crate::input::AbsorbRequest;
 use crate::machine::{Region, RegionError};
+use crate::message::{Evidence, Note};
 use crate::persists::is_split;
+use crate::validate::MAX_NUMBER;
 
 /// The neighbour that an entry absorbs, with the epoch of the proposal.
 pub(crate) fn absorbed_by(entry: &Entry) -> Option<(RegionEpoch, FrozenRegion)> {
@@ -32,30 +35,79 @@ impl Region {
     /// A frozen neighbour wants to end in this region, or in one that has ended here since. The neighbour asks again at every tick, so there
     /// is no answer that says "later".
     pub(crate) fn on_absorb(&mut self, request: AbsorbRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let AbsorbRequest { source, freeze } = request;
+        if let Some(evidence) = self.evidence_against(&request) {
+            effects.push(Effect::Decline(Decline {
+                source: request.source.id,
+                freeze: request.freeze.index,
+                evidence,
+            }));
+        }
+        let AbsorbRequest { source, freeze, is_overdue } = request;
+        let is_meant = (freeze.target, freeze.target_epoch) == (self.descriptor.id, self.descriptor.epoch);
+        if !is_meant && !self.config.planted.has(PlantedBug::AbsorbAnyEpoch) {
+            return Ok(());
+        }
+        let source = FrozenRegion { descriptor: source, freeze: freeze.index, last_term: freeze.last_term };
+        match self.known_leader().filter(|leader| is_overdue && leader.id != self.peer.id) {
+            // The neighbour's peer on the leader's store may be cut off from its own leader, and know nothing of the freeze.
+            Some(leader) => self.send_note(leader, Note::Absorb(Box::new(source)), effects),
+            None => self.propose_absorb(&source, effects)?,
+        }
+        Ok(())
+    }
+
+    /// What this peer knows against a merge. The evidence is only for a peer of the neighbour that lives on this store: a merge
+    /// that this peer had applied, or had found in the list of a snapshot, would have ended that peer.
+    fn evidence_against(&self, AbsorbRequest { source, freeze, .. }: &AbsorbRequest) -> Option<Evidence> {
         let (ours, theirs) = (self.descriptor.epoch, freeze.target_epoch);
         let is_heir = freeze.target != self.descriptor.id;
-        if ours != theirs || is_heir {
-            let is_past = is_heir || ours.conf_ver >= theirs.conf_ver && ours.version >= theirs.version;
-            // This region's log changed the epoch in another way, and behind that the neighbour is never absorbed.
-            if is_past && self.range_changes.excludes(source.id, theirs.version) {
-                effects.push(Effect::Decline(Decline { source: source.id, freeze: freeze.index }));
-            }
-            if !self.config.planted.has(PlantedBug::AbsorbAnyEpoch) {
-                return Ok(());
-            }
+        let is_past = is_heir || ours != theirs && ours.conf_ver >= theirs.conf_ver && ours.version >= theirs.version;
+        // A newcomer has an empty list, and has applied nothing.
+        if !is_past || !self.is_initialised() || self.range_changes.names(source.id) {
+            return None;
         }
+        // The merge would have made the next version after this one.
+        let before = theirs.version.max(source.epoch.version);
+        if self.config.planted.has(PlantedBug::FullListNeverDeclines) {
+            let gap = self.range_changes.gap(self.config.capacities.ended_regions);
+            return (gap.all <= theirs.version).then_some(Evidence::Proof);
+        }
+        let gap = if is_heir { self.gap.all } else { self.gap.own };
+        // Whether the target's peer has gone is known to the store, and not to an heir.
+        if gap <= before { Some(Evidence::Proof) } else { (!is_heir).then_some(Evidence::Local) }
+    }
+
+    /// A member has passed on a frozen neighbour's request, under this epoch.
+    pub(crate) fn on_absorb_passed_on(
+        &mut self,
+        from: Peer,
+        epoch: RegionEpoch,
+        source: &FrozenRegion,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), RegionError> {
+        let FrozenRegion { descriptor, freeze, last_term } = source;
+        let is_sound = descriptor.has_sound_members()
+            && ![RegionId(0), self.descriptor.id].contains(&descriptor.id)
+            && descriptor.epoch.version < MAX_NUMBER
+            && freeze.0 > INITIAL_LOG_INDEX
+            && last_term.0 > 0;
+        if is_sound && epoch == self.descriptor.epoch && self.descriptor.peer(from.id).is_some() {
+            self.propose_absorb(source, effects)?;
+        }
+        Ok(())
+    }
+
+    fn propose_absorb(&mut self, source: &FrozenRegion, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if let Some(levelling) = self.leader_mut().and_then(|leader| leader.levelling.take()) {
             // The neighbour was faster, and serves no request until this region has decided.
             levelling.abandon(types::RequestError::ServerIsBusy { reason: "a neighbour ends in the region" }, effects);
         }
-        if self.check_admin().is_err() || self.descriptor.absorb(&source).is_err() {
+        if self.check_admin().is_err() || self.descriptor.absorb(&source.descriptor).is_err() {
             return Ok(());
         }
         // What was gathered was accepted before the merge.
         self.propose_gathered(effects)?;
-        let source = FrozenRegion { descriptor: source, freeze: freeze.index, last_term: freeze.last_term };
-        self.propose_change(admin::Kind::Absorb((&source).into()), InFlightCommand::Absorb, effects)
+        self.propose_change(admin::Kind::Absorb(source.into()), InFlightCommand::Absorb, effects)
     }
 
     /// Goes on with an entry that is held back, if the time has come: has the neighbour's peer drained, or lets the entry go.

@@ -125,8 +125,8 @@ impl Region {
                 }
                 ChangeKind::Frozen { descriptor, freeze } => self.adopt_freeze(index, descriptor, freeze, effects),
                 ChangeKind::Thawed { descriptor } => self.adopt_thaw(index, descriptor, effects),
-                ChangeKind::Absorbed { descriptor, ended, source_peer, range_changes } => {
-                    self.range_changes = range_changes;
+                ChangeKind::Absorbed { descriptor, ended, source_peer, gap, range_changes } => {
+                    (self.gap, self.range_changes) = (gap, range_changes);
                     self.adopt_absorbed(index, Absorbed { descriptor, ended, source_peer }, effects);
                 }
                 ChangeKind::HashAsked(task) => self.adopt_hash_task(task, effects),

@@ -1,8 +1,8 @@
 //! Settings of a region's peer. All peers of a store share them.
 
-use types::PlantedBugs;
 use types::limits;
 use types::seed::Seed;
+use types::{Capacities, PlantedBugs};
 
 /// Settings of all peers of a store.
 #[derive(Clone, Debug)]
@@ -46,6 +46,9 @@ pub struct RegionConfig {
     pub lease_reads: bool,
     /// Whether a region without work does without ticks and heartbeats.
     pub sleep: bool,
+    /// Bounds that only tests change, also those of the store around the peers.
+    #[doc(hidden)]
+    pub capacities: Capacities,
     /// Where the peers' chance comes from.
     pub seed: Seed,
     /// Bugs to be found by the simulator; always none in a build for users.
@@ -72,6 +75,7 @@ impl Default for RegionConfig {
             stale_ticks: 600,
             lease_reads: true,
             sleep: true,
+            capacities: Capacities::DEFAULT,
             seed: Seed(0),
             planted: PlantedBugs::NONE,
         }

@@ -8,7 +8,8 @@
 //! A difference does not show which peer is wrong. So each peer sends its hash to the leader, and the leader counts. A
 //! peer that differs from most voters is told so and is *quarantined*; this can be the leader itself. A quarantined
 //! peer still votes and acknowledges, because its log is correct. But it does not lead until its store starts again,
-//! and so it serves no requests. If no hash has a majority, the difference is only reported.
+//! and so it serves no requests. The mark belongs to the data: it passes to the children of a split, to the target of a merge and to
+//! the peer's next machine, and a snapshot ends it. If no hash has a majority, the difference is only reported.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -184,11 +185,18 @@ impl Region {
         }
     }
 
-    /// Leads no more, for a neighbour's data that differ from most others' have become this replica's.
-    pub(crate) fn inherit_quarantine(&mut self, effects: &mut Vec<Effect>) {
+    /// Quarantines a machine before its first input, because its data are known to differ from most others'.
+    pub fn begin_in_quarantine(&mut self) {
         self.consistency.quarantined = true;
         self.wholeness.give_up();
-        self.stop_leading(|_| true, effects);
+    }
+
+    /// Leads no more, for data that differ from most others' have come to this replica by a merge or a split.
+    pub(crate) fn inherit_quarantine(&mut self, effects: &mut Vec<Effect>) {
+        if !self.consistency.quarantined {
+            self.begin_in_quarantine();
+            self.stop_leading(|_| true, effects);
+        }
     }
 
     /// Leads no more, for its data is not what most others have.
@@ -201,6 +209,7 @@ impl Region {
         self.consistency.quarantined = true;
         // At once: what is read here is not what the region holds.
         self.wholeness.give_up();
+        effects.push(Effect::Quarantined(descriptor.range.clone()));
         if self.standing.role != Role::Leader {
             // It reported when it compared itself with its leader.
             return;

@@ -8,30 +8,34 @@ use types::{Peer, PeerId, Term};
 use crate::machine::Region;
 use crate::message::RegionMessage;
 
-/// Most peers that are remembered; a region has few members, so there are few to come.
-pub(crate) const MAX_CONTACTS: usize = 16;
-
 /// The addresses of peers that are not in the descriptor, so that this peer can answer them.
-#[derive(Debug, Default)]
-pub(crate) struct Contacts(BTreeMap<PeerId, Peer>);
+#[derive(Debug)]
+pub(crate) struct Contacts {
+    peers: BTreeMap<PeerId, Peer>,
+    most: usize,
+}
 
 impl Contacts {
+    pub(crate) fn new(most: usize) -> Self {
+        Self { peers: BTreeMap::new(), most }
+    }
+
     /// Remembers a peer. The one with the smallest id, which is the oldest, gives way when there are too many.
     pub(crate) fn add(&mut self, peer: Peer) {
-        self.0.insert(peer.id, peer);
-        if self.0.len() > MAX_CONTACTS {
-            self.0.pop_first();
+        self.peers.insert(peer.id, peer);
+        if self.peers.len() > self.most {
+            self.peers.pop_first();
         }
     }
 
     /// All of them.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Peer> {
-        self.0.values()
+        self.peers.values()
     }
 
     /// A peer that was remembered.
     pub(crate) fn get(&self, id: PeerId) -> Option<Peer> {
-        self.0.get(&id).copied()
+        self.peers.get(&id).copied()
     }
 }
 
@@ -71,11 +75,11 @@ mod tests {
 
     #[test]
     fn the_oldest_give_way() {
-        let mut contacts = Contacts::default();
-        for id in 1..=MAX_CONTACTS as u64 + 2 {
+        let mut contacts = Contacts::new(16);
+        for id in 1..=18 {
             contacts.add(Peer::voter(PeerId(id), StoreId(1)));
         }
         assert_eq!([2, 3].map(|id| contacts.get(PeerId(id)).is_some()), [false, true]);
-        assert_eq!(contacts.0.len(), MAX_CONTACTS);
+        assert_eq!(contacts.all().count(), 16);
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use engine::{ApplyState, Child, Entry, HardState, HashTask};
 use lease::Question;
 use types::{
-    EndedRegion, Freeze, Generation, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId,
-    RequestError, StoreId, Term, WriteResponder,
+    End, EndedRegion, Freeze, Generation, KeyRange, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber,
+    RegionDescriptor, RegionId, RequestError, StoreId, Term, WriteResponder,
 };
 
 use crate::extent::Extent;
@@ -14,7 +14,7 @@ use crate::input::{
     AbsorbRequest, GrantResponder, Inspector, MembersResponder, MergeResponder, RegionStatus, SplitResponder,
     TransferResponder,
 };
-use crate::message::RegionMessage;
+use crate::message::{Evidence, RegionMessage};
 use crate::permit::Permit;
 
 /// A peer's raft role.
@@ -151,7 +151,7 @@ pub struct Yielded {
     pub is_quarantined: bool,
 }
 
-/// The region will never absorb a frozen neighbour. The driver sends the neighbour's peer an
+/// The region has passed the epoch under which it could absorb a frozen neighbour. The driver sends the neighbour's peer an
 /// [`Input::Decline`](crate::Input::Decline).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decline {
@@ -159,6 +159,8 @@ pub struct Decline {
     pub source: RegionId,
     /// The entry that froze the neighbour.
     pub freeze: LogIndex,
+    /// What this peer knows.
+    pub evidence: Evidence,
 }
 
 /// A neighbour has ended in the region, and its records are deleted from S. The driver updates the table of regions in
@@ -347,6 +349,9 @@ pub enum Effect {
     Drain(Drain),
     /// The peer has ended, because its region has ended in another one.
     Yielded(Yielded),
+    /// Another store says that the region has ended in its neighbour. The driver remembers that, and answers with
+    /// [`Input::Dismiss`](crate::Input::Dismiss) if no peer of the neighbour will need this peer.
+    Ended(End),
     /// A neighbour has ended in the region.
     Absorbed(Absorbed),
     /// Report the result of a change of members.
@@ -380,6 +385,9 @@ pub enum Effect {
     LeaderMissing(RegionId),
     /// Hash the region on a worker, then return [`Input::HashComputed`](crate::Input::HashComputed).
     Hash(Generation, HashTask),
+    /// This store's data in these keys differ from most others'. The region may have split since the comparison, so the driver
+    /// sends [`Input::Quarantine`](crate::Input::Quarantine) to all present and future peers with these data.
+    Quarantined(KeyRange),
     /// Replicas differ. Report it with region, range and stores, and stop serving the minority's data.
     Inconsistent(Inconsistency),
 }

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::input::{GrantResponder, Read};
 use crate::machine::Region;
 use crate::message::Note;
-use crate::reads::{MAX_ASKED, WaitingRead};
+use crate::reads::WaitingRead;
 
 /// Reads that share one question.
 #[derive(Debug)]
@@ -101,7 +101,9 @@ impl Region {
                 }
             }
         }
-        if self.follower_reads.queued.is_empty() || self.follower_reads.asked.len() >= MAX_ASKED {
+        if self.follower_reads.queued.is_empty()
+            || self.follower_reads.asked.len() >= self.config.capacities.read_questions
+        {
             return;
         }
         let reads = std::mem::take(&mut self.follower_reads.queued);

@@ -12,7 +12,7 @@ use types::{
 };
 
 use crate::effect::{ReadGrant, Role};
-use crate::message::RegionMessage;
+use crate::message::{Evidence, RegionMessage};
 
 /// Gets the permission for a read, or the reason for a refusal.
 pub type GrantResponder = Responder<Result<ReadGrant, RequestError>>;
@@ -81,6 +81,8 @@ pub struct AbsorbRequest {
     pub source: RegionDescriptor,
     /// The freeze.
     pub freeze: Freeze,
+    /// Whether the region has waited so long that a follower of the neighbour must pass the request on to its leader.
+    pub is_overdue: bool,
 }
 
 /// A request to change the region's members.
@@ -199,11 +201,18 @@ pub enum Input {
     Merge(MergeRequest),
     /// A frozen neighbour's request to end in this region.
     Absorb(AbsorbRequest),
-    /// The neighbour will never absorb this region, which may serve again.
+    /// The neighbour has not absorbed this region on this store. With a proof the region may serve again.
     Decline {
         /// The index of the freeze.
         freeze: LogIndex,
+        /// What the store knows.
+        evidence: Evidence,
     },
+    /// The answer to an [`Effect::Ended`](crate::Effect::Ended): no peer on this store will need this one. The peer applies the
+    /// rest of its own log, and ends with an [`Effect::Destroy`](crate::Effect::Destroy).
+    Dismiss,
+    /// The peer has keys whose data on this store were found to differ from most others'.
+    Quarantine,
     /// The region has ended in another one. The peer applies the rest of its own log, and ends with an
     /// [`Effect::Yielded`](crate::Effect::Yielded).
     Yield {
@@ -221,8 +230,8 @@ pub enum Input {
         /// Whether the neighbour's data differ from most others'.
         is_quarantined: bool,
     },
-    /// The leader of another region claims this peer's keys for that region.
-    Contested,
+    /// This peer of another region claims this peer's keys for that region.
+    Contested(Peer),
     /// A request to change the members.
     ChangeMembers(MembersRequest),
     /// A request to compare the replicas. Ignored if the peer does not lead; ask again later.

@@ -34,6 +34,7 @@
 //! | the region is frozen | [`Effect::AskToAbsorb`] | ask the neighbour's peer on this store: [`Input::Absorb`] | D13 |
 //! | a neighbour is about to end in the region | [`Effect::Drain`] | make the neighbour's peer apply its log and end ([`Input::Yield`], [`Effect::Yielded`]), then [`Input::Drained`] | D13 |
 //! | the neighbour has ended | [`Effect::Absorbed`] | change the ranges in one step, remove the neighbour's peer without its keys | D9, D13 |
+//! | the peer hears that its region has ended | [`Effect::Ended`] | remember it; [`Input::Dismiss`] if no peer of the target will need this one | D13 |
 //! | a member needs a snapshot | [`Effect::BuildSnapshot`] | build, then [`Input::SnapshotBuilt`], also after a failure | |
 //! | the snapshot may leave | [`Effect::SendSnapshot`] | send message and data, then [`Input::SnapshotSent`], also after a failure | |
 //! | the snapshot is no longer needed | [`Effect::CancelSnapshot`] | stop, delete | |
@@ -127,7 +128,7 @@ pub use input::{
     MergeRequest, MergeResponder, Proposal, Read, RegionStatus, SplitRequest, SplitResponder, TransferResponder,
 };
 pub use machine::{Region, RegionError, Restored};
-pub use message::{MessageType, Note, RegionMessage};
+pub use message::{Evidence, MessageType, Note, RegionMessage};
 pub use permit::Permit;
 /// What [`RegionMessage::raft`] is made of.
 pub use raft_proto;

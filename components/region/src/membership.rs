@@ -37,9 +37,6 @@ use crate::plan::{Step, check_plan, next_step};
 use crate::storage::conf_state;
 use crate::transfer::AfterTransfer;
 
-/// A learner whose log lags further than this is not promoted: a commit may have to wait for it from then on.
-const MAX_PROMOTION_LAG: u64 = 256;
-
 /// A change of members on its way.
 #[derive(Debug)]
 pub(crate) struct MembersPlan {
@@ -263,12 +260,12 @@ impl Region {
             self.tell_standing(effects);
         }
         self.settle_in_flight(index);
-        let next = self.last_index().next();
+        let (next, most) = (self.last_index().next(), self.config.capacities.removed_peers);
         if let Some(leader) = self.leader_mut() {
             // Before the members hear of the commit: the permit counts the old voters.
             leader.lease.end_permit();
             leader.removed.configuration_begins(next);
-            gone.into_iter().for_each(|peer| leader.removed.remember(peer));
+            gone.into_iter().for_each(|peer| leader.removed.remember(peer, most));
         }
         self.cancel_useless_snapshots(effects);
         Ok(())
@@ -324,7 +321,8 @@ impl Region {
     fn has_caught_up(&self, member: PeerId) -> bool {
         let lag = self.last_index().0.saturating_sub(self.matched(member).0);
         let early = self.config.planted.has(PlantedBug::PromotedTooEarly);
-        early || (self.is_healthy(member) && !self.needs_snapshot(member) && lag <= MAX_PROMOTION_LAG)
+        early
+            || (self.is_healthy(member) && !self.needs_snapshot(member) && lag <= self.config.capacities.promotion_lag)
     }
 
     /// Checks that a majority, wherever one is needed behind these changes, is of voters that are heard of and can

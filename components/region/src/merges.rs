@@ -5,26 +5,36 @@
 //! the leader freezes the region only while every member, learners included, has the whole log on disk. Writes wait in
 //! the leader until the logs are equal, because in a busy region they would never be equal otherwise.
 //!
-//! At every tick each member of the frozen region asks the neighbour's peer on its own store. Both regions have their
-//! members on the same stores, so one of them asks the neighbour's leader. Clients wait in the meantime, at most for
-//! one election timeout.
+//! At every tick each member of the frozen region asks the neighbour's peer on its own store. Both regions have their members on
+//! the same stores, so usually one of them asks the neighbour's leader. If no decision comes, the neighbour's followers pass the
+//! request on: the two majorities share a store. Clients wait in the meantime, at most for one election timeout.
+//!
+//! The region thaws when one store has a proof that the neighbour will never absorb it. A store may lack the proof, because it
+//! has skipped a part of the neighbour's log. Then the region thaws when the stores of all voters say that the neighbour went on
+//! without the merge there. That is a proof too. After a merge, the first voter with the neighbour's next change of epoch on disk
+//! also has the merge's commit there, so its store cannot skip the merge (D10). And until that change every list names the region.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::log::{Freeze as FreezeEntry, Thaw, admin};
 use slog::{info, warn};
-use types::{CommandKind, EndedRegion, Freeze, LogIndex, PlantedBug, RegionDescriptor, RegionId, RequestError, Term};
+use types::{
+    CommandKind, EndedRegion, Freeze, LogIndex, PeerId, PlantedBug, RegionDescriptor, RegionId, RequestError, Term,
+};
 
 use crate::admin::InFlightCommand;
 use crate::effect::Effect;
 use crate::input::{AbsorbRequest, MergeRequest, MergeResponder};
 use crate::machine::{Region, RegionError};
-
-/// How far a member's log may be behind when a merge is ordered: it is to be level within a moment.
-const MAX_LAG: u64 = 64;
+use crate::message::{Evidence, Note};
 
 /// Ticks that writes wait for a level log, in tenths of the election timeout.
 const PATIENCE_TENTHS: u32 = 2;
+
+/// Election timeouts after which the request takes the way through the neighbour's followers too. Until then an election in
+/// either region explains the wait.
+const OVERDUE: u32 = 5;
 
 /// After so many election timeouts a store says that a region still stands still, and again after as many more.
 const LONG: u32 = 10;
@@ -35,13 +45,22 @@ pub(crate) struct Frozen {
     pub(crate) freeze: Freeze,
     /// Ticks since this `RawNode` found the region frozen.
     ticks: u32,
+    /// What the members' stores know against the merge.
+    declines: BTreeMap<PeerId, Evidence>,
+}
+
+impl Frozen {
     /// Whether the neighbour is known to have decided otherwise.
-    is_declined: bool,
+    fn is_declined(&self, region: &RegionDescriptor) -> bool {
+        let mut voters = region.peers.iter().filter(|peer| peer.role.votes_afterwards());
+        self.declines.values().any(|evidence| *evidence == Evidence::Proof)
+            || voters.all(|voter| self.declines.contains_key(&voter.id))
+    }
 }
 
 impl From<Freeze> for Frozen {
     fn from(freeze: Freeze) -> Self {
-        Self { freeze, ticks: 0, is_declined: false }
+        Self { freeze, ticks: 0, declines: BTreeMap::new() }
     }
 }
 
@@ -86,8 +105,8 @@ impl Region {
         if leader.plan.is_some() || !leader.snapshots.is_empty() || !leader.catching_up.is_empty() {
             return busy("the region's members are changing or catching up");
         }
-        let last = self.last_index().0;
-        let is_near = |member| self.matched(member).0.saturating_add(MAX_LAG) >= last && self.is_healthy(member);
+        let (last, lag) = (self.last_index().0, self.config.capacities.merge_lag);
+        let is_near = |member| self.matched(member).0.saturating_add(lag) >= last && self.is_healthy(member);
         if !self.descriptor.peers.iter().all(|peer| is_near(peer.id)) {
             return busy("a member is away or behind");
         }
@@ -119,7 +138,7 @@ impl Region {
         {
             let (index, last_term) = (self.last_index().next(), Term(self.node.raft.raft_log.last_term()));
             let freeze = Freeze { index, last_term, target: target.id, target_epoch: target.epoch };
-            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze }));
+            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue: false }));
         }
         self.propose_change(admin::Kind::Freeze(freeze), InFlightCommand::Freeze(responder), effects)
     }
@@ -142,17 +161,29 @@ impl Region {
         }
     }
 
-    /// The neighbour never absorbs the region: the neighbour's log has changed the neighbour's epoch in another way.
-    pub(crate) fn on_decline(&mut self, freeze: LogIndex, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        if let Some(frozen) = self.freeze.as_mut().filter(|frozen| frozen.freeze.index == freeze) {
-            // Kept, because another member may lead that has no neighbour to ask any more.
-            frozen.is_declined = true;
+    /// The neighbour has passed the epoch of the freeze on a member's store, and has not absorbed the region there.
+    pub(crate) fn on_decline(
+        &mut self,
+        member: PeerId,
+        freeze: LogIndex,
+        evidence: Evidence,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), RegionError> {
+        let is_member = self.descriptor.peer(member).is_some();
+        if let Some(frozen) = self.freeze.as_mut().filter(|frozen| is_member && frozen.freeze.index == freeze) {
+            // Kept, because the neighbour's peer may leave the store before the region has a leader.
+            let known = frozen.declines.entry(member).or_insert(evidence);
+            *known = evidence.max(*known);
         }
         self.thaw_if_declined(effects)
     }
 
     fn thaw_if_declined(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let declined = self.freeze.as_ref().filter(|frozen| frozen.is_declined).map(|frozen| frozen.freeze.index);
+        let declined = self
+            .freeze
+            .as_ref()
+            .filter(|frozen| frozen.is_declined(&self.descriptor))
+            .map(|frozen| frozen.freeze.index);
         let Some(freeze) = declined else { return Ok(()) };
         let may_propose = self.leader().is_some_and(|leader| leader.in_flight.is_none());
         if may_propose && self.node.raft.lead_transferee.is_none() && self.node.raft.apply_to_current_term() {
@@ -174,15 +205,26 @@ impl Region {
             warn!(self.logger, "the region is frozen, and its neighbour has not decided"; "target_id" => target.0);
         }
         self.ask_neighbour(effects);
+        self.tell_decline(effects);
         self.thaw_if_declined(effects)
+    }
+
+    /// Tells the leader what this store knows against the merge. The leader's own store may have no peer of the neighbour.
+    fn tell_decline(&self, effects: &mut Vec<Effect>) {
+        let leader = self.known_leader().filter(|leader| leader.id != self.peer.id);
+        let Some((frozen, leader)) = self.freeze.as_ref().zip(leader) else { return };
+        if let Some(&evidence) = frozen.declines.get(&self.peer.id) {
+            self.send_note(leader, Note::Declined { freeze: frozen.freeze.index, evidence }, effects);
+        }
     }
 
     /// Asks the neighbour's peer on this store to absorb the region. Only a peer that has applied the freeze may ask: otherwise the region could
     /// still live on without that entry.
     fn ask_neighbour(&self, effects: &mut Vec<Effect>) {
-        if let Some(Frozen { freeze, .. }) = self.freeze {
+        if let Some(Frozen { freeze, ticks, .. }) = self.freeze {
             let source = (*self.descriptor).clone();
-            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze }));
+            let is_overdue = ticks >= self.config.election_ticks * OVERDUE;
+            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue }));
         }
     }
 

@@ -4,7 +4,7 @@ use lease::PromiseNumber;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 pub use raft::eraftpb::MessageType;
-use types::{KeyRange, LogIndex, Peer, RangeChanges, RegionEpoch, RegionId, Term};
+use types::{FrozenRegion, KeyRange, LogIndex, Peer, RangeChanges, RegionEpoch, RegionId, Term};
 
 /// What peers say to each other beside raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +43,30 @@ pub enum Note {
         /// The entry's term.
         term: Term,
     },
+    /// This neighbour is frozen for our region under the message's epoch. A follower says so to its leader (D13).
+    Absorb(Box<FrozenRegion>),
+    /// The neighbour has not absorbed our frozen region, as far as my store can tell. A follower says so to its leader (D13).
+    Declined {
+        /// The entry that froze the region.
+        freeze: LogIndex,
+        /// What the store knows.
+        evidence: Evidence,
+    },
+    /// [`Gc`](Self::Gc) from a store that knows the target in which the region has ended. The message's list has the region.
+    Ended {
+        /// The neighbour that absorbed the region.
+        target: RegionId,
+    },
+}
+
+/// What a store knows against a merge, while the frozen region's peer lives there (D13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Evidence {
+    /// The target's peer has passed the epoch of the freeze, or has gone, and has not absorbed the region on this store. But the
+    /// peer may have skipped the merge. Only the same statement from the stores of all voters is a proof.
+    Local,
+    /// The target's log has changed the epoch in another way, so the merge will never happen.
+    Proof,
 }
 
 /// A raft message with the addresses that a store routes by.
@@ -88,7 +112,7 @@ impl RegionMessage {
 
     /// Whether the message says that its own region has ended in another one. A store says so for a peer that was there.
     pub fn tells_of_end(&self) -> bool {
-        self.note == Some(Note::Gc) && self.range_changes.ended().iter().any(|ended| ended.region == self.region)
+        matches!(self.note, Some(Note::Gc | Note::Ended { .. })) && self.range_changes.names(self.region)
     }
 
     /// Raft's part as bytes, to travel opaquely inside our own messages.

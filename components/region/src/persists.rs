@@ -5,16 +5,9 @@ use std::collections::VecDeque;
 use engine::Entry;
 use raft::eraftpb::{EntryType, Message};
 use types::entry::BOUNDARY_CONTEXT;
-use types::{LogIndex, PeerId, ReadyNumber, Term};
+use types::{Capacities, LogIndex, PeerId, ReadyNumber, Term};
 
 use crate::snapshots::is_snapshot;
-
-/// Most readies of a region that wait for the log engine at a time; beyond it no ready is taken, and raft gathers what
-/// happens meanwhile into the next one.
-const MAX_OUTSTANDING: usize = 256;
-
-/// Most messages of a region that wait for the log engine at a time. What comes beyond it is dropped: raft sends again.
-const MAX_HELD_MESSAGES: usize = 4096;
 
 /// Whether the commit index must be written down when it passes this entry.
 ///
@@ -60,12 +53,16 @@ pub(crate) struct Persists {
     /// Entries above the commit index for which [`must_record_commit`] holds, ascending.
     to_record: VecDeque<LogIndex>,
     dropped: u64,
+    most_outstanding: usize,
+    most_held: usize,
 }
 
 impl Persists {
     /// Nothing on its way; this is what the log engine holds.
-    pub(crate) fn new(term: Term, vote: PeerId) -> Self {
+    pub(crate) fn new(term: Term, vote: PeerId, capacities: &Capacities) -> Self {
         Self {
+            most_outstanding: capacities.unwritten_readies,
+            most_held: capacities.held_messages,
             outstanding: VecDeque::new(),
             newest: ReadyNumber(0),
             barrier: None,
@@ -132,7 +129,7 @@ impl Persists {
 
     fn hold(&mut self, until: ReadyNumber, message: Message) -> Option<Message> {
         // Raft waits for the outcome of a snapshot, so that one must never get lost without a word.
-        if self.held.len() < MAX_HELD_MESSAGES || is_snapshot(&message) {
+        if self.held.len() < self.most_held || is_snapshot(&message) {
             self.held.push_back(Held { until, message });
         } else {
             self.dropped += 1;
@@ -192,7 +189,7 @@ impl Persists {
 
     /// Whether another ready may be taken.
     pub(crate) fn has_room(&self) -> bool {
-        self.outstanding.len() < MAX_OUTSTANDING
+        self.outstanding.len() < self.most_outstanding
     }
 
     /// Whether the current term and vote are durable, as far as raft told of them.
@@ -215,7 +212,7 @@ mod tests {
     const NOTHING: Demand = Demand { write: false, barrier: false };
 
     fn persists() -> Persists {
-        Persists::new(Term(5), PeerId(1))
+        Persists::new(Term(5), PeerId(1), &Capacities::DEFAULT)
     }
 
     fn message(to: u64) -> Message {
@@ -293,10 +290,10 @@ mod tests {
     fn held_messages_are_bounded() {
         let mut persists = persists();
         persists.begin(ReadyNumber(1), WRITE);
-        for to in 0..MAX_HELD_MESSAGES as u64 + 3 {
+        for to in 0..Capacities::DEFAULT.held_messages as u64 + 3 {
             assert!(persists.pass_late(message(to)).is_none());
         }
         assert_eq!(persists.dropped(), 3);
-        assert_eq!(persists.complete(ReadyNumber(1)).1.len(), MAX_HELD_MESSAGES);
+        assert_eq!(persists.complete(ReadyNumber(1)).1.len(), Capacities::DEFAULT.held_messages);
     }
 }

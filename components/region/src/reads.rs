@@ -20,10 +20,6 @@ use crate::input::{GrantResponder, Read};
 use crate::machine::Region;
 use crate::message::Note;
 
-/// Most questions of a region on their way at a time. Reads that come meanwhile gather into the next one, so that a busy
-/// region sends a bounded number of heartbeats for each round trip.
-pub(crate) const MAX_ASKED: usize = 8;
-
 /// A question's context: term, then a number that the leader of that term counts up. A peer leads each term once at
 /// most, restarts included (D1), so no context is ever used twice.
 fn context(term: Term, number: u64) -> Vec<u8> {
@@ -83,8 +79,8 @@ impl AskedReads {
     }
 
     /// Makes a question of the queued reads, if there are any and it has room. Gives its context.
-    fn ask(&mut self, term: Term) -> Option<Vec<u8>> {
-        if self.queued.is_empty() || self.asked.len() >= MAX_ASKED {
+    fn ask(&mut self, term: Term, most: usize) -> Option<Vec<u8>> {
+        if self.queued.is_empty() || self.asked.len() >= most {
             return None;
         }
         let context = context(term, self.next);
@@ -160,8 +156,8 @@ impl Region {
         if !queued || !self.node.raft.commit_to_current_term() {
             return;
         }
-        let term = self.standing.term;
-        let context = self.leader_mut().and_then(|leader| leader.reads.ask(term));
+        let (term, most) = (self.standing.term, self.config.capacities.read_questions);
+        let context = self.leader_mut().and_then(|leader| leader.reads.ask(term, most));
         let Some(context) = context else { return };
         if self.config.planted.has(PlantedBug::ReadUnconfirmed) {
             let index = self.node.raft.raft_log.committed;

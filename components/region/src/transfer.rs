@@ -8,9 +8,6 @@ use crate::effect::{Effect, Role};
 use crate::input::{MembersResponder, TransferResponder};
 use crate::machine::{Region, RegionError};
 
-/// A target whose log lags further than this is refused: while it catches up the region takes no writes.
-const MAX_TRANSFER_LAG: u64 = 256;
-
 /// A transfer of the leadership. It continues after this peer has lost the leadership, because the result depends on
 /// the next leader.
 #[derive(Debug)]
@@ -83,7 +80,7 @@ impl Region {
     /// Whether a member's log is close enough to the leader's for a transfer. A new leader does not know the members'
     /// logs yet; then the length of its own log decides.
     pub(crate) fn may_succeed(&self, member: PeerId) -> bool {
-        let near = self.matched(member).0.saturating_add(MAX_TRANSFER_LAG) >= self.last_index().0;
+        let near = self.matched(member).0.saturating_add(self.config.capacities.transfer_lag) >= self.last_index().0;
         near && !self.waits_for_snapshot(member)
     }
 

@@ -260,6 +260,29 @@ fn a_failure_to_read_the_log_ends_the_region_before_anything_leaves() {
     assert!(effects.is_empty(), "{effects:?}");
 }
 
+/// A frozen region's request to end in another region, which is said to have ended in this one.
+fn request_for_an_heir() -> Input {
+    let source = types::RegionDescriptor { id: 8.into(), ..Default::default() };
+    let target_epoch = types::RegionEpoch::INITIAL;
+    let freeze = types::Freeze { index: LogIndex(7), last_term: Term(6), target: 9.into(), target_epoch };
+    Input::Absorb(region::AbsorbRequest { source, freeze, is_overdue: false })
+}
+
+#[test]
+fn a_newcomer_declines_no_merge() {
+    let declines = |region: &mut Region| {
+        let mut effects = Vec::new();
+        region.step(request_for_an_heir(), &mut effects).unwrap();
+        effects.iter().any(|effect| matches!(effect, Effect::Decline(_)))
+    };
+    let mut cluster = three();
+    let member = cluster.member(2);
+    assert!(declines(member.region.as_mut().unwrap()));
+    let restored = Restored::uninitialised(REGION, member.peer, HardState::default(), None, Generation(1), false);
+    let logger = Logger::root(Discard, o!());
+    assert!(!declines(&mut Region::new(Arc::default(), restored, member.log.clone(), &logger).unwrap()));
+}
+
 #[test]
 fn contradicting_indexes_are_refused_at_the_start() {
     let mut cluster = three();
@@ -277,6 +300,7 @@ fn contradicting_indexes_are_refused_at_the_start() {
         log_bytes: 0,
         generation: Generation(1),
         range_changes: types::RangeChanges::default(),
+        gap: None,
         freeze: None,
         invitation: None,
         may_have_voted: false,

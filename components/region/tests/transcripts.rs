@@ -161,7 +161,10 @@ impl Script {
                 cluster.round(number(id), vec![input]);
             }
             ["decline", id, index] => {
-                cluster.round(number(id), vec![Input::Decline { freeze: LogIndex(number(index)) }]);
+                cluster.round(
+                    number(id),
+                    vec![Input::Decline { freeze: LogIndex(number(index)), evidence: region::Evidence::Proof }],
+                );
             }
             ["yield", id] => {
                 let input = cluster.yields();

@@ -205,8 +205,9 @@ impl Simulation {
         at: usize,
         ends: Ends,
         signals: Vec<Signal>,
-        messages: Vec<Arc<RegionMessage>>,
+        mut messages: Vec<Arc<RegionMessage>>,
     ) -> Result<(), Wrong> {
+        messages.retain(|message| self.unheard != Some((message.region, message.to.store_id)));
         let running = self.nodes[at].running().filter(|running| running.life.number == ends.1);
         let accepted = running.and_then(|running| running.accepted.get(&from.0)).filter(|(life, _)| *life == ends.0);
         let Some((_, instance)) = accepted.copied() else {

@@ -18,6 +18,7 @@
 
 mod absence;
 pub mod call;
+mod capacities;
 mod cell;
 pub mod chance;
 pub mod check;
@@ -31,6 +32,7 @@ pub mod guests;
 pub mod history;
 pub mod ledger;
 mod losses;
+mod missed_merges;
 mod moves;
 mod node;
 pub mod observation;

@@ -68,6 +68,8 @@ pub(crate) enum Move {
     Operator { choice: u64 },
     /// A region is to end in its neighbour, or gets the neighbour's stores first.
     Merge { choice: u64 },
+    /// Neighbours end in a region while one of its members hears nothing, and that member is left to a snapshot.
+    MissMerges { choice: u64 },
     /// A store is told to leave, and to stay after a while, if it is still there.
     Drain { choice: u64, lasts: Duration },
 }
@@ -81,7 +83,7 @@ pub(crate) struct Moves {
     pub(crate) are_over: bool,
 }
 
-const KINDS: usize = 17;
+const KINDS: usize = 18;
 
 impl Moves {
     /// How often what happens is drawn for each run: in some nothing moves at all, in some hardly anything else. A run may be
@@ -100,7 +102,7 @@ impl Moves {
         weights[0] += 1;
         if about == Some(Topic::LongAbsence) {
             // A region that gets its neighbour's data is worth a longer log.
-            weights[Topic::Merge as usize] = 0;
+            (weights[Topic::Merge as usize], weights[Topic::MissMerges as usize]) = (0, 0);
         }
         Self { dice, interval, weights, are_over: false }
     }
@@ -147,6 +149,7 @@ impl Moves {
             13 => Move::LeaveBehind { choice, lasts: lasts / 4 },
             14 => Move::Overtake { choice, until: if dice.one_in(2) { Until::Replaced } else { Until::LeftBehind } },
             15 => Move::Merge { choice },
+            16 => Move::MissMerges { choice },
             _ => Move::Drain { choice, lasts: lasts * 3 },
         }
     }
@@ -201,6 +204,10 @@ impl Simulation {
             Move::Compare { choice } => self.compare(choice),
             Move::Operator { choice } => self.ask_operator(choice),
             Move::Merge { choice } => self.merge_region(choice),
+            Move::MissMerges { choice } => {
+                self.miss_merges(choice);
+                Ok(())
+            }
             Move::Drain { choice, lasts } => self.drain(choice, lasts),
         }
     }
@@ -267,10 +274,15 @@ impl Simulation {
             });
         }
         if let Some((at, source, target)) = choice.pick(&fitting) {
-            let (region, epoch, into) = (source.descriptor.id, source.descriptor.epoch, target.descriptor.id);
-            return self.run(at, true, |running, _| {
-                running.stepper.handle().merge(region, epoch, into, Responder::new(|_| {}));
-            });
+            // A second merge may compete for the target, or end the target itself. One of the two must thaw.
+            let ids =
+                |(_, source, target): &(usize, &RegionView, &RegionView)| [source.descriptor.id, target.descriptor.id];
+            let competes =
+                |other: &&_| ids(other).contains(&target.descriptor.id) && ids(other)[0] != source.descriptor.id;
+            let rivals: Vec<_> = fitting.iter().filter(competes).copied().collect();
+            let rival = choice.pick(&rivals).filter(|_| choice.below(2) == 0);
+            let mut merges = rival.into_iter().chain([(at, source, target)]);
+            return merges.try_for_each(|(at, source, target)| self.merge_this(at, source, target.descriptor.id));
         }
         let Some((at, source, target)) = choice.pick(&pairs) else { return Ok(()) };
         let newcomers = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
@@ -280,6 +292,12 @@ impl Simulation {
         let source = source.clone();
         self.ask_members(at, &source, wanted);
         Ok(())
+    }
+
+    /// Has a leader end its region in a neighbour.
+    pub(crate) fn merge_this(&mut self, at: usize, source: &RegionView, into: RegionId) -> Result<(), Wrong> {
+        let (region, epoch) = (source.descriptor.id, source.descriptor.epoch);
+        self.run(at, true, |running, _| running.stepper.handle().merge(region, epoch, into, Responder::new(|_| {})))
     }
 
     /// Whether there are as many regions as splits by chance may make. Races may make more.

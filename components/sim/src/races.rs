@@ -54,6 +54,8 @@ pub enum Topic {
     Overtake = 14,
     /// Regions end in their neighbours.
     Merge = 15,
+    /// A member misses the merges of its region, and is left to a snapshot.
+    MissMerges = 16,
     /// Disks fill up.
     SmallDisks,
     /// A machine is off while its regions are written to.
@@ -62,12 +64,13 @@ pub enum Topic {
 
 impl Topic {
     /// Every topic.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::SplitBehindSnapshot,
         Self::RemoveFallen,
         Self::LeaveBehind,
         Self::Overtake,
         Self::Merge,
+        Self::MissMerges,
         Self::SmallDisks,
         Self::LongAbsence,
     ];
@@ -80,6 +83,7 @@ impl Topic {
             Self::LeaveBehind => "leave-behind",
             Self::Overtake => "overtake",
             Self::Merge => "merge",
+            Self::MissMerges => "miss-merges",
             Self::SmallDisks => "small-disks",
             Self::LongAbsence => "long-absence",
         }
@@ -244,7 +248,7 @@ impl Simulation {
     }
 
     /// A member whose store runs and is not the leader's, if something may befall it now.
-    fn pick_sound(&self, choice: &mut Choice, leader: usize, view: &RegionView) -> Option<Peer> {
+    pub(crate) fn pick_sound(&self, choice: &mut Choice, leader: usize, view: &RegionView) -> Option<Peer> {
         let is_sound = |peer: &&Peer| {
             let node = &self.nodes[peer.store_id.0 as usize - 1];
             let runs = node.part == Part::Store && node.loss.is_none() && node.running().is_some();

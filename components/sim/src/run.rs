@@ -122,6 +122,7 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
         shape = shape.with_small_disks(settings.topic, &mut Dice::fork(seed, "small disks", 0));
     }
     let shape = shape.with_long_absences(settings.topic);
+    let shape = shape.with_small_capacities(settings.topic, &mut Dice::fork(seed, "capacities", 0));
     let faults = Faults::new(settings.profile, Dice::fork(seed, "faults", 0));
     let mut dice = Dice::fork(seed, "clients", 0);
     let mut clients = draw_workload(&shape, &mut dice);

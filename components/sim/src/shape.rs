@@ -109,6 +109,7 @@ impl Shape {
             split_keys: self.split_keys.clone(),
             expected_stores: self.stores,
             placement: self.placement.clone(),
+            capacities: self.store.region.capacities,
             planted: self.store.planted,
             ..CoordinatorConfig::new(CLUSTER)
         }

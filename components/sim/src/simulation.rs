@@ -17,6 +17,7 @@ use crate::clock::Timepiece;
 use crate::coordinating::ToCoordinator;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
+use crate::missed_merges::Laggard;
 use crate::moves::Moves;
 use crate::node::{HOME, Node, Part, Process, Running, Turn, draw_cpu};
 use crate::observation::{Event, Observation};
@@ -119,6 +120,8 @@ pub(crate) enum Happening {
     LookAtFallen(Fallen),
     /// How far is the region of a member that applies nothing?
     LookAtOvertaken(Overtaken),
+    /// How far is the region whose merges a member misses?
+    LookAtLaggard(Laggard),
 }
 
 /// A run that went wrong: what must not be was.
@@ -147,6 +150,8 @@ pub(crate) struct Simulation {
     pub(crate) is_someone_absent: bool,
     /// Snapshots that wait for the children of their regions, by the stores that they are for.
     pub(crate) held: BTreeSet<(RegionId, StoreId)>,
+    /// A region whose messages to one store get lost.
+    pub(crate) unheard: Option<(RegionId, StoreId)>,
     pub(crate) steps: u64,
     /// Messages that the stores' regions have sent, and ticks that they have wanted or got.
     pub(crate) stirs: u64,
@@ -242,6 +247,7 @@ impl Simulation {
             draining: None,
             is_someone_absent: false,
             held: BTreeSet::new(),
+            unheard: None,
             steps: 0,
             stirs: 0,
             heals: 0,
@@ -304,6 +310,7 @@ impl Simulation {
             Happening::LookAtHeld(held) => self.look_at_held(*held)?,
             Happening::LookAtFallen(fallen) => self.look_at_fallen(fallen)?,
             Happening::LookAtOvertaken(overtaken) => self.look_at_overtaken(overtaken)?,
+            Happening::LookAtLaggard(laggard) => self.look_at_laggard(laggard)?,
             Happening::WakeClient(client) => {
                 self.ask_clients(|workload, now, wishes| workload.on_wake(now, client, wishes));
             }

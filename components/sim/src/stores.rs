@@ -7,7 +7,7 @@ use coordinator::{CoordinatorError, LayoutAnswer, SplitSize, StoreStats};
 use engine::StoreIdent;
 use observe::metrics::store::Queue;
 use region::{RegionStatus, Role};
-use store::{DiskStatus, SplitConfig, StoreError};
+use store::{Bystanders, DiskStatus, SplitConfig, StoreError};
 use types::RegionDescriptor;
 
 use crate::cell::{crash_disk, is_disk_trouble};
@@ -29,6 +29,9 @@ const REGION_INTERVAL: Duration = Duration::from_secs(4);
 
 /// How often a store is reported.
 const STORE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Most steps of apply and of the lifecycle within one round of raft.
+const MOST_TURNS_IN_A_ROUND: u64 = 4;
 
 impl Simulation {
     /// The operator starts a node some time after now.
@@ -341,8 +344,23 @@ impl Simulation {
 
     pub(crate) fn raft_round(&mut self, at: usize, poller: usize) -> Result<(), Wrong> {
         let (shuffles, now) = (self.shape.shuffles, self.now);
+        let may_apply = self.nodes[at].apply_rests_until <= now;
         self.run(at, true, |running, dice| {
-            running.stepper.step_raft(poller, |length| pick(shuffles, dice, length));
+            // The other threads go on between the round's steps and its write.
+            let turns = if dice.one_in(2) { 0 } else { dice.within(1, MOST_TURNS_IN_A_ROUND) };
+            let (applier, mut order) = (dice.place(running.apply.len()), dice.number());
+            let is_applier_free = may_apply && running.apply[applier].free_at <= now;
+            let meanwhile = |others: &mut Bystanders<'_>| {
+                for _ in 0..turns {
+                    order >>= 1;
+                    if is_applier_free && order.is_multiple_of(2) {
+                        others.step_apply(applier, |_| Some(0));
+                    } else {
+                        others.step_lifecycle();
+                    }
+                }
+            };
+            running.stepper.step_raft_with_pause(poller, |length| pick(shuffles, dice, length), meanwhile);
             let turn = &mut running.raft[poller];
             turn.is_planned = false;
             turn.free_at = now + running.life.cell.passed();

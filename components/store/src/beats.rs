@@ -36,7 +36,8 @@ impl Beats {
         // The time is for drivers that give each start the same seed.
         let life = Life(config.region.seed.hash(&[ident.instance.0, now.0]));
         let timing = Timing { tick: config.tick, election_ticks: config.region.election_ticks };
-        let neighbours = Arc::new(Neighbours::new(life, timing, config.planted));
+        let neighbours = Neighbours::new(life, timing, config.planted);
+        let neighbours = Arc::new(neighbours.asking_at_most(config.region.capacities.beat_questions));
         Self { neighbours, watchdog: Watchdog::default(), patrolled: Mutex::default(), ticked_at: Mutex::new(now) }
     }
 }

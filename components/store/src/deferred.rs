@@ -6,8 +6,7 @@
 use raft::eraftpb::MessageType;
 use region::{Apply, Input};
 
-/// A batch is full at so many entries, or bytes. A follower that has to lead or to read applies this much first.
-const FULL_ENTRIES: usize = 32;
+/// A batch is full at so many bytes, however few entries it has.
 const FULL_BYTES: usize = 64 << 10;
 
 /// The entries that a region has handed out, and that apply does not have yet.
@@ -46,9 +45,9 @@ impl Deferred {
     }
 
     /// Ends a step. Returns the batch, unless the batch and the region can both wait.
-    pub(crate) fn take(&mut self, region_can_wait: impl FnOnce() -> bool) -> Option<Apply> {
+    pub(crate) fn take(&mut self, most_entries: usize, region_can_wait: impl FnOnce() -> bool) -> Option<Apply> {
         let has_room =
-            self.bytes < FULL_BYTES && self.batch.as_ref().is_some_and(|batch| batch.entries.len() < FULL_ENTRIES);
+            self.bytes < FULL_BYTES && self.batch.as_ref().is_some_and(|batch| batch.entries.len() < most_entries);
         if has_room && !self.is_due && region_can_wait() { None } else { std::mem::take(self).batch }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crossbeam_channel::bounded;
 use engine::{Durability, LogBatch, LogOp, WriterId};
 use region::Restored;
-use runtime::system::{System, SystemConfig};
+use runtime::system::{Handler, System, SystemConfig};
 use slog::{info, o};
 use types::{Instant, PlantedBug, RegionId};
 
@@ -17,10 +17,10 @@ use crate::handle::{StoreHandle, StoreState};
 use crate::hashes::Hashes;
 use crate::instances::Instances;
 use crate::lifecycle::{Claims, Lifecycle, LifecycleWorker};
-use crate::log_writer::{LogWriter, QUEUED_ROUNDS, RoundWriter};
+use crate::log_writer::{LogWriter, RoundWriter};
 use crate::panic::catch;
 use crate::peers::NewPeer;
-use crate::raft_poller::RaftHandler;
+use crate::raft_poller::{RaftActor, RaftHandler, RaftMessage};
 use crate::reads::Reads;
 use crate::recovery::{read_round, recover, replay_targets};
 use crate::room::DiskWatch;
@@ -62,14 +62,14 @@ impl Store {
             raft: System::new(format!("raft-{}", ident.store), system, around.metrics.raft_system.clone()),
             apply: System::new(format!("apply-{}", ident.store), system, around.metrics.apply_system.clone()),
             table: RegionTable::default(),
-            ticks: Ticks::default(),
+            ticks: Ticks::new(&config.region.capacities),
             beats: Beats::new(&config, ident, around.clock.uptime()),
             region_config: Arc::new(config.region.clone()),
             clean_up: CleanUpQueue::default(),
             status: Status::new(replay_targets(&recovered.peers), Arc::clone(&around.metrics)),
             splits: Splits::new(config.region.seed),
             instances,
-            lifecycle: Lifecycle::new(Claims::new(recovered.claims)),
+            lifecycle: Lifecycle::new(Claims::new(recovered.claims).knowing(recovered.ends), &config.region.capacities),
             snapshots,
             disk,
             hashes: Hashes::default(),
@@ -113,7 +113,7 @@ impl Store {
     /// The state engine's.
     pub fn into_stepper(self) -> Result<Stepper, StoreError> {
         let shared = self.shared;
-        let (queue, rounds) = bounded(QUEUED_ROUNDS);
+        let (queue, rounds) = bounded(shared.config.region.capacities.queued_rounds);
         let threaded = shared.config.log_writer_thread;
         let raft = (0..shared.config.raft_pollers.max(1)).map(|_| {
             let writer =
@@ -245,7 +245,7 @@ impl Stepper {
 
     /// One durable step of births, removals and snapshots in place of what peers had. False when there was nothing to do.
     pub fn step_lifecycle(&mut self) -> bool {
-        self.shared.is_running() && guarded(&self.shared, || self.lifecycle.step())
+        self.bystanders().step_lifecycle()
     }
 
     /// Whether snapshots are to be built or regions to be hashed.
@@ -275,7 +275,7 @@ impl Stepper {
 
     /// Whether a round of raft would do anything: regions wait, and the log writer has room for what they will write.
     pub fn has_raft_work(&self) -> bool {
-        self.shared.raft.queued() > 0 && self.writer.as_ref().is_none_or(|writer| writer.waiting() < QUEUED_ROUNDS)
+        self.shared.raft.queued() > 0 && self.writer.as_ref().is_none_or(RoundWriter::has_room)
     }
 
     /// Whether a round of apply would do anything.
@@ -297,15 +297,35 @@ impl Stepper {
         self.has_raft_work() && self.shared.raft.poll_picking(&mut self.raft[poller], pick)
     }
 
+    /// The same round with a pause between its steps and its write, as a thread has during its fsync. The regions have announced
+    /// their changes by then, and `meanwhile` may step the parts that have their own threads.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn step_raft_with_pause(
+        &mut self,
+        poller: usize,
+        pick: impl FnMut(usize) -> Option<usize>,
+        mut meanwhile: impl FnMut(&mut Bystanders<'_>),
+    ) -> bool {
+        if !self.has_raft_work() {
+            return false;
+        }
+        let Self { shared, raft, apply, lifecycle, .. } = self;
+        let pause = || {
+            // A leader's appends leave before the write.
+            shared.around.outbox.flush();
+            meanwhile(&mut Bystanders { shared, apply, lifecycle });
+        };
+        shared.raft.poll_picking(&mut Pausing { poller: &mut raft[poller], pause }, pick)
+    }
+
     /// One round of an apply poller, with the regions that `pick` chooses. False when it had nothing to do.
     ///
     /// # Panics
     /// When there is no such poller.
     pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
-        let poller = &mut self.apply[poller];
-        let Some(outcome) = poller.unreported.take() else { return self.shared.apply.poll_picking(poller, pick) };
-        poller.report(outcome);
-        true
+        self.bystanders().step_apply(poller, pick)
     }
 
     /// Lets a region take only half of its messages at a time. The others come in a later pass or round, as if another thread had
@@ -379,11 +399,62 @@ impl Stepper {
         Ok(flushed?)
     }
 
+    fn bystanders(&mut self) -> Bystanders<'_> {
+        Bystanders { shared: &self.shared, apply: &mut self.apply, lifecycle: &mut self.lifecycle }
+    }
+
     fn guarded(&mut self, work: impl FnOnce(&mut Upkeep, &Shared) -> Result<(), StoreError>) {
         if self.shared.is_running()
             && let Err(error) = work(&mut self.upkeep, &self.shared)
         {
             self.shared.fail(error);
         }
+    }
+}
+
+/// The parts of a [`Stepper`] that can work while a raft poller is in a round.
+pub struct Bystanders<'a> {
+    shared: &'a Shared,
+    apply: &'a mut [ApplyHandler],
+    lifecycle: &'a mut LifecycleWorker,
+}
+
+impl Bystanders<'_> {
+    /// See [`Stepper::step_apply`].
+    pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
+        let poller = &mut self.apply[poller];
+        let Some(outcome) = poller.unreported.take() else { return self.shared.apply.poll_picking(poller, pick) };
+        poller.report(outcome);
+        true
+    }
+
+    /// See [`Stepper::step_lifecycle`].
+    pub fn step_lifecycle(&mut self) -> bool {
+        self.shared.is_running() && guarded(self.shared, || self.lifecycle.step())
+    }
+}
+
+/// A raft poller that pauses before it ends its round.
+struct Pausing<'a, F> {
+    poller: &'a mut RaftHandler,
+    pause: F,
+}
+
+impl<F: FnMut()> Handler<RaftActor> for Pausing<'_, F> {
+    fn begin(&mut self) {
+        self.poller.begin();
+    }
+
+    fn handle(&mut self, actor: &mut RaftActor, inbox: &mut Vec<RaftMessage>) {
+        self.poller.handle(actor, inbox);
+    }
+
+    fn wants_more(&mut self) -> bool {
+        self.poller.wants_more()
+    }
+
+    fn end(&mut self, actors: &mut [Box<RaftActor>]) {
+        (self.pause)();
+        Handler::end(self.poller, actors);
     }
 }

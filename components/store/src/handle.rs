@@ -10,8 +10,8 @@ use observe::metrics::store::ProposalKind;
 use proto::log::Command;
 use raft_proto::eraftpb::MessageType;
 use region::{
-    Inconsistency, Input, Inspector, MembersRequest, MembersResponder, MergeRequest, MergeResponder, Note, Proposal,
-    RegionMessage, Role, SplitRequest, SplitResponder, TransferResponder,
+    Evidence, Inconsistency, Input, Inspector, MembersRequest, MembersResponder, MergeRequest, MergeResponder, Note,
+    Proposal, RegionMessage, Role, SplitRequest, SplitResponder, TransferResponder,
 };
 use runtime::system::SendError;
 use snapshot::{Received, Reception, Refusal, Transfer, TransferStatus};
@@ -266,11 +266,11 @@ impl StoreHandle {
         self.ask(region, Input::Merge(MergeRequest { epoch, target, responder }));
     }
 
-    /// Lets a region serve again that is frozen by this entry of its log. For people, where the neighbour has left all of the region's
-    /// stores before any of them heard of its decision. They must know that no other region has the keys: if one has, its data and this
+    /// Lets a region serve again that is frozen by this entry of its log. For people, where no store can prove the neighbour's
+    /// decision and the store of a voter is lost. They must know that no other region has the keys: if one has, its data and this
     /// region's part from here on.
     pub fn thaw(&self, region: RegionId, freeze: LogIndex) {
-        self.ask(region, Input::Decline { freeze });
+        self.ask(region, Input::Decline { freeze, evidence: Evidence::Proof });
     }
 
     /// Makes a region's members what they shall be in the end: see [`MembersRequest`]. Only on the leader's store.

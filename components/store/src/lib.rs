@@ -68,7 +68,7 @@ mod watchdog;
 pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapped};
 pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
 pub use config::StoreConfig;
-pub use drive::{Stepper, Store};
+pub use drive::{Bystanders, Stepper, Store};
 pub use error::StoreError;
 pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
 pub use lease::Signal;

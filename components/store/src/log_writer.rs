@@ -15,9 +15,6 @@ use crate::panic::catch;
 use crate::shared::Shared;
 use crate::watchdog::Watched;
 
-/// Most rounds that wait for the log-writer thread; a poller waits for room behind them.
-pub(crate) const QUEUED_ROUNDS: usize = 16;
-
 /// A write of the log engine that takes longer is worth a line in the log: heartbeats wait behind it.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
 
@@ -104,9 +101,14 @@ impl RoundWriter {
         self.queue.len()
     }
 
+    /// Whether a further round may wait.
+    pub(crate) fn has_room(&self) -> bool {
+        !self.queue.is_full()
+    }
+
     /// Takes the rounds that wait now. False when there is nothing to write.
     pub(crate) fn take(&mut self) -> bool {
-        for round in self.queue.try_iter().take(QUEUED_ROUNDS) {
+        for round in self.queue.try_iter().take(self.shared.config.region.capacities.queued_rounds) {
             self.taken.extend(round);
         }
         self.watched.set_busy(!self.taken.is_empty());

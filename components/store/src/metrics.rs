@@ -13,7 +13,7 @@ use crate::handle::{RegionView, StoreState};
 pub(crate) fn message_type(message: &RegionMessage) -> MessageType {
     match &message.note {
         None => {}
-        Some(Note::Gc) => return MessageType::Gc,
+        Some(Note::Gc | Note::Ended { .. }) => return MessageType::Gc,
         Some(Note::AskIndex { .. } | Note::Index { .. }) => return MessageType::ReadIndex,
         // What raft's part of it says is nothing.
         Some(_) => return MessageType::Other,

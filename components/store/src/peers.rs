@@ -35,6 +35,10 @@ impl NewPeer {
         let id = self.raft.id;
         shared.apply.register(id.0, self.apply);
         shared.raft.register(id.0, self.raft);
+        // After `register`: a verdict that came while the peer was made has found no mailbox.
+        if shared.lifecycle.claims.is_quarantined(id) {
+            let _ = shared.raft.force_send(id.0, Input::Quarantine.into());
+        }
         // The first round makes what was committed before a restart be replayed without waiting for a message.
         let _ = shared.raft.force_send(id.0, Input::Inspect(Responder::new(|_| {})).into());
     }
@@ -56,6 +60,9 @@ impl PeerParts {
         shared.lifecycle.claims.inherits(id, restored.range_changes.ended());
         let log = Arc::clone(&shared.engines.log);
         let mut region = Region::new(Arc::clone(&shared.region_config), restored, log, &shared.around.logger)?;
+        if shared.lifecycle.claims.is_quarantined(id) {
+            region.begin_in_quarantine();
+        }
         region.join(Arc::clone(&shared.beats.neighbours), bond);
         let descriptor = Arc::clone(region.descriptor());
         let applier = RegionApplier::new(Arc::clone(&descriptor), peer.id, apply_state).with_freeze(freeze);

@@ -257,7 +257,7 @@ impl RaftHandler {
         }
         // After `end`: a resting peer waits until apply has all of its entries. A dozing peer is sure of a slow tick.
         let can_wait = || actor.machine.pace() == Pace::Dozing && actor.machine.is_patient();
-        if let Some(apply) = actor.deferred.take(can_wait) {
+        if let Some(apply) = actor.deferred.take(self.shared.config.region.capacities.deferred_entries, can_wait) {
             self.apply(apply);
         }
     }
@@ -383,7 +383,10 @@ impl RaftHandler {
                 }
                 Effect::MergeEnded(responder, result) => responder.respond(result),
                 Effect::AskToAbsorb(request) => merges::ask(&self.shared, request),
-                Effect::Decline(Decline { source, freeze }) => self.tell(source, Input::Decline { freeze }),
+                Effect::Decline(Decline { source, freeze, evidence }) => {
+                    self.tell(source, Input::Decline { freeze, evidence })
+                }
+                Effect::Ended(end) => merges::settle_ended(&self.shared, end),
                 Effect::Thawed(descriptor) => self.members_changed(descriptor),
                 Effect::Drain(Drain { region, ended, merged }) => {
                     self.tell(ended.region, Input::Yield { ended, to: region, merged: Some(merged) });
@@ -411,6 +414,10 @@ impl RaftHandler {
                 }
                 Effect::LeaderMissing(region) => self.shared.around.observer.leader_missing(region),
                 Effect::Hash(generation, task) => self.shared.hashes.order(HashOrder { generation, task }),
+                Effect::Quarantined(range) => {
+                    let regions = self.shared.lifecycle.claims.quarantine(&range);
+                    regions.into_iter().for_each(|region| self.tell(region, Input::Quarantine));
+                }
                 Effect::Inconsistent(inconsistency) => {
                     self.shared.around.metrics.inconsistent_regions.inc();
                     self.shared.around.observer.replicas_differ(&inconsistency);

@@ -247,7 +247,9 @@ impl Rest {
             | Input::Absorb(_)
             | Input::Decline { .. }
             | Input::Drained { .. }
-            | Input::Contested
+            | Input::Dismiss
+            | Input::Quarantine
+            | Input::Contested(_)
             | Input::ChangeMembers(_)
             | Input::Message(_)
             | Input::Tick

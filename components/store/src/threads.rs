@@ -16,7 +16,7 @@ use crate::drive::{Store, apply_handler, guarded};
 use crate::error::StoreError;
 use crate::handle::{RegionView, StoreHandle, StoreState};
 use crate::lifecycle::LifecycleWorker;
-use crate::log_writer::{LogWriter, QUEUED_ROUNDS, RoundWriter};
+use crate::log_writer::{LogWriter, RoundWriter};
 use crate::raft_poller::{RaftActor, RaftHandler};
 use crate::reads::Reads;
 use crate::shared::Shared;
@@ -62,7 +62,7 @@ impl Store {
         let store = shared.ident.store;
         let (stop, stopped) = bounded(0);
         let mut others = Vec::new();
-        let (log_queue, rounds) = bounded(QUEUED_ROUNDS);
+        let (log_queue, rounds) = bounded(shared.config.region.capacities.queued_rounds);
         if shared.config.log_writer_thread {
             let writer = RoundWriter::new(Arc::clone(&shared), rounds);
             others.push(spawn(spawner, &format!("log-writer-{store}"), move || writer.run())?);

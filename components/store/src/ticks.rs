@@ -7,26 +7,24 @@ use std::collections::{BTreeSet, VecDeque};
 
 use parking_lot::Mutex;
 use region::{Input, Pace};
-use types::RegionId;
+use types::{Capacities, RegionId};
 
 use crate::beats;
 use crate::shared::Shared;
 
-/// Spare ticks fill the pollers' queue up to this number of regions. So a request never waits behind a flood of elections.
-const MOST_SPARE: usize = 1024;
 /// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions affordable.
 const MOST_AWAKE: usize = 16 << 10;
-/// So many spare ticks are given even on a store that is always busy.
-const LEAST_SPARE: usize = 64;
-/// Most slow ticks in one tick of a store that writes. With more dozing regions each one dozes longer, and more likely gets its next
-/// write before it has paid for falling asleep.
-const MOST_SLOW_UNDER_LOAD: usize = 128;
-/// The same in a store that does not write.
+/// One of so many spare ticks is given even on a store that is always busy.
+const LEAST_SPARE_SHARE: usize = 16;
+/// Most slow ticks in one tick of a store that does not write.
 const MOST_SLOW: usize = 2048;
 
 /// The regions that wait for a tick.
-#[derive(Default)]
-pub(crate) struct Ticks(Mutex<Orders>);
+pub(crate) struct Ticks {
+    orders: Mutex<Orders>,
+    least_spare: usize,
+    most_slow_under_load: usize,
+}
 
 #[derive(Default)]
 struct Orders {
@@ -43,49 +41,54 @@ struct Orders {
 }
 
 impl Ticks {
+    pub(crate) fn new(capacities: &Capacities) -> Self {
+        let least_spare = capacities.spare_ticks.div_ceil(LEAST_SPARE_SHARE);
+        Self { orders: Mutex::default(), least_spare, most_slow_under_load: capacities.slow_ticks }
+    }
+
     /// Orders one tick for a region.
     pub(crate) fn order(&self, region: RegionId, pace: Pace) {
         match pace {
             Pace::Asleep => {}
             Pace::Dozing => {
-                let orders = &mut *self.0.lock();
+                let orders = &mut *self.orders.lock();
                 orders.dozing.push_back((orders.now, region));
             }
             Pace::Spare => self.wake([region]),
-            Pace::Awake => self.0.lock().awake.push(region),
+            Pace::Awake => self.orders.lock().awake.push(region),
         }
     }
 
     /// Orders a spare tick for regions that may sleep. Each region then sees for itself what has changed.
     pub(crate) fn wake(&self, regions: impl IntoIterator<Item = RegionId>) {
-        self.0.lock().spare.extend(regions);
+        self.orders.lock().spare.extend(regions);
     }
 
     /// The regions that wait for the next tick.
     pub(crate) fn awake(&self) -> Vec<RegionId> {
-        self.0.lock().awake.clone()
+        self.orders.lock().awake.clone()
     }
 
     /// The store has applied writes of clients.
     pub(crate) fn note_writes(&self) {
-        self.0.lock().has_writes = true;
+        self.orders.lock().has_writes = true;
     }
 
     /// Counts a tick, and takes the regions that have dozed for `ticks`.
     fn take_dozing(&self, ticks: u32) -> Vec<RegionId> {
-        let orders = &mut *self.0.lock();
+        let orders = &mut *self.orders.lock();
         orders.now += 1;
-        let most = if std::mem::take(&mut orders.has_writes) { MOST_SLOW_UNDER_LOAD } else { MOST_SLOW };
+        let most = if std::mem::take(&mut orders.has_writes) { self.most_slow_under_load } else { MOST_SLOW };
         let count = orders.dozing.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
         orders.dozing.drain(..count).map(|(_, region)| region).collect()
     }
 
     /// Takes the regions that get this tick, each once. The pollers have `room` for so many spare ticks.
     fn take(&self, room: usize) -> Vec<RegionId> {
-        let mut orders = self.0.lock();
+        let mut orders = self.orders.lock();
         let mut due = std::mem::take(&mut orders.awake);
         let room = room.min(MOST_AWAKE.saturating_sub(due.len()));
-        for _ in 0..room.max(LEAST_SPARE) {
+        for _ in 0..room.max(self.least_spare) {
             let later = orders.spare.range(RegionId(orders.cursor.0.saturating_add(1))..).next();
             let Some(next) = later.or(orders.spare.first()).copied() else { break };
             orders.spare.remove(&next);
@@ -110,7 +113,8 @@ pub(crate) fn tick(shared: &Shared) {
         return;
     }
     // The peers of a young store can only wait (P6). They count the missed ticks later.
-    let room = if shared.beats.neighbours.is_young() { 0 } else { MOST_SPARE.saturating_sub(shared.raft.queued()) };
+    let most_spare = shared.config.region.capacities.spare_ticks;
+    let room = if shared.beats.neighbours.is_young() { 0 } else { most_spare.saturating_sub(shared.raft.queued()) };
     let due = shared.ticks.take(room);
     let slow = shared.ticks.take_dozing(shared.config.region.election_ticks);
     shared.raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
@@ -121,9 +125,11 @@ pub(crate) fn tick(shared: &Shared) {
 mod tests {
     use super::*;
 
+    const MOST_SPARE: usize = Capacities::DEFAULT.spare_ticks;
+
     #[test]
     fn slow_ticks_give_way_to_writes() {
-        let ticks = Ticks::default();
+        let ticks = Ticks::new(&Capacities::DEFAULT);
         (1..=1000).for_each(|region| ticks.order(RegionId(region), Pace::Dozing));
         ticks.note_writes();
         assert_eq!(ticks.take_dozing(1), Vec::from_iter((1..=128).map(RegionId)));
@@ -132,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_slow_tick_comes_once_after_its_time() {
-        let ticks = Ticks::default();
+        let ticks = Ticks::new(&Capacities::DEFAULT);
         ticks.order(RegionId(7), Pace::Dozing);
         assert_eq!(ticks.take_dozing(2), []);
         ticks.order(RegionId(3), Pace::Dozing);
@@ -143,13 +149,13 @@ mod tests {
 
     #[test]
     fn regions_in_use_come_first_and_the_others_take_turns() {
-        let ticks = Ticks::default();
+        let ticks = Ticks::new(&Capacities::DEFAULT);
         ticks.wake((1..=33_000).map(RegionId));
         ticks.order(RegionId(30_000), Pace::Awake);
         ticks.order(RegionId(1), Pace::Awake);
         let due = ticks.take(MOST_SPARE);
         assert_eq!(due, (1..=1024).chain([30_000]).map(RegionId).collect::<Vec<_>>());
-        assert_eq!(ticks.0.lock().spare.len(), 33_000 - 1024);
+        assert_eq!(ticks.orders.lock().spare.len(), 33_000 - 1024);
         ticks.order(RegionId(1), Pace::Spare);
         assert_eq!(ticks.take(0), (1025..=1088).map(RegionId).collect::<Vec<_>>());
     }

@@ -7,6 +7,7 @@ mod dozing;
 mod faults;
 mod full_disk;
 mod lifecycle;
+mod merge_hazards;
 mod merge_races;
 mod merges;
 mod reads;

@@ -55,6 +55,7 @@ fn describe(message: &RegionMessage) -> String {
         (Some(Note::Members(_)), _) => "these are the members".to_owned(),
         (Some(Note::Hash { .. }), _) => "this is the hash of my data".to_owned(),
         (Some(Note::Differs { .. }), _) => "your data differ".to_owned(),
+        (Some(note @ (Note::Absorb(_) | Note::Declined { .. } | Note::Ended { .. })), _) => format!("{note:?}"),
         (Some(Note::Gc), _) => "you are no member: go".to_owned(),
         (None, MessageType::MsgAppend) => {
             format!(

@@ -2,9 +2,10 @@
 
 use bytes::{BufMut, Bytes};
 use lease::PromiseNumber;
+use prost::Message as _;
 use proto::transport as wire;
-use region::{Note, RegionMessage};
-use types::{EndedRegion, KeyRange, LogIndex, Peer, PeerRole, RangeChanges, RegionEpoch, StoreId, Term};
+use region::{Evidence, Note, RegionMessage};
+use types::{EndedRegion, FrozenRegion, KeyRange, LogIndex, Peer, PeerRole, RangeChanges, RegionEpoch, StoreId, Term};
 
 /// The version of the protocol that this build speaks.
 pub(crate) const VERSION: u32 = 1;
@@ -40,6 +41,9 @@ pub(crate) enum MessageError {
     /// A list of changes of range that no log could have led to.
     #[error("region message has {0} changes of range that cannot be those of a log")]
     RangeChanges(usize),
+    /// A frozen region that cannot be read.
+    #[error("region message holds {0} bytes that are no frozen region")]
+    Frozen(usize),
     /// The raft part cannot be read.
     #[error("region message holds {0} bytes that are no raft message")]
     Raft(usize),
@@ -60,7 +64,7 @@ impl MessageError {
     /// The reason as a metric's label.
     pub(crate) const fn label(&self) -> &'static str {
         match self {
-            Self::Missing(_) | Self::Role(_) | Self::RangeChanges(_) | Self::Raft(_) => "malformed",
+            Self::Missing(_) | Self::Role(_) | Self::RangeChanges(_) | Self::Frozen(_) | Self::Raft(_) => "malformed",
             Self::Sender { .. } | Self::Destination(_) => "misaddressed",
         }
     }
@@ -75,13 +79,17 @@ pub(crate) fn size(message: &RegionMessage) -> usize {
     let members = snapshot.get_metadata().get_conf_state();
     let members = members.voters.len() + members.learners.len() + members.voters_outgoing.len();
     let told = match &message.note {
-        Some(Note::Members(members)) => members.len(),
+        Some(Note::Members(members)) => PEER_BYTES * members.len(),
+        Some(Note::Absorb(source)) => {
+            let (range, peers) = (&source.descriptor.range, source.descriptor.peers.len());
+            OVERHEAD_BYTES + range.start.len() + range.end.len() + PEER_BYTES * peers
+        }
         _ => 0,
     };
     let range = message.range.as_ref().map_or(0, |range| range.start.len() + range.end.len() + ENTRY_OVERHEAD_BYTES);
     let (changes, ended) = (message.range_changes.len(), message.range_changes.ended().len());
     let range = range + RANGE_CHANGE_BYTES * changes + ENDED_REGION_BYTES * ended;
-    OVERHEAD_BYTES + range + entries + raft.context.len() + snapshot.data.len() + 20 * members + PEER_BYTES * told
+    OVERHEAD_BYTES + range + entries + raft.context.len() + snapshot.data.len() + 20 * members + told
 }
 
 /// The message as it travels.
@@ -135,6 +143,9 @@ fn decode_range_changes(
 }
 
 fn encode_note(note: &Note) -> wire::Note {
+    let mut encoded = wire::Note::default();
+    // A store of an earlier release sees only this part of a newer note, and does nothing.
+    let nothing = || wire::note::Kind::Members(wire::Members::default());
     let kind = match note {
         Note::AskIndex { number } => wire::note::Kind::AskIndex(*number),
         Note::Index { number, index, term } => {
@@ -147,16 +158,38 @@ fn encode_note(note: &Note) -> wire::Note {
         }
         Note::Hash { index, hash } => wire::note::Kind::Hash(wire::Hash { index: index.0, hash: *hash }),
         Note::Differs { index, hash } => wire::note::Kind::Differs(wire::Hash { index: index.0, hash: *hash }),
+        Note::Absorb(source) => {
+            encoded.absorb = proto::log::Absorb::from(&**source).encode_to_vec().into();
+            nothing()
+        }
+        Note::Declined { freeze, evidence } => {
+            encoded.declined = Some(wire::Declined { freeze: freeze.0, is_proof: *evidence == Evidence::Proof });
+            nothing()
+        }
+        Note::Ended { target } => {
+            encoded.ended_in = target.0;
+            wire::note::Kind::Gc(wire::Gc {})
+        }
     };
-    wire::Note { kind: Some(kind) }
+    wire::Note { kind: Some(kind), ..encoded }
 }
 
 fn decode_note(note: wire::Note) -> Result<Note, MessageError> {
+    if !note.absorb.is_empty() {
+        let absorb = proto::log::Absorb::decode(&note.absorb[..]).ok();
+        let source = absorb.and_then(|absorb| FrozenRegion::try_from(absorb).ok());
+        return source.map(|source| Note::Absorb(Box::new(source))).ok_or(MessageError::Frozen(note.absorb.len()));
+    }
+    if let Some(wire::Declined { freeze, is_proof }) = note.declined {
+        let evidence = if is_proof { Evidence::Proof } else { Evidence::Local };
+        return Ok(Note::Declined { freeze: freeze.into(), evidence });
+    }
     Ok(match note.kind.ok_or(MessageError::Missing("note"))? {
         wire::note::Kind::AskIndex(number) => Note::AskIndex { number },
         wire::note::Kind::Index(wire::Index { number, index, term }) => {
             Note::Index { number, index: index.into(), term: term.into() }
         }
+        wire::note::Kind::Gc(_) if note.ended_in != 0 => Note::Ended { target: note.ended_in.into() },
         wire::note::Kind::Gc(_) => Note::Gc,
         wire::note::Kind::WhoAreMembers(_) => Note::WhoAreMembers,
         wire::note::Kind::Members(list) => {
@@ -209,7 +242,6 @@ fn decode_peer(peer: Option<wire::PeerId>, field: &'static str) -> Result<Peer, 
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
     use types::range_changes::MAX_ENDED_REGIONS;
 
     use super::*;
@@ -244,11 +276,17 @@ mod tests {
         RangeChanges::checked((1..=count).map(change).collect(), ended).expect("they ascend")
     }
 
-    fn notes() -> [Note; 7] {
+    fn notes() -> [Note; 11] {
         let member = Peer { id: u64::MAX.into(), store_id: u64::MAX.into(), role: PeerRole::DemotingVoter };
         let (index, hash) = (u64::MAX.into(), u64::MAX);
         let members = Note::Members(vec![member; 9]);
+        let (range, peers) = (KeyRange::new(vec![1; 900], vec![2; 900]), vec![member; 9]);
+        let descriptor = types::RegionDescriptor { id: u64::MAX.into(), range, peers, epoch: message().epoch };
         [
+            Note::Absorb(Box::new(FrozenRegion { descriptor, freeze: index, last_term: Term(u64::MAX) })),
+            Note::Declined { freeze: index, evidence: Evidence::Local },
+            Note::Declined { freeze: index, evidence: Evidence::Proof },
+            Note::Ended { target: u64::MAX.into() },
             Note::Gc,
             Note::WhoAreMembers,
             members,
@@ -288,6 +326,28 @@ mod tests {
     }
 
     #[test]
+    fn earlier_releases_take_the_notes_of_merges_for_harmless_ones() {
+        let nothing = || Note::Members(Vec::new());
+        for (note, seen) in notes().iter().zip([nothing(), nothing(), nothing(), Note::Gc]) {
+            let known_fields = wire::Note { kind: encode_note(note).kind, ..Default::default() };
+            assert_eq!(decode_note(known_fields), Ok(seen));
+        }
+    }
+
+    #[test]
+    fn a_damaged_frozen_region_is_refused_or_read() {
+        let (good, mut rng) = (encode_note(&notes()[0]), types::seed::Rng::new(1));
+        for _ in 0..500 {
+            let length = 1 + rng.below(good.absorb.len() as u64 - 1) as usize;
+            let cut = wire::Note { absorb: good.absorb.slice(..length), ..good.clone() };
+            assert_ne!(decode_note(cut), decode_note(good.clone()));
+            let mut flipped = good.absorb.to_vec();
+            flipped[length] ^= 1 << rng.below(8);
+            assert_ne!(decode_note(wire::Note { absorb: flipped.into(), ..good.clone() }), decode_note(good.clone()));
+        }
+    }
+
+    #[test]
     fn the_size_is_never_too_small() {
         let mut large = message();
         for note in notes() {
@@ -314,10 +374,13 @@ mod tests {
         assert_eq!(decoded(without), Err(MessageError::Missing("to")));
         let role = wire::PeerId { id: 1, store_id: 1, role: 4 };
         assert_eq!(decoded(wire::RegionMessage { from: Some(role), ..good.clone() }), Err(MessageError::Role(4)));
-        let empty = wire::RegionMessage { note: Some(wire::Note { kind: None }), ..good.clone() };
+        let empty = wire::RegionMessage { note: Some(wire::Note::default()), ..good.clone() };
         assert_eq!(decoded(empty), Err(MessageError::Missing("note")));
         let members = wire::note::Kind::Members(wire::Members { members: vec![role] });
-        let note = wire::RegionMessage { note: Some(wire::Note { kind: Some(members) }), ..good.clone() };
+        let note = wire::RegionMessage {
+            note: Some(wire::Note { kind: Some(members), ..Default::default() }),
+            ..good.clone()
+        };
         assert_eq!(decoded(note), Err(MessageError::Role(4)));
         let twice = vec![wire::RangeChange { index: 7, term: 6 }; 2];
         let twice = wire::RegionMessage { range_changes: twice, ..good.clone() };

@@ -9,6 +9,7 @@
 
 pub mod backoff;
 pub mod bounds;
+pub mod capacities;
 pub mod causes;
 pub mod codec;
 pub mod column_family;
@@ -32,16 +33,17 @@ pub mod store_state;
 pub mod time;
 
 pub use bounds::Bounds;
+pub use capacities::Capacities;
 pub use column_family::ColumnFamily;
 pub use descriptor::{Peer, PeerRole, RegionDescriptor};
 pub use epoch::{CommandKind, RegionEpoch};
 pub use error::{ErrorCode, RequestError};
 pub use id::{ClusterId, Generation, InstanceId, LogIndex, PeerId, ReadyNumber, RegionId, Round, StoreId, Term};
 pub use membership::{MemberChange, MemberChangeKind};
-pub use merge::{EndedRegion, Freeze, FrozenRegion};
+pub use merge::{End, EndedRegion, Freeze, FrozenRegion};
 pub use planted::{PlantedBug, PlantedBugs};
 pub use range::{KeyRange, successor};
-pub use range_changes::RangeChanges;
+pub use range_changes::{Gap, RangeChanges};
 pub use request::{CommandOutput, RequestHeader, Responder, WriteOutput, WriteResponder, WriteResult};
 pub use split::{NewRegion, NewRegionIds, SplitPlan, SplitRegions};
 pub use store_state::StoreState;

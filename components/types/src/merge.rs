@@ -64,6 +64,18 @@ pub struct EndedRegion {
     pub version: u64,
 }
 
+/// What a store keeps for ever of a region that had a peer there and has ended (D13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct End {
+    /// The region.
+    pub ended: EndedRegion,
+    /// A region that got its keys.
+    pub heir: RegionId,
+    /// Whether the heir is known to be the merge's target. A list of ended regions does not say so: the keys may have come to
+    /// the heir through other regions.
+    pub is_direct: bool,
+}
+
 impl RegionDescriptor {
     /// The region behind its freeze.
     ///

@@ -138,6 +138,12 @@ planted_bugs! {
         "What is left of a region that has ended in its neighbour is removed with the keys.";
     MergedEndApart = "merged-end-apart", "D13",
         "A snapshot from behind a merge does not end the peers of the regions that the merge ended.";
+    FullListNeverDeclines = "full-list-never-declines", "D13",
+        "A region declines a frozen neighbour only if its list of ended regions goes back to the freeze.";
+    SnapshotBeforeBirths = "snapshot-before-births", "D11",
+        "A snapshot takes the keys of an ended region before the children of that region's last split have started.";
+    UnlistedSourceStays = "unlisted-source-stays", "D13",
+        "A snapshot ends only the peers of the regions that its list names.";
     ChildEpochNotRaised = "child-epoch-not-raised", "a child begins at its parent's new version",
         "A split's child keeps its parent's version from before the split.";
     StaleGcObeyed = "stale-gc-obeyed", "D9",

@@ -37,27 +37,27 @@ impl RangeChanges {
         (are_entries && are_ended).then_some(Self { entries, ended })
     }
 
-    /// Adds a change that was applied. The oldest gives way when there are too many.
+    /// Adds a change that was applied. The oldest gives way when there are `most` already.
     ///
     /// # Panics
     /// When it does not follow the newest: entries are applied in order.
-    pub fn push(&mut self, index: LogIndex, term: Term) {
+    pub fn push(&mut self, index: LogIndex, term: Term, most: usize) {
         let newest = self.newest();
         assert!(
             newest.is_none_or(|newest| follows(newest, (index, term))),
             "a change of range at {index} of term {term} came behind {newest:?}"
         );
-        if self.entries.len() == MAX_RANGE_CHANGES {
+        if self.entries.len() >= most {
             self.entries.remove(0);
         }
         self.entries.push((index, term));
     }
 
-    /// Adds a region that ended in this one, and the regions that had ended in the former.
-    pub fn push_ended(&mut self, ended: EndedRegion, before: &Self) {
+    /// Adds a region that ended in this one, and the regions that had ended in the former. The `most` newest versions stay.
+    pub fn push_ended(&mut self, ended: EndedRegion, before: &Self, most: usize) {
         self.ended.extend(before.ended.iter().copied().chain([ended]));
         self.ended.sort_by_key(|ended| ended.version);
-        let surplus = self.ended.len().saturating_sub(MAX_ENDED_REGIONS);
+        let surplus = self.ended.len().saturating_sub(most);
         self.ended.drain(..surplus);
     }
 
@@ -71,10 +71,15 @@ impl RangeChanges {
         &self.ended
     }
 
-    /// Whether it is sure that a region did not end in this one behind that version.
-    pub fn excludes(&self, region: RegionId, version: u64) -> bool {
-        let is_complete = self.ended.len() < MAX_ENDED_REGIONS || self.ended[0].version <= version;
-        is_complete && self.ended.iter().all(|ended| ended.region != region)
+    /// Whether the list has a region that has ended.
+    pub fn names(&self, region: RegionId) -> bool {
+        self.ended.iter().any(|ended| ended.region == region)
+    }
+
+    /// The gap of a peer that knows nothing but this list, which has room for `most` regions.
+    pub fn gap(&self, most: usize) -> Gap {
+        let version = self.ended.first().filter(|_| self.ended.len() >= most).map_or(0, |oldest| oldest.version);
+        Gap { own: version, all: version }
     }
 
     /// The newest change.
@@ -90,6 +95,27 @@ impl RangeChanges {
     /// Whether none is known: the region's range never changed, or by builds that did not note it.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+}
+
+/// The versions up to which a store may have missed merges (D13).
+///
+/// A peer that applies a merge from its log ends the source's peer on its store. So does a snapshot that lists the source. Only a
+/// snapshot with a full list leaves a gap: a region may have ended before the list begins, and still have its peer on this store.
+/// The gap is a fact about one store, and replicas differ in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Gap {
+    /// For the merges in the region's own log; zero if the store has missed none.
+    pub own: u64,
+    /// For all merges, also in the logs of the regions that have ended in this one.
+    pub all: u64,
+}
+
+impl Gap {
+    /// The gap after the peer has applied a merge from its log.
+    #[must_use]
+    pub fn absorb(self, source: Self) -> Self {
+        Self { own: self.own, all: self.all.max(source.all) }
     }
 }
 
@@ -119,7 +145,7 @@ mod tests {
     #[test]
     fn the_last_ones_are_kept() {
         let mut list = RangeChanges::default();
-        (10..20).for_each(|index| list.push(LogIndex(index), Term(6)));
+        (10..20).for_each(|index| list.push(LogIndex(index), Term(6), MAX_RANGE_CHANGES));
         assert_eq!(list.iter().map(|(index, _)| index.0).collect::<Vec<_>>(), (12..20).collect::<Vec<_>>());
         assert_eq!(list.newest(), Some((LogIndex(19), Term(6))));
         assert_eq!(RangeChanges::checked(list.iter().collect(), Vec::new()), Some(list));
@@ -150,22 +176,22 @@ mod tests {
     #[should_panic(expected = "came behind")]
     fn a_change_that_goes_back_is_refused() {
         let mut list = RangeChanges::default();
-        [9, 9].iter().for_each(|index| list.push(LogIndex(*index), Term(6)));
+        [9, 9].iter().for_each(|index| list.push(LogIndex(*index), Term(6), MAX_RANGE_CHANGES));
     }
 
     #[test]
     fn regions_that_end_through_others_are_known_too() {
         let (mut second, mut third) = (RangeChanges::default(), RangeChanges::default());
-        second.push_ended(ended(1, 5), &RangeChanges::default());
-        third.push_ended(ended(9, 3), &RangeChanges::default());
-        third.push_ended(ended(2, 7), &second);
+        second.push_ended(ended(1, 5), &RangeChanges::default(), MAX_ENDED_REGIONS);
+        third.push_ended(ended(9, 3), &RangeChanges::default(), MAX_ENDED_REGIONS);
+        third.push_ended(ended(2, 7), &second, MAX_ENDED_REGIONS);
         assert_eq!(third.ended(), [ended(9, 3), ended(1, 5), ended(2, 7)]);
-        assert!(!third.excludes(RegionId(1), 4) && third.excludes(RegionId(3), 4));
+        assert!(third.names(RegionId(1)) && !third.names(RegionId(3)));
+        assert_eq!(third.gap(MAX_ENDED_REGIONS), Gap::default());
         for region in 100..164 {
-            third.push_ended(ended(region, region), &RangeChanges::default());
+            third.push_ended(ended(region, region), &RangeChanges::default(), MAX_ENDED_REGIONS);
         }
-        assert!(third.excludes(RegionId(1), 100), "every region that ended behind version 100 is known");
-        assert!(!third.excludes(RegionId(1), 99), "the list does not go back so far");
-        assert!(!third.excludes(RegionId(163), 100));
+        assert!(!third.names(RegionId(1)) && third.names(RegionId(163)));
+        assert_eq!(third.gap(MAX_ENDED_REGIONS), Gap { own: 100, all: 100 }, "the list goes back to version 100");
     }
 }

@@ -129,7 +129,7 @@ fn the_target_gets_the_keys_in_one_batch() {
     let freeze = bench.freeze();
     let batches = bench.engine.batches().len();
     let kind = bench.absorb(freeze);
-    let ChangeKind::Absorbed { descriptor, ended, source_peer, range_changes } = bench.admin(REGION, kind) else {
+    let ChangeKind::Absorbed { descriptor, ended, source_peer, range_changes, .. } = bench.admin(REGION, kind) else {
         panic!("refused")
     };
     assert_eq!(

@@ -198,6 +198,16 @@ pub struct KeyRange {
 /// What peers say to each other beside raft.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Note {
+    /// The next two stand beside an empty list of members. Earlier releases skip them, and such a list has no effect.
+    /// A neighbour is frozen for the region under the message's epoch: a raftyard.log.Absorb. A follower tells its leader.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub absorb: ::prost::bytes::Bytes,
+    /// The neighbour has not absorbed the frozen region on the sender's store. A follower tells its leader.
+    #[prost(message, optional, tag = "9")]
+    pub declined: ::core::option::Option<Declined>,
+    /// Beside a Gc whose list has the region itself: the target of that merge, or 0 if the sender does not know it.
+    #[prost(uint64, tag = "10")]
+    pub ended_in: u64,
     #[prost(oneof = "note::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub kind: ::core::option::Option<note::Kind>,
 }
@@ -227,6 +237,15 @@ pub mod note {
         #[prost(message, tag = "7")]
         Index(super::Index),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Declined {
+    /// The entry that froze the region.
+    #[prost(uint64, tag = "1")]
+    pub freeze: u64,
+    /// Whether the merge will never happen. Otherwise only the same statement of all voters proves that.
+    #[prost(bool, tag = "2")]
+    pub is_proof: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Index {

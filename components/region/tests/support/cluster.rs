@@ -288,6 +288,8 @@ impl Cluster {
                 self.say(|| format!("  {id} hashes what it has at {index}"));
                 self.member(id).inbox.push(Input::HashComputed { generation, index, hash });
             }
+            // Only a store has other regions with the same data, or a target for the peer.
+            Effect::Quarantined(_) | Effect::Ended(_) => {}
             Effect::Inconsistent(found) => {
                 self.say(|| format!("  {id} differs from its leader at {}", found.index));
                 self.inconsistent.push(id);

@@ -118,6 +118,9 @@ pub fn hard_state(state: &HardState) -> String {
 pub fn message(message: &RegionMessage) -> String {
     match &message.note {
         Some(Note::Gc) => "you are gone".to_owned(),
+        Some(Note::Ended { target }) => format!("you have ended in region {target}"),
+        Some(Note::Absorb(source)) => format!("region {} is frozen for us", source.descriptor.id),
+        Some(Note::Declined { evidence, .. }) => format!("the neighbour declines: {evidence:?}"),
         Some(Note::WhoAreMembers) => "who are the members?".to_owned(),
         Some(Note::Members(list)) => {
             let list: Vec<String> = list.iter().map(|peer| peer.id.to_string()).collect();

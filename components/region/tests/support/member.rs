@@ -243,6 +243,7 @@ impl Member {
             log_bytes,
             generation,
             range_changes: meta::read_range_changes(&*self.state, self.id).unwrap(),
+            gap: None,
             freeze: meta::read_freeze(&*self.state, self.id).unwrap(),
             invitation: None,
             may_have_voted,

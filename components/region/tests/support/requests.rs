@@ -135,7 +135,7 @@ impl Cluster {
         let mut records = StateBatch::default();
         meta::put_region(&mut records, &meta::RegionState { descriptor: source.clone(), apply_state });
         self.members.values().for_each(|member| member.state.write(&records).unwrap());
-        Input::Absorb(AbsorbRequest { source, freeze })
+        Input::Absorb(AbsorbRequest { source, freeze, is_overdue: false })
     }
 
     /// An operator's change of members, as this member knows the region.

@@ -109,7 +109,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
         Box::new(supports::Supports::default()),
         Box::new(leases::Leases::default()),
         Box::new(removal::Removal::default()),
-        Box::new(splits::Splits::default()),
+        Box::new(splits::Splits::new(config.store.region.capacities.range_changes)),
         Box::new(merges::Merges),
         Box::new(promotion::Promotion::default()),
         Box::new(leftovers::Leftovers),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use engine::{Entry, EntryType, LogBatch, LogOp};
 use types::entry::BOUNDARY_CONTEXT;
-use types::range_changes::MAX_RANGE_CHANGES;
 use types::{LogIndex, PeerId, RegionId, StoreId, Term};
 
 use crate::check::{Checker, Violation, ensure};
@@ -32,19 +31,19 @@ impl Log {
     }
 
     /// The first split that its peer still had to apply.
-    fn skipped(&self, applied: LogIndex, truth: &RegionTruth) -> Option<LogIndex> {
+    fn skipped(&self, applied: LogIndex, told: usize, truth: &RegionTruth) -> Option<LogIndex> {
         let mut left = self.splits.range(applied.next()..);
-        left.find(|(index, term)| self.owes(**index, **term, truth)).map(|(index, _)| *index)
+        left.find(|(index, term)| self.owes(**index, **term, told, truth)).map(|(index, _)| *index)
     }
 
     /// Whether a split took effect while the peer was a member, and the peer could know of it: by its commit index, or because it
     /// is one of the last, of which leaders tell.
-    fn owes(&self, index: LogIndex, term: Term, truth: &RegionTruth) -> bool {
+    fn owes(&self, index: LogIndex, term: Term, told: usize, truth: &RegionTruth) -> bool {
         let Some(entry) = truth.committed(index).filter(|entry| entry.term == term) else { return false };
         let is_member = entry.descriptor.peer(self.peer).is_some();
         let later =
             || (index.0 + 1..=truth.frontier().0).filter(|later| changes_range(LogIndex(*later), truth)).count();
-        changes_range(index, truth) && is_member && (index <= self.commit || later() < MAX_RANGE_CHANGES)
+        changes_range(index, truth) && is_member && (index <= self.commit || later() < told)
     }
 }
 
@@ -55,12 +54,18 @@ fn changes_range(index: LogIndex, truth: &RegionTruth) -> bool {
 }
 
 /// Follows the splits in every log.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Splits {
+    told: usize,
     logs: BTreeMap<(StoreId, RegionId), Log>,
 }
 
 impl Splits {
+    /// For leaders that tell of so many changes of range.
+    pub fn new(told: usize) -> Self {
+        Self { told, logs: BTreeMap::new() }
+    }
+
     fn on_batch(&mut self, store: StoreId, batch: &LogBatch, ledger: &Ledger) -> Result<(), Violation> {
         for op in &batch.ops {
             match op {
@@ -95,7 +100,7 @@ impl Splits {
     /// A store is about to lose a region's log, or its state, of which so much is applied.
     fn check(&self, store: StoreId, region: RegionId, applied: LogIndex, ledger: &Ledger) -> Result<(), Violation> {
         let known = self.logs.get(&(store, region)).zip(ledger.region(region));
-        let skipped = known.and_then(|(log, truth)| log.skipped(applied, truth));
+        let skipped = known.and_then(|(log, truth)| log.skipped(applied, self.told, truth));
         ensure(NAME, skipped.is_none(), || {
             format!(
                 "region {region}: store {store} drops its log with the split at {skipped:?}, it has applied {applied}"
@@ -146,7 +151,7 @@ mod tests {
 
     /// Entry 7 is a split, on the disks of all stores, and applied on store 1.
     fn script() -> Script {
-        let mut script = Script::with(vec![Box::new(Splits::default())]).led();
+        let mut script = Script::with(vec![Box::new(Splits::new(8))]).led();
         script.append(3, vec![empty(6, 6)], hard_state(6, 101, 5)).fine();
         for store in 1..=3 {
             script.append(store, vec![split(7, 6, "g", CHILD)], hard_state(6, 101, 5)).fine();
@@ -181,7 +186,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_was_replaced_is_no_split_any_more() {
-        let mut script = Script::with(vec![Box::new(Splits::default())]).led();
+        let mut script = Script::with(vec![Box::new(Splits::new(8))]).led();
         script.append(3, vec![empty(6, 6), split(7, 6, "g", CHILD)], hard_state(6, 101, 5)).fine();
         script.append(3, vec![empty(7, 7)], hard_state(7, 101, 5)).fine();
         script.append(1, vec![empty(7, 7)], hard_state(7, 101, 5)).fine();

@@ -21,16 +21,20 @@
 //! | Leaving | ended | | | | | |
 //! | Merging | ended | | | | | |
 //!
+//! A snapshot, and a split for a peer without a log, are also refused below the region's floor (D13).
+//!
 //! Splitting and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
 //! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
 //! ([`recovery`](crate::recovery)).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use apply::arbiter::{Arbiter, Birth};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{EndedRegion, Generation, KeyRange, PeerId, RegionId};
+use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, successor};
+
+use super::ends::Ends;
 
 /// The state of a region's peer on this store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,11 +93,14 @@ pub(crate) struct Claim {
     revision: u32,
     /// The generation of the newest `RawNode`.
     pub(crate) generation: Generation,
+    /// Whether the data in the ranges were found to differ from most others'.
+    is_quarantined: bool,
 }
 
 impl Claim {
     pub(crate) fn new(standing: Standing, peer: Option<PeerId>, next_peer: PeerId, range: Option<KeyRange>) -> Self {
-        Self { standing, peer, next_peer, ranges: range.into_iter().collect(), revision: 0, generation: Generation(1) }
+        let ranges = range.into_iter().collect();
+        Self { standing, peer, next_peer, ranges, revision: 0, generation: Generation(1), is_quarantined: false }
     }
 
     /// The claim of a region that never had a peer here.
@@ -123,11 +130,19 @@ struct Inner {
     /// range of the same region is left out. This index makes lookups fast: a store has many regions, and messages for
     /// unknown peers may arrive as often as heartbeats.
     starts: BTreeMap<(Bytes, RegionId), Bytes>,
-    /// The regions that have ended in others, as far as this store knows, each with the region that got its keys.
+    /// The regions that have ended in others, each with the region that got its keys, as far as the peers here have applied that.
     heirs: BTreeMap<RegionId, (RegionId, EndedRegion)>,
+    ends: Ends,
 }
 
 impl Inner {
+    fn note_end(&mut self, end: End) {
+        self.ends.note(end);
+        if self.regions.get(&end.ended.region).is_some_and(|claim| claim.peer.is_some()) {
+            self.ends.await_heir(end.ended.region, end.heir);
+        }
+    }
+
     /// Takes the ranges from a peer whose region has ended in another one. The rest of the peer will be removed.
     fn release(&mut self, region: RegionId) -> Vec<KeyRange> {
         self.claim(region).standing = Standing::Leaving;
@@ -212,6 +227,12 @@ impl Claims {
         Self { inner: Mutex::new(inner) }
     }
 
+    /// The same with the ends that a start has found in S.
+    pub(crate) fn knowing(self, ends: Vec<End>) -> Self {
+        ends.into_iter().for_each(|end| self.note_end(end));
+        self
+    }
+
     /// The state of a region's peer, and the peer's id.
     pub(crate) fn look(&self, region: RegionId) -> (Standing, Option<PeerId>) {
         let inner = self.inner.lock();
@@ -243,9 +264,13 @@ impl Claims {
         None
     }
 
-    /// Another region that has keys on this store which the leader of `region` claims.
-    pub(crate) fn rival(&self, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) -> Option<RegionId> {
-        self.inner.lock().holder(range, &with_ended(region, ended))
+    /// The other regions that have keys on this store which the leader of `region` claims.
+    pub(crate) fn rivals(&self, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) -> BTreeSet<RegionId> {
+        let (inner, own) = (self.inner.lock(), with_ended(region, ended));
+        let inside = inner.starts.range((range.start.clone(), RegionId(0))..);
+        let inside = inside.take_while(|((start, _), _)| range.is_below_end(start)).map(|((_, owner), _)| *owner);
+        let at_start = inner.holder(&KeyRange::new(range.start.clone(), successor(&range.start)), &own);
+        inside.filter(|owner| !own.contains(owner)).chain(at_start).collect()
     }
 
     /// How a split creates this child; `None` if the child has no claim.
@@ -290,25 +315,26 @@ impl Claims {
     }
 
     /// Reserves ranges and the peer for a snapshot, and takes the ranges of the sources: regions that have ended in
-    /// this one. False in three cases: another region owns one of the keys; another operation changes the peer; or the
-    /// peer has a newer `RawNode` than the one that took the snapshot.
+    /// this one. False in four cases: another region owns one of the keys; another operation changes the peer; the
+    /// peer has a newer `RawNode` than the one that took the snapshot; or the snapshot's version is below the floor.
     pub(crate) fn reserve(
         &self,
         region: RegionId,
         peer: PeerId,
-        generation: Generation,
+        (generation, version): (Generation, u64),
         ranges: &[KeyRange],
         sources: &[(RegionId, PeerId)],
     ) -> bool {
         let mut inner = self.inner.lock();
         let own: Vec<RegionId> = sources.iter().map(|(source, _)| *source).chain([region]).collect();
-        if ranges.iter().any(|range| inner.overlaps(range, &own)) {
+        if version < inner.ends.floor(region) || ranges.iter().any(|range| inner.overlaps(range, &own)) {
             return false;
         }
         let Some(claim) = inner.regions.get_mut(&region) else { return false };
         if !claim.is_settled() || claim.peer != Some(peer) || claim.generation != generation {
             return false;
         }
+        claim.is_quarantined = false;
         let mut reserved = ranges.to_vec();
         // The ranges of a fenced peer are only partly cleared. The new snapshot must clear them too.
         if std::mem::replace(&mut claim.standing, Standing::Replacing) == Standing::Fenced {
@@ -363,6 +389,9 @@ impl Claims {
         let _the_same_keys = inner.release(source.region);
         inner.set_ranges(region, vec![range]);
         inner.heirs.insert(source.region, (region, source));
+        inner.ends.note(End { ended: source, heir: region, is_direct: true });
+        let is_quarantined = inner.claim(source.region).is_quarantined;
+        inner.claim(region).is_quarantined |= is_quarantined;
     }
 
     /// The peers of merged regions on this store, if all of them have ended and S holds everything that they applied.
@@ -404,8 +433,48 @@ impl Claims {
     }
 
     /// How a region ended, if this store knows that it did.
-    pub(crate) fn ended(&self, region: RegionId) -> Option<EndedRegion> {
-        self.inner.lock().heirs.get(&region).map(|(_, ended)| *ended)
+    pub(crate) fn end(&self, region: RegionId) -> Option<End> {
+        let inner = self.inner.lock();
+        let listed = || inner.heirs.get(&region).map(|&(heir, ended)| End { ended, heir, is_direct: false });
+        inner.ends.get(region).or_else(listed)
+    }
+
+    /// Notes that a region has ended. If the target is known, the target gets no state from before the merge from now on.
+    pub(crate) fn note_end(&self, end: End) {
+        self.inner.lock().note_end(end);
+    }
+
+    /// The lowest version of a snapshot that the region may take.
+    pub(crate) fn floor(&self, region: RegionId) -> u64 {
+        self.inner.lock().ends.floor(region)
+    }
+
+    /// The regions that have ended in this one up to a version: those of its list, and others that still have a peer here.
+    pub(crate) fn sources(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
+        self.inner.lock().ends.complete(region, version, listed)
+    }
+
+    /// Whether the region had a peer here, and has none now.
+    pub(crate) fn has_left(&self, region: RegionId) -> bool {
+        let has_left = |claim: &Claim| claim.standing == Standing::Absent && claim.next_peer > PeerId(0);
+        self.inner.lock().regions.get(&region).is_some_and(has_left)
+    }
+
+    /// Marks the data of these keys as different from most others'. Returns the regions that have them.
+    pub(crate) fn quarantine(&self, range: &KeyRange) -> Vec<RegionId> {
+        let mut marked = Vec::new();
+        for (region, claim) in &mut self.inner.lock().regions {
+            if claim.standing != Standing::Replacing && claim.ranges.iter().any(|own| own.overlaps(range)) {
+                claim.is_quarantined = true;
+                marked.push(*region);
+            }
+        }
+        marked
+    }
+
+    /// Whether a region has data that differ from most others'.
+    pub(crate) fn is_quarantined(&self, region: RegionId) -> bool {
+        self.inner.lock().regions.get(&region).is_some_and(|claim| claim.is_quarantined)
     }
 
     /// Notes regions that have ended in another one, from that region's log or snapshot.
@@ -421,8 +490,10 @@ impl Claims {
         if let Some(claim) = inner.regions.get_mut(&region) {
             claim.standing = Standing::Absent;
             claim.peer = None;
+            claim.is_quarantined = false;
             claim.next_peer = claim.next_peer.max(next_peer);
             inner.set_ranges(region, Vec::new());
+            inner.ends.close(region);
         }
     }
 
@@ -449,17 +520,20 @@ impl Arbiter for Claims {
     fn claim(&self, birth: Birth<'_>) -> bool {
         let Birth { child, peer, parent, .. } = birth;
         let mut inner = self.inner.lock();
+        let is_new_enough = child.epoch.version >= inner.ends.floor(child.id);
+        let is_quarantined = inner.claim(parent).is_quarantined;
         let claim = inner.claim(child.id);
         let same = claim.peer == Some(peer.id);
         let how = match &claim.standing {
-            Standing::Absent if peer.id >= claim.next_peer => How::Anew,
-            Standing::Newcomer if same => How::TakingOver,
+            Standing::Absent if peer.id >= claim.next_peer && is_new_enough => How::Anew,
+            Standing::Newcomer if same && is_new_enough => How::TakingOver,
             Standing::Dormant if same => How::Awaking,
             Standing::Splitting(making) if same => making.how,
             _ => return false,
         };
         claim.standing = Standing::Splitting(Making { parent, how });
         claim.peer = Some(peer.id);
+        claim.is_quarantined |= is_quarantined;
         inner.set_ranges(child.id, vec![child.range.clone()]);
         true
     }

@@ -11,20 +11,21 @@ use types::RegionId;
 
 use crate::shared::Shared;
 
-/// Most requests that are kept. A further one replaces the oldest.
-const MAX_VOTES: usize = 128;
-
 /// Vote requests whose receivers do not exist yet.
-#[derive(Default)]
 pub(super) struct EarlyVotes {
     votes: Mutex<VecDeque<RegionMessage>>,
+    most: usize,
 }
 
 impl EarlyVotes {
+    pub(super) fn new(most: usize) -> Self {
+        Self { votes: Mutex::default(), most }
+    }
+
     fn keep(&self, message: RegionMessage) {
         let mut votes = self.votes.lock();
         votes.retain(|vote| (vote.region, vote.from.id) != (message.region, message.from.id));
-        if votes.len() == MAX_VOTES {
+        if votes.len() == self.most {
             votes.pop_front();
         }
         votes.push_back(message);

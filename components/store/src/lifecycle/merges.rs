@@ -5,18 +5,26 @@
 //! 2. The neighbour's peer stops applying before the entry that absorbs the region, until the frozen peer has ended.
 //! 3. Apply gives the keys to the neighbour in one batch, and the table of regions changes.
 //! 4. The rest of the frozen peer is [removed](super::removal), without the keys.
+//!
+//! A peer that has missed the merge hears of it from another store, and stays only while the neighbour's peer may need it.
 
-use region::{AbsorbRequest, Absorbed, Input, Note, RegionMessage};
+use region::{AbsorbRequest, Absorbed, Evidence, Input, Note, RegionMessage};
 use slog::info;
-use types::RangeChanges;
+use types::{End, PlantedBug, RangeChanges};
 
-use super::Task;
+use super::{Standing, Task};
 use crate::shared::Shared;
 
 /// Gives a frozen peer's request to the neighbour's peer on this store. If the neighbour has itself ended in another
 /// region, that region's peer gets the request.
 pub(crate) fn ask(shared: &Shared, request: AbsorbRequest) {
-    let heir = shared.lifecycle.claims.heir(request.freeze.target);
+    let (claims, target) = (&shared.lifecycle.claims, request.freeze.target);
+    // A peer applies all committed entries that it knows of before it goes (D9).
+    if claims.has_left(target) && !shared.config.planted.has(PlantedBug::FullListNeverDeclines) {
+        let decline = Input::Decline { freeze: request.freeze.index, evidence: Evidence::Local };
+        let _ = shared.raft.force_send(request.source.id.0, decline.into());
+    }
+    let heir = claims.heir(target);
     // The receiver may not exist yet. The frozen peer asks again at the next tick.
     let _ = shared.raft.force_send(heir.0, Input::Absorb(request).into());
 }
@@ -41,16 +49,31 @@ pub(crate) fn finish(shared: &Shared, absorbed: &Absorbed) {
     shared.lifecycle.push(Task::Bury { region: source, peer: *source_peer });
 }
 
+/// Notes that a peer's region has ended, and lets the peer go unless the target's peer may still come to the merge in its log.
+/// The peer asks again from time to time.
+pub(crate) fn settle_ended(shared: &Shared, end: End) {
+    let claims = &shared.lifecycle.claims;
+    // Before the look at the target: from here on no split and no snapshot gives the target a state from before the merge.
+    claims.note_end(end);
+    let is_needed = match claims.look(end.heir).0 {
+        Standing::Absent | Standing::Newcomer => false,
+        _ => shared.table.get(end.heir).is_none_or(|view| view.descriptor.epoch.version < end.ended.version),
+    };
+    if !is_needed {
+        let _ = shared.raft.force_send(end.ended.region.0, Input::Dismiss.into());
+    }
+}
+
 /// Answers a peer without a leader, if this store knows that the peer's region has ended. An ended region has no leader
 /// that could answer. False if the store does not know of such an end.
 pub(crate) fn answer(shared: &Shared, message: &RegionMessage) -> bool {
-    let ended = shared.lifecycle.claims.ended(message.region).filter(|_| message.note == Some(Note::WhoAreMembers));
-    let told = ended.and_then(|ended| RangeChanges::checked(Vec::new(), vec![ended]));
-    let Some(range_changes) = told else { return false };
+    let end = shared.lifecycle.claims.end(message.region).filter(|_| message.note == Some(Note::WhoAreMembers));
+    let Some(end) = end else { return false };
+    let Some(range_changes) = RangeChanges::checked(Vec::new(), vec![end.ended]) else { return false };
     shared.around.outbox.send(RegionMessage {
         from: message.to,
         to: message.from,
-        note: Some(Note::Gc),
+        note: Some(if end.is_direct { Note::Ended { target: end.heir } } else { Note::Gc }),
         range_changes,
         is_disk_full: false,
         word: None,

@@ -14,11 +14,12 @@
 pub(crate) mod births;
 pub(crate) mod claims;
 mod early;
+mod ends;
 pub(crate) mod merges;
 pub(crate) mod newcomers;
 pub(crate) mod removal;
 pub(crate) mod replacement;
-mod sources;
+pub(crate) mod sources;
 mod steps;
 mod worker;
 
@@ -26,16 +27,13 @@ use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use region::{ApplySnapshot, Destroy, RegionMessage};
-use types::{KeyRange, PeerId, RegionId};
+use types::{Capacities, KeyRange, PeerId, RegionId};
 
 use early::EarlyVotes;
 
 pub(crate) use claims::{Claim, Claims, Standing};
 pub(crate) use steps::{StateWriter, clear, holds_keys, install};
 pub(crate) use worker::LifecycleWorker;
-
-/// Most messages from unknown peers that wait. Further ones are dropped, and their senders repeat them.
-const MAX_STRANGERS: usize = 256;
 
 /// A task for the lifecycle's queue.
 pub(crate) enum Task {
@@ -64,12 +62,14 @@ pub(crate) struct Lifecycle {
     tasks: Sender<Task>,
     queue: Receiver<Task>,
     early: EarlyVotes,
+    most_strangers: usize,
 }
 
 impl Lifecycle {
-    pub(crate) fn new(claims: Claims) -> Self {
+    pub(crate) fn new(claims: Claims, capacities: &Capacities) -> Self {
         let (tasks, queue) = unbounded();
-        Self { claims: Arc::new(claims), tasks, queue, early: EarlyVotes::default() }
+        let early = EarlyVotes::new(capacities.early_votes);
+        Self { claims: Arc::new(claims), tasks, queue, early, most_strangers: capacities.strangers }
     }
 
     /// Puts a task into the queue; bounded by the number of regions.
@@ -80,7 +80,7 @@ impl Lifecycle {
     /// Takes a message for a region without a peer here, if the message may create the peer. False when the message is
     /// dropped.
     pub(crate) fn stranger(&self, message: Box<RegionMessage>) -> bool {
-        let taken = message.may_make_a_peer() && self.queue.len() < MAX_STRANGERS;
+        let taken = message.may_make_a_peer() && self.queue.len() < self.most_strangers;
         if taken {
             self.push(Task::Stranger(message));
         }

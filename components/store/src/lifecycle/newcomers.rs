@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::{Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogOp};
 use region::{Input, RegionMessage, Restored};
 use slog::{debug, info};
-use types::{EndedRegion, KeyRange, PeerId, RegionId};
+use types::{EndedRegion, KeyRange, PeerId};
 
 use super::early;
 use crate::error::StoreError;
@@ -13,11 +13,11 @@ use crate::peers::NewPeer;
 use crate::raft_poller::RaftMessage;
 use crate::shared::Shared;
 
-/// Makes the peer that holds a region's keys on this store ask whether it is still a member. Its own region may have
+/// Makes each peer that holds a sender's keys on this store ask whether it is still a member. Its own region may have
 /// ended, or moved to other stores, while this store was away.
-pub(crate) fn contest(shared: &Shared, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) {
-    if let Some(rival) = shared.lifecycle.claims.rival(region, range, ended) {
-        let _ = shared.raft.send(rival.0, Input::Contested.into());
+pub(crate) fn contest(shared: &Shared, message: &RegionMessage, range: &KeyRange, ended: &[EndedRegion]) {
+    for rival in shared.lifecycle.claims.rivals(message.region, range, ended) {
+        let _ = shared.raft.send(rival.0, Input::Contested(message.from).into());
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) fn receive(shared: &Arc<Shared>, message: RegionMessage) -> Result<()
     if let Some(reason) = shared.lifecycle.claims.invite(region, to.id, &range, message.range_changes.ended()) {
         debug!(shared.around.logger, "no peer is made for a message";
             "region_id" => region.0, "peer_id" => to.id.0, "from_peer" => message.from.id.0, "reason" => reason);
-        contest(shared, region, &range, message.range_changes.ended());
+        contest(shared, &message, &range, message.range_changes.ended());
         if let Err(error) = shared.raft.send(region.0, Input::Message(Box::new(message)).into())
             && let RaftMessage::Input(Input::Message(message)) = error.into_inner()
         {

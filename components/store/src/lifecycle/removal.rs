@@ -16,7 +16,7 @@ use slog::info;
 use types::{EndedRegion, KeyRange, PeerId, PlantedBug, RegionId};
 
 use super::clear;
-use super::sources::Sources;
+use super::sources::{Sources, record_end};
 use super::worker::{Step, Tools};
 use crate::error::StoreError;
 use crate::shared::Shared;
@@ -91,18 +91,18 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    pub(crate) fn new(destroy: &Destroy) -> Self {
+    pub(crate) fn new(destroy: &Destroy, shared: &Shared) -> Self {
         let Destroy { descriptor, peer, ended, .. } = destroy;
         let had = if descriptor.peers.is_empty() { Had::Nothing } else { Had::Range(descriptor.range.clone()) };
-        Self::of(descriptor.id, *peer, had, ended)
+        Self::of(descriptor.id, *peer, had, shared.lifecycle.claims.sources(descriptor.id, u64::MAX, ended))
     }
 
     /// The removal of a peer whose keys belong to its neighbour now.
     pub(crate) fn merged(region: RegionId, peer: PeerId) -> Self {
-        Self::of(region, peer, Had::Note, &[])
+        Self::of(region, peer, Had::Note, Vec::new())
     }
 
-    fn of(region: RegionId, peer: PeerId, had: Had, ended: &[EndedRegion]) -> Self {
+    fn of(region: RegionId, peer: PeerId, had: Had, ended: Vec<EndedRegion>) -> Self {
         let leavers = vec![Leaver { region, peer, had }];
         Self { region, leavers, sources: Sources::new(ended), stage: Stage::Begin }
     }
@@ -136,6 +136,10 @@ impl Removal {
         }
         for leaver in &self.leavers {
             leaver.note(&mut batch, &*shared.engines.state)?;
+            // Apply has recorded the end with its note.
+            if !matches!(leaver.had, Had::Note) {
+                record_end(shared, &mut batch, leaver.region);
+            }
         }
         self.stage = Stage::Forget;
         if !batch.is_empty() {

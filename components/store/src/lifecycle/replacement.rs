@@ -8,18 +8,19 @@
 //! | second fence | S has the region | the same |
 //! | unmark | nothing more | |
 
-use engine::{Birth, Durability, Lifecycle, LogBatch, LogOp, SnapshotMarker};
+use engine::{Birth, Durability, Lifecycle, LogBatch, LogOp, SnapshotMarker, StateBatch};
 use observe::metrics::SnapshotOutcome;
 use region::ApplySnapshot;
 use slog::{info, warn};
 use snapshot::{Received, Transfer};
 use types::{KeyRange, PeerId, PlantedBug, PlantedBugs, RegionId};
 
-use super::sources::Sources;
+use super::sources::{self, Sources, record_end};
 use super::worker::{Step, Tools};
 use super::{install, removal};
 use crate::error::StoreError;
 use crate::raft_poller::RaftMessage;
+use crate::shared::Shared;
 
 enum Stage {
     Reserve,
@@ -42,8 +43,9 @@ pub(crate) struct Replacement {
 }
 
 impl Replacement {
-    pub(crate) fn new(apply: ApplySnapshot) -> Self {
-        let sources = Sources::new(apply.range_changes.ended());
+    pub(crate) fn new(apply: ApplySnapshot, shared: &Shared) -> Self {
+        let (region, listed) = (&apply.descriptor, apply.range_changes.ended());
+        let sources = Sources::new(sources::of_snapshot(shared, region.id, region.epoch.version, listed));
         Self { apply, stage: Stage::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
     }
 
@@ -51,7 +53,7 @@ impl Replacement {
         match self.stage {
             // S has too many small files, and each snapshot brings more. Nothing has changed yet, so the peer can wait.
             Stage::Reserve if tools.shared.engines.state.is_crowded() => Ok(Step::Blocked),
-            Stage::Reserve => Ok(self.reserve(tools)),
+            Stage::Reserve => self.reserve(tools),
             Stage::Mark => self.mark(tools),
             Stage::Install => self.install(tools),
             Stage::Unmark => self.unmark(tools),
@@ -68,18 +70,25 @@ impl Replacement {
         vec![new.clone(), old.range.clone()]
     }
 
-    fn reserve(&mut self, tools: &mut Tools<'_>) -> Step {
+    fn reserve(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
         let (shared, region) = (tools.shared, self.apply.descriptor.id);
         let apart = shared.config.planted.has(PlantedBug::MergedEndApart);
         let sources = if apart { Some(Vec::new()) } else { self.sources.gather(shared, region) };
-        let Some(sources) = sources else { return Step::Blocked };
+        let Some(sources) = sources else { return Ok(Step::Blocked) };
+        // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
+        // whole claim, and clear it.
+        let mut regions = sources.iter().map(|(source, _)| *source).chain([region]);
+        let hurries = shared.config.planted.has(PlantedBug::SnapshotBeforeBirths);
+        if !hurries && regions.any(|region| shared.lifecycle.claims.is_giving_birth(region)) {
+            return Ok(Step::Blocked);
+        }
         let (from, index) = (self.apply.from.id, self.apply.apply_state.applied);
         self.arrived = shared.snapshots.incoming.take(region, from, index);
         let reserved = self.arrived.is_some()
             && shared.lifecycle.claims.reserve(
                 region,
                 self.apply.peer.id,
-                self.apply.generation,
+                (self.apply.generation, self.apply.descriptor.epoch.version),
                 &self.ranges(shared.config.planted),
                 &sources,
             );
@@ -89,15 +98,22 @@ impl Replacement {
             // Dropping the operation deletes the received files. The send fails if the region is gone, which then needs
             // no new machine.
             let _ = shared.raft.force_send(region.0, RaftMessage::Renew(self.apply.generation));
-            return Step::Ended;
+            return Ok(Step::Ended);
         }
-        sources.iter().for_each(|(source, _)| shared.hide(*source));
+        let mut ends = StateBatch::default();
+        for (source, _) in &sources {
+            shared.hide(*source);
+            record_end(shared, &mut ends, *source);
+        }
+        if !ends.is_empty() {
+            tools.write(ends)?;
+        }
         self.absorbed = sources;
         self.stage = Stage::Mark;
         // The reservation comes before the fence. So no other operation can change the keys after the fence, and the
         // fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
         // files (D6).
-        if shared.config.planted.has(PlantedBug::SnapshotUnfenced) { Step::Done } else { Step::Fence }
+        Ok(if shared.config.planted.has(PlantedBug::SnapshotUnfenced) { Step::Done } else { Step::Fence })
     }
 
     fn mark(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {

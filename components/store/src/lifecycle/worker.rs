@@ -116,8 +116,8 @@ impl LifecycleWorker {
                 }
                 return Ok(());
             }
-            Task::Replace(apply) => Kind::Replacement(Replacement::new(*apply)),
-            Task::Remove(destroy) => Kind::Removal(Removal::new(&destroy)),
+            Task::Replace(apply) => Kind::Replacement(Replacement::new(*apply, &self.shared)),
+            Task::Remove(destroy) => Kind::Removal(Removal::new(&destroy, &self.shared)),
             Task::Bury { region, peer } => Kind::Removal(Removal::merged(region, peer)),
         };
         self.operations.push_back(Operation { kind, waits: false });

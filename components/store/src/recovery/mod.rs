@@ -10,7 +10,7 @@ use engine::{
 };
 use region::Restored;
 use slog::Logger;
-use types::{Generation, LogIndex, Peer, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, Round};
+use types::{End, Generation, LogIndex, Peer, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, Round};
 
 use crate::error::StoreError;
 use crate::lifecycle::{Claim, Standing};
@@ -24,6 +24,8 @@ pub(crate) struct Recovered {
     pub(crate) peers: Vec<Restored>,
     /// What is known of each region, those included whose peers do not go on.
     pub(crate) claims: BTreeMap<RegionId, Claim>,
+    /// The regions that had a peer here and have ended.
+    pub(crate) ends: Vec<End>,
     /// Where the numbers of snapshots go on.
     pub(crate) next_snapshot: u64,
 }
@@ -58,7 +60,8 @@ pub(crate) fn recover(engines: &Engines, planted: PlantedBugs, logger: &Logger) 
         peers.extend(peer);
     }
     check_overlaps(&peers)?;
-    Ok(Recovered { ident, peers, claims, next_snapshot: finished.next_number })
+    let ends = meta::read_ends(&*engines.state)?;
+    Ok(Recovered { ident, peers, claims, ends, next_snapshot: finished.next_number })
 }
 
 /// A region that both engines know.
@@ -234,6 +237,7 @@ fn restore(
     // One that knows a later term may have known its leader, and must not help to unseat it.
     let unheard = hard_state.vote.0 == 0 && hard_state.term <= HardState::BORN.term;
     let fresh = newborn && unheard;
+    let range_changes = meta::read_range_changes(&*engines.state, region)?;
     Ok(Restored {
         invitation: None,
         descriptor,
@@ -243,7 +247,8 @@ fn restore(
         last_index,
         log_bytes,
         generation: Generation(1),
-        range_changes: meta::read_range_changes(&*engines.state, region)?,
+        gap: meta::read_gap(&*engines.state, region, &range_changes)?,
+        range_changes,
         freeze: meta::read_freeze(&*engines.state, region)?,
         may_have_voted: !fresh && !planted.has(PlantedBug::RestartedVoterVotes),
         fenced: false,

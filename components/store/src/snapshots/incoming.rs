@@ -10,8 +10,8 @@ use snapshot::{Announced, Offer, Received, Reception, Receptions, Refusal, Refus
 use types::{LogIndex, PeerId, PlantedBug, RegionId, StoreId};
 
 use super::Discards;
-use crate::lifecycle::Standing;
 use crate::lifecycle::newcomers::contest;
+use crate::lifecycle::{Standing, sources};
 use crate::shared::Shared;
 
 /// Identifies a snapshot: its region, its sender and its index.
@@ -96,9 +96,12 @@ pub(crate) fn offer(
     if descriptor.id != message.region || descriptor.peer(message.to.id).is_none() {
         return Err(refusal(RefusalKind::Unwanted, "its receiver is not among the region's members"));
     }
-    let ended = message.range_changes.ended();
+    if descriptor.epoch.version < shared.lifecycle.claims.floor(message.region) {
+        return Err(refusal(RefusalKind::Unwanted, "it is older than a merge whose source may be gone here"));
+    }
+    let ended = &sources::of_snapshot(shared, message.region, descriptor.epoch.version, message.range_changes.ended());
     if !shared.lifecycle.claims.has_room(message.region, message.to.id, &descriptor.range, ended) {
-        contest(shared, message.region, &descriptor.range, ended);
+        contest(shared, message, &descriptor.range, ended);
         return Err(refusal(RefusalKind::Later, "the peer or its keys are not free for it here"));
     }
     let planted = shared.config.planted;

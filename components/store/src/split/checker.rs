@@ -20,12 +20,6 @@ use crate::error::StoreError;
 use crate::handle::{StoreHandle, StoreState};
 use crate::shared::Shared;
 
-/// Most regions that one pass measures.
-const MAX_LOOKS: usize = 256;
-
-/// Most regions for which one pass looks for keys to cut at.
-const MAX_CUTS: usize = 16;
-
 /// Passes after which a region is measured again while its size may still change.
 const PASSES_BETWEEN_LOOKS: u64 = 60;
 
@@ -94,10 +88,11 @@ impl SplitChecker {
             return Ok(());
         }
         self.pass += 1;
-        let due = self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(MAX_LOOKS).map(|(_, region)| *region);
+        let types::Capacities { split_looks: looks, split_cuts: cuts, .. } = shared.config.region.capacities;
+        let due = self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(looks).map(|(_, region)| *region);
         let regions = shared.splits.flows.take_news(Reader::SplitChecker).into_iter().chain(due);
         let turn: BTreeSet<(bool, RegionId)> = regions.map(|region| (region <= self.cursor, region)).collect();
-        let mut budget = Budget { looks: MAX_LOOKS, cuts: MAX_CUTS, compactions: 1 };
+        let mut budget = Budget { looks, cuts, compactions: 1 };
         for (_, region) in turn {
             if let Some(pass) = self.watches.get(&region).and_then(|watch| watch.due) {
                 self.due.remove(&(pass, region));

@@ -31,9 +31,10 @@ pub(super) fn build(cargo_flags: &[String]) -> io::Result<Vec<Job>> {
     eprintln!("{} test programs are built", programs.len());
     // Cargo reports in the order in which it finishes.
     programs.sort_by_key(|program| (program.target.name.clone(), program.target.src_path.clone()));
-    // Only Cargo can run the examples in the documentation.
-    let mut examples = [&script, "test", "--doc"].map(str::to_owned).to_vec();
-    examples.extend_from_slice(cargo_flags);
+    // Only Cargo can run the examples in the documentation. They are chosen by their names: `--doc` would build all that the crate
+    // `features` names, RocksDB too.
+    let flags = cargo_flags.iter().map(String::as_str);
+    let examples = [&script, "test"].into_iter().chain(flags).chain(["--", "(line"]).map(str::to_owned).collect();
     let (name, directory) = ("documentation".to_owned(), crate::root().to_owned());
     let mut jobs = vec![Job { name, lane: Lane::Computing, command: examples, directory }];
     for program in &programs {

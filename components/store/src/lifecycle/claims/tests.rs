@@ -59,7 +59,7 @@ fn every_request_has_an_answer_in_every_state() {
         assert!(after(&claims, born), "{before:?}: {:?}", claims.look(CHILD));
         let claims = found();
         assert_eq!(claims.has_room(CHILD, peer, &range("", "m"), &[]), may_end, "{before:?}");
-        assert_eq!(claims.reserve(CHILD, peer, Generation(1), &[range("", "m")], &[]), may_end, "{before:?}");
+        assert_eq!(claims.reserve(CHILD, peer, (Generation(1), 1), &[range("", "m")], &[]), may_end, "{before:?}");
         assert!(after(&claims, may_end.then_some(Standing::Replacing)), "{before:?}: {:?}", claims.look(CHILD));
         let claims = found();
         assert_eq!(claims.leaves(CHILD), may_end, "{before:?}");
@@ -96,7 +96,7 @@ fn a_split_that_is_written_late_leaves_a_newer_range_alone() {
     let ended = EndedRegion { region: RegionId(3), last: LogIndex(9), last_term: types::Term(6), version: 4 };
     let changes: [&dyn Fn(&Claims); 3] = [
         &|claims| claims.absorbs(PARENT, range("m", ""), ended),
-        &|claims| assert!(claims.reserve(PARENT, PeerId(10), Generation(1), &[range("m", "")], &[])),
+        &|claims| assert!(claims.reserve(PARENT, PeerId(10), (Generation(1), 1), &[range("m", "")], &[])),
         &|claims| claims.lives(PARENT, PeerId(10), range("m", "")),
     ];
     for change in changes {
@@ -128,7 +128,10 @@ fn a_split_takes_over_what_a_message_made() {
     assert_eq!(claims.making(CHILD), Some(How::TakingOver));
     assert!(!claims.leaves(CHILD), "a peer that a split needs does not go");
     let generation = claims.next_generation(CHILD);
-    assert!(!claims.reserve(CHILD, PeerId(20), generation, &[range("a", "m")], &[]), "nor does a snapshot replace it");
+    assert!(
+        !claims.reserve(CHILD, PeerId(20), (generation, 1), &[range("a", "m")], &[]),
+        "nor does a snapshot replace it"
+    );
 }
 
 #[test]
@@ -151,10 +154,10 @@ fn a_snapshot_keeps_its_ranges_to_itself() {
     claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
     let generation = claims.next_generation(CHILD);
-    let reserve = |generation, ranges: &[KeyRange]| claims.reserve(CHILD, PeerId(20), generation, ranges, &[]);
+    let reserve = |generation, ranges: &[KeyRange]| claims.reserve(CHILD, PeerId(20), (generation, 1), ranges, &[]);
     assert!(!reserve(generation, &[range("a", "z")]), "another region has a part of it");
     assert!(!reserve(Generation(generation.0 - 1), &[range("a", "m")]), "the peer has begun anew since");
-    assert!(!claims.reserve(CHILD, PeerId(19), generation, &[range("a", "m")], &[]), "it is another peer's");
+    assert!(!claims.reserve(CHILD, PeerId(19), (generation, 1), &[range("a", "m")], &[]), "it is another peer's");
     assert!(claims.has_room(CHILD, PeerId(20), &range("a", "m"), &[]) && !claims.is_owned(&range("a", "m")));
     assert!(reserve(generation, &[range("a", "m"), range("", "a")]));
     assert!(claims.is_owned(&range("", "a")) && !reserve(generation, &[range("a", "m")]));
@@ -170,7 +173,7 @@ fn keys_on_both_sides_of_a_snapshots_range_are_kept_for_it() {
     let claims = Claims::default();
     claims.lives(CHILD, PeerId(20), range("a", "z"));
     let generation = claims.next_generation(CHILD);
-    assert!(claims.reserve(CHILD, PeerId(20), generation, &[range("c", "d"), range("a", "z")], &[]));
+    assert!(claims.reserve(CHILD, PeerId(20), (generation, 1), &[range("c", "d"), range("a", "z")], &[]));
     for other in [range("b", "c"), range("c", "d"), range("m", "n")] {
         assert!(claims.is_owned(&other), "{other}");
     }
@@ -256,8 +259,8 @@ fn who_has_ended_in_a_region_keeps_no_key_from_it() {
     claims.drained(PARENT);
     let peers = claims.drained_peers(&sources).expect("all have drained");
     assert_eq!(peers, [(PARENT, PeerId(10))]);
-    assert!(!claims.reserve(heir, PeerId(30), generation, &[range("a", "m")], &[]));
-    assert!(claims.reserve(heir, PeerId(30), generation, &[range("a", "m")], &peers));
+    assert!(!claims.reserve(heir, PeerId(30), (generation, 1), &[range("a", "m")], &[]));
+    assert!(claims.reserve(heir, PeerId(30), (generation, 1), &[range("a", "m")], &peers));
     assert_eq!(claims.ranges(heir), [range("a", "m"), KeyRange::all()], "all of what the source had is cleared");
     assert_eq!((claims.look(PARENT).0, claims.ranges(PARENT)), (Standing::Leaving, vec![]));
 }
@@ -273,4 +276,58 @@ fn a_region_is_followed_to_its_heir() {
     // What another store says may lead in a circle.
     claims.inherits(first, &[ended(third)]);
     claims.heir(first);
+}
+
+fn ended_in(region: u64, heir: u64, version: u64) -> End {
+    let ended = EndedRegion { region: RegionId(region), last: LogIndex(9), last_term: types::Term(6), version };
+    End { ended, heir: RegionId(heir), is_direct: true }
+}
+
+#[test]
+fn a_target_gets_no_state_from_before_a_known_merge() {
+    let claims = claims().knowing(vec![ended_in(9, CHILD.0, 4)]);
+    assert!(!is_claimed(&claims, 20), "the split makes the child at version 1");
+    claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
+    assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
+    assert!(!is_claimed(&claims, 20), "nor does the split take a newcomer over");
+    let reserve = |version| claims.reserve(CHILD, PeerId(20), (Generation(1), version), &[range("a", "m")], &[]);
+    assert!(!reserve(3) && reserve(4));
+    // A child with a log needs its parent's replay, and its source has stayed for it.
+    let dormant = Claim::new(Standing::Dormant, Some(PeerId(20)), PeerId(21), None);
+    assert!(is_claimed(&Claims::new([(CHILD, dormant)]).knowing(vec![ended_in(9, CHILD.0, 4)]), 20));
+}
+
+#[test]
+fn sources_that_no_list_names_are_found_through_each_other() {
+    let claims = Claims::default();
+    for (region, start, end) in [(3, "a", "b"), (4, "b", "c"), (5, "c", "d"), (6, "d", "e")] {
+        claims.lives(RegionId(region), PeerId(region * 10), range(start, end));
+    }
+    let ends = [ended_in(3, 4, 5), ended_in(4, 1, 7), ended_in(5, 1, 9), ended_in(6, 2, 3), ended_in(7, 1, 2)];
+    ends.into_iter().for_each(|end| claims.note_end(end));
+    let sources = |version| claims.sources(PARENT, version, &[]).iter().map(|ended| ended.region.0).collect::<Vec<_>>();
+    assert_eq!((sources(6), sources(7), sources(9)), (vec![], vec![4, 3], vec![4, 5, 3]));
+    assert_eq!(claims.rivals(PARENT, &range("aa", "d"), &[ends[1].ended]), [3, 5].map(RegionId).into());
+    claims.left(RegionId(5), PeerId(51));
+    assert_eq!(sources(9), [4, 3]);
+    assert_eq!(claims.end(RegionId(5)), Some(ends[2]));
+}
+
+#[test]
+fn a_quarantine_stays_with_the_data() {
+    for is_early in [true, false] {
+        let claims = claims();
+        // The verdict on the whole parent comes before the split, or after it.
+        let verdict = || claims.quarantine(&KeyRange::all());
+        assert!(!is_early || verdict() == [PARENT]);
+        assert!(is_claimed(&claims, 20));
+        claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
+        claims.lives(CHILD, PeerId(20), range("", "m"));
+        assert!(is_early || verdict() == [PARENT, CHILD]);
+        assert!(claims.is_quarantined(PARENT) && claims.is_quarantined(CHILD));
+        assert!(claims.reserve(PARENT, PeerId(10), (Generation(1), 2), &[range("m", "")], &[]));
+        assert!(!claims.is_quarantined(PARENT), "a snapshot replaces the data");
+        claims.absorbs(PARENT, KeyRange::all(), ended_in(CHILD.0, PARENT.0, 4).ended);
+        assert!(claims.is_quarantined(PARENT));
+    }
 }

@@ -1,0 +1,70 @@
+//! The regions that had a peer on this store and have ended in others (D13).
+//!
+//! A region's list of ended regions is bounded, and a store may miss any number of merges. So no list decides alone. Each store
+//! keeps a record of every ended region of which it had a peer, and tells the peers that have missed the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{End, EndedRegion, RegionId};
+
+/// What a store knows about ended regions, from its own merges and from other stores.
+#[derive(Default)]
+pub(super) struct Ends {
+    by_region: BTreeMap<RegionId, End>,
+    /// The regions that still have a peer here, each with the region for which that peer waits.
+    open: BTreeMap<RegionId, RegionId>,
+    /// For each target, the version of its newest known merge.
+    floors: BTreeMap<RegionId, u64>,
+}
+
+impl Ends {
+    /// Notes an end. A known target stays, because it says more than a later heir.
+    pub(super) fn note(&mut self, end: End) {
+        let known = self.by_region.entry(end.ended.region).or_insert(end);
+        if !known.is_direct {
+            *known = end;
+        }
+        if end.is_direct {
+            let floor = self.floors.entry(end.heir).or_default();
+            *floor = end.ended.version.max(*floor);
+        }
+    }
+
+    /// Notes that a region's peer waits here for an heir, which may be a later one than the target.
+    pub(super) fn await_heir(&mut self, region: RegionId, heir: RegionId) {
+        self.open.insert(region, heir);
+    }
+
+    /// Notes that a region has no peer here.
+    pub(super) fn close(&mut self, region: RegionId) {
+        self.open.remove(&region);
+    }
+
+    pub(super) fn get(&self, region: RegionId) -> Option<End> {
+        self.by_region.get(&region).copied()
+    }
+
+    /// The lowest version at which a region may get its state on this store. From an older state its log would lead to a merge
+    /// whose source may be gone here.
+    pub(super) fn floor(&self, region: RegionId) -> u64 {
+        self.floors.get(&region).copied().unwrap_or(0)
+    }
+
+    /// The regions of a list, and those with a peer here that have ended in `region` up to a version, directly or through others.
+    pub(super) fn complete(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
+        let mut all = listed.to_vec();
+        let mut found: BTreeSet<RegionId> = listed.iter().map(|ended| ended.region).chain([region]).collect();
+        loop {
+            let before = all.len();
+            for (source, heir) in &self.open {
+                let Some(end) = self.by_region.get(source).filter(|end| end.ended.version <= version) else { continue };
+                if (found.contains(heir) || found.contains(&end.heir)) && found.insert(*source) {
+                    all.push(end.ended);
+                }
+            }
+            if all.len() == before {
+                return all;
+            }
+        }
+    }
+}
