@@ -75,7 +75,7 @@ pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapp
 pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
 pub use catch_up::{Backlog, CatchUp};
 pub use config::StoreConfig;
-pub use drive::{Stepper, Store};
+pub use drive::{Bystanders, Stepper, Store};
 pub use error::StoreError;
 pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
 pub use lease::Signal;

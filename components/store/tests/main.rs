@@ -10,6 +10,7 @@ mod faults;
 mod full_disk;
 mod idle_logs;
 mod lifecycle;
+mod merge_hazards;
 mod merge_races;
 mod merges;
 mod narrow_links;
