@@ -655,10 +655,9 @@ mod tests {
         let mut table = RoutingTable::default();
         let mut hear = |report: RegionReport, seconds, requests| {
             let id = report.descriptor.id;
-            table
-                .report(RegionReport { load: RegionLoad::over(seconds, requests, 0), ..report }, Instant::ORIGIN)
-                .unwrap();
-            table.region(id).unwrap().load.map(|load| load.requests_per_second)
+            let report = RegionReport { load: RegionLoad::over(seconds, requests, 0), ..report };
+            assert!(table.report(report, Instant::ORIGIN).is_ok());
+            Some(table.region(id)?.load?.requests_per_second)
         };
         assert_eq!(hear(report(1, "", "m", 1), 1, 0), None, "a new leader has measured nothing");
         assert_eq!(hear(report(1, "", "m", 1), 60, 6_000), Some(100));
