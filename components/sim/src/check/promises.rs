@@ -110,15 +110,16 @@ fn is_ahead_of_its_term(message: &RegionMessage) -> bool {
     }
 }
 
-/// Whether a split made the peer: its region's first state is durable by its parent's log, where its own has no entry (D7).
-fn is_by_split(log: &LogAccount) -> bool {
-    log.lifecycle.is_some_and(|lifecycle| matches!(lifecycle.birth, Birth::Split { .. }))
+/// Whether the region's first state is durable for the peer, although its log has no entry: by its parent's log (D7), or by the
+/// store's first start (D14).
+fn has_first_state(log: &LogAccount) -> bool {
+    log.lifecycle.is_some_and(|lifecycle| matches!(lifecycle.birth, Birth::Split { .. } | Birth::Bootstrap))
 }
 
 /// Whether everything up to an index is durable. A message of an older term may speak of entries that were replaced
 /// since, but they must have been there.
 fn acknowledges(log: &LogAccount, truth: Option<&RegionTruth>, peer: PeerId, index: LogIndex, term: Term) -> bool {
-    if index <= log.last_index() || truth.is_some_and(|truth| index <= truth.origin()) && is_by_split(log) {
+    if index <= log.last_index() || truth.is_some_and(|truth| index <= truth.origin()) && has_first_state(log) {
         return true;
     }
     term < log.hard_state().term && truth.is_some_and(|truth| truth.was_durable_on(peer, index))
