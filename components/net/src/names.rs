@@ -73,7 +73,12 @@ impl Names {
         if state.send_if_modified(|host| !std::mem::replace(&mut host.is_looked_up, true)) {
             let (lookup, host, shared) = (Arc::clone(&self.lookup), host.to_owned(), state.clone());
             let thread = std::thread::Builder::new().name("lookup".to_owned());
-            if let Err(error) = thread.spawn(move || end(&shared, lookup(&host))) {
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a runtime that ends waits for its blocking tasks, and so for a name server"
+            )]
+            let started = thread.spawn(move || end(&shared, lookup(&host)));
+            if let Err(error) = started {
                 end(&state, Err(error));
             }
         }
