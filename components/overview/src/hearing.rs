@@ -53,7 +53,8 @@ pub async fn mark_regions(cluster: &Cluster, answers: &mut [Value]) {
     // Other stores have no say in these regions.
     let holders: BTreeSet<u64> = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
     stores.retain(|store| holders.contains(&store.store.id));
-    let voices = Voices::of(cluster, &stores).await;
+    let mut voices = Voices::of(cluster, &stores).await;
+    voices.miss_lost_stores(&stores, &regions);
     let told = Told { settings: settings.unwrap_or_default(), voices, regions, ..Told::default() };
     annotate(answers, &Overview::new(&told, 0));
 }

@@ -18,7 +18,8 @@ pub struct Voices {
     pub answers: BTreeMap<StoreId, StoreNow>,
     /// Those whose status port gave no answer, and why.
     pub unanswered: BTreeMap<StoreId, String>,
-    /// Those of them that the other stores miss too, or that the placement driver has not heard of lately.
+    /// Those of them that the other stores miss too, or that the placement driver has not heard of lately. Also stores
+    /// that were given up while regions still name them.
     pub silent: BTreeSet<StoreId>,
 }
 
@@ -68,6 +69,14 @@ impl Voices {
         let is_heard = |store: &Store| has_pd && is_heard(store, newest) && !self.is_missed(store.id());
         let is_silent = |store: &&Store| self.unanswered.contains_key(&store.id()) && !is_heard(store);
         self.silent = stores.iter().filter(is_silent).map(Store::id).collect();
+    }
+
+    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the placement driver does not list
+    /// them among its `stores`. Leaders report members as down only after minutes.
+    pub fn miss_lost_stores(&mut self, stores: &[Store], regions: &[Region]) {
+        let listed: BTreeSet<StoreId> = stores.iter().map(Store::id).collect();
+        let named = regions.iter().flat_map(|region| &region.peers).map(|peer| StoreId(peer.store_id));
+        self.silent.extend(named.filter(|store| !listed.contains(store)));
     }
 
     /// Why a region has no quorum; `None` when it has one, as far as is known.

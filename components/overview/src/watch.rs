@@ -111,6 +111,7 @@ impl Watch {
         told.stores.clone_from(known);
         match regions {
             Ok((regions, count)) => {
+                told.voices.miss_lost_stores(known, &regions);
                 (told.regions, told.region_count) = (regions, count);
                 told.operators = or_untold(operators, "its operators", &mut told);
                 told.settings = or_untold(settings, "its settings", &mut told);

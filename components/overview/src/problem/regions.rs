@@ -73,8 +73,12 @@ fn short_of_replicas(told: &Told, census: &Census) -> Option<Problem> {
     let short = told.regions.iter().filter(|region| census.short.contains(&region.id));
     let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(told, region, peer)));
     let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
+    let is_listed = |id: &u64| told.stores.iter().any(|store| store.store.id == *id);
     let why = if stores.is_empty() {
         "there are fewer voters than replication.max-replicas asks for".to_owned()
+    } else if told.pd_error.is_none() && !stores.iter().any(is_listed) {
+        let was = agree(&stores, "was", "were");
+        format!("{} {was} given up, and no other store has taken over yet", name("store", &stores))
     } else {
         format!("the members on {} are out of reach", name("store", &stores))
     };

@@ -256,6 +256,18 @@ fn a_dead_store_leads_nothing_does_not_catch_up_and_has_no_busy_regions() {
 }
 
 #[test]
+fn members_on_a_store_that_was_given_up_are_missing() {
+    let mut told = proven();
+    told.stores.truncate(2);
+    told.voices.answers.remove(&StoreId(3));
+    told.regions[0].pending_peers = told.regions[0].peers[2..].to_vec();
+    told.voices.miss_lost_stores(&told.stores, &told.regions);
+    let expected = "Regions 7 and 9 lack a replica: store 3 was given up, and no other store has taken over yet.";
+    assert_eq!(texts(&told), [expected]);
+    assert_eq!(counts(&told), [0, 0, 0, 2]);
+}
+
+#[test]
 fn a_region_with_too_few_voters_lacks_a_replica() {
     let mut told = proven();
     told.regions[1].peers[0].role_name = "Learner".to_owned();
