@@ -32,10 +32,11 @@ impl Placement {
         self.cluster().store(store).is_some_and(|store| store.is_low_on_space(self.config().low_space_percent))
     }
 
-    /// How the replacement of a store's peers stands, if the store has been silent for so long that it counts as lost.
+    /// How the replacement of a store's peers stands, if the store is lost: it was given up, or has been silent for too long.
     pub fn replacement(&self, now: Instant, store: StoreId) -> Option<Drain> {
-        let known = self.cluster().store(store)?;
-        let is_lost = !known.is_leaving && known.silence(now) > self.config().max_store_down_time;
+        let max_down = self.config().max_store_down_time;
+        let is_lost =
+            self.cluster().store(store).is_none_or(|known| !known.is_leaving && known.silence(now) > max_down);
         (is_lost && self.cluster().counts(store).regions > 0).then(|| self.drain(now, store))
     }
 

@@ -31,6 +31,15 @@ fn a_lost_store_that_cannot_be_replaced_says_why() {
 }
 
 #[test]
+fn a_store_that_was_given_up_is_lost_while_regions_name_it() {
+    let mut bench = bench();
+    for (store, regions) in [(3_u64, Some(1)), (4, None)] {
+        bench.placement.forget_store(bench.now, store.into());
+        assert_eq!(bench.placement.replacement(bench.now, store.into()).map(|drain| drain.regions), regions);
+    }
+}
+
+#[test]
 fn a_new_try_does_not_hide_that_an_operator_stands_still() {
     let mut bench = bench();
     bench.leave(1, &[]);
