@@ -368,6 +368,9 @@ fn clients_speak_tls_and_show_certificates() {
             assert!(text("/status").await.contains(&format!("\"certificate_expires_at\":{end}")));
             assert!(text("/metrics").await.contains(&format!("raftyard_certificate_expiry_timestamp_seconds {end}")));
         }
+        // Health asks the coordinator at its port for clients.
+        let answer = cluster.ask(&cluster.endpoints()[0], Method::Get, "/status").await.unwrap();
+        assert!(String::from_utf8_lossy(&answer.body).contains("certificate_expires_at"), "{answer:?}");
 
         // A status port answers every client, and takes orders from those alone that show a certificate.
         let status = cluster.stores[1].status_address.clone();

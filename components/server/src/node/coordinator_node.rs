@@ -36,7 +36,7 @@ use crate::config::Config;
 use crate::http::Guard;
 use crate::pd::{Member, PdServices};
 use crate::status::health::HealthMetrics;
-use crate::status::{Starting, StatusPort, StatusSource, page, process};
+use crate::status::{Starting, StatusPort, StatusSource, page, process, with_certificate};
 
 /// The store that holds the coordinator's region is the only one of its kind.
 const STORE: StoreId = StoreId(1);
@@ -196,6 +196,7 @@ async fn start(
         metrics,
         registry: registry.clone(),
         config: shown,
+        security: security.clone(),
         cluster: ident.cluster,
         started,
     });
@@ -282,6 +283,7 @@ struct CoordinatorStatus {
     metrics: Arc<CoordinatorMetrics>,
     registry: Registry,
     config: Value,
+    security: Security,
     cluster: ClusterId,
     started: u64,
 }
@@ -301,13 +303,15 @@ impl StatusSource for CoordinatorStatus {
     }
 
     fn status(&self) -> Value {
-        json!({
+        let status = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "cluster_id": self.cluster.0,
             "leader": self.is_ready(),
             "start_timestamp": self.started,
             "disk_full": self.store.disk().is_full,
-        })
+        });
+        // Health asks at the port for clients, where no status port adds the certificate.
+        with_certificate(status, &self.security)
     }
 
     fn is_ready(&self) -> bool {

@@ -189,11 +189,16 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .fallback(async || -> Refused { refuse(StatusCode::NOT_FOUND, "no such path") })
 }
 
-async fn status(State(source): Source, Extension(security): Extension<Security>, uri: Uri) -> Json<Value> {
-    let mut status = source.status();
+/// Adds the end of the process's certificate to its status, if it has a certificate.
+pub(crate) fn with_certificate(mut status: Value, security: &Security) -> Value {
     if let Some(end) = security.expires_at() {
         status["certificate_expires_at"] = end.into();
     }
+    status
+}
+
+async fn status(State(source): Source, Extension(security): Extension<Security>, uri: Uri) -> Json<Value> {
+    let mut status = with_certificate(source.status(), &security);
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);
     }
