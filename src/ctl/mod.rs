@@ -80,7 +80,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, output, command).await,
-        CtlCommand::Store(args) => store::run(cluster, output, args, now_ms).await,
+        CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
         CtlCommand::Operator(args) => operator::run(cluster, output, args.order.as_ref(), yes, now_ms).await,
         CtlCommand::Split { keys } => split(cluster, output, keys).await,

@@ -9,13 +9,15 @@ use types::StoreId;
 use super::answers::{Draining, Store, StoreStatus, Stores};
 use super::args::{StoreArgs, StoreOrder};
 use super::cluster::{Cluster, read};
+use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::output::{Output, Side, bytes, card, duration, list, table};
 
-/// Shows stores, or lets one leave or stay. `now_ms` is the time of day.
-pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, now_ms: u64) -> Result<(), CtlError> {
+/// Shows stores, or lets one leave or stay. `yes` answers the question before a store is given up. `now_ms` is the time of day.
+pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, yes: bool, now_ms: u64) -> Result<(), CtlError> {
     match (&args.order, args.store) {
         (Some(StoreOrder::Remove { store, lost: true }), _) => {
+            confirm(yes, &format!("This gives up store {store} and its replicas for good. It cannot be undone."))?;
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}?force=true"), None).await?;
             output.show(&answer, || {
                 format!("store {store} is given up, and its address is free; its regions lack a replica until other stores have taken them")
