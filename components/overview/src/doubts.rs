@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use types::{Instant, KeyRange, StoreId};
 
-use crate::answers::{Draining, Operator, Region, Store, StoreNow};
+use crate::answers::{Draining, Operator, Peer, Region, Store, StoreNow};
 use crate::told::Told;
 
 /// A doubt is a problem after this time. It is longer than the time after which a store says why a region stands still.
@@ -53,6 +53,8 @@ impl Doubt {
 #[derive(Debug, Default)]
 pub struct Doubts {
     since: BTreeMap<Doubt, Instant>,
+    /// Doubts for which the look has another problem to tell. They keep their age: that problem can end before the region serves.
+    covered: BTreeSet<Doubt>,
     now: Instant,
 }
 
@@ -63,15 +65,32 @@ impl Doubts {
             let since = self.since.get(&doubt).copied().unwrap_or(now);
             (doubt, since)
         };
-        (self.since, self.now) = (find(told).into_iter().map(since).collect(), now);
-        let lasting = self.since.iter().filter(|(_, since)| now.since(**since) >= GRACE);
+        let (found, covered) = (find(told), covered(told));
+        (self.since, self.now) = (found.union(&covered).cloned().map(since).collect(), now);
+        self.covered = &covered - &found;
+        let lasting = self.uncovered().filter(|(_, since)| now.since(**since) >= GRACE);
         told.lasting = lasting.map(|(doubt, _)| doubt.clone()).collect();
     }
 
     /// Whether a doubt of the look at `first` has neither ended nor lasted. Then there is no verdict yet.
     pub fn is_open(&self, first: Instant) -> bool {
-        self.since.values().any(|since| *since <= first && self.now.since(*since) < GRACE)
+        self.uncovered().any(|(_, since)| *since <= first && self.now.since(*since) < GRACE)
     }
+
+    fn uncovered(&self) -> impl Iterator<Item = (&Doubt, &Instant)> {
+        self.since.iter().filter(|(doubt, _)| !self.covered.contains(doubt))
+    }
+}
+
+/// The regions that have lost their quorum, or whose leader may be on a store that does not answer.
+fn covered(told: &Told) -> BTreeSet<Doubt> {
+    let voices = &told.voices;
+    let is_unknown = |region: &Region| {
+        let has_not_answered = |peer: &Peer| voices.unanswered.contains_key(&StoreId(peer.store_id));
+        voices.claimants(region).next().is_none() && region.peers.iter().any(has_not_answered)
+    };
+    let regions = told.regions.iter().filter(|region| voices.loss(region).is_some() || is_unknown(region));
+    regions.map(|region| Doubt::Unserved(region.id)).collect()
 }
 
 fn find(told: &Told) -> BTreeSet<Doubt> {

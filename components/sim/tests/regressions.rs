@@ -15,6 +15,12 @@ fn a_store_whose_log_engine_fails_while_it_meets_another() {
     passes(Settings::new(36, Profile::Everything));
 }
 
+/// Health forgot a region without a quorum when the missing store came back; `overview/src/problem/tests.rs`.
+#[test]
+fn a_store_that_returns_while_health_looks() {
+    passes(Settings { regions: 6, steps: 60_000, ..Settings::new(39, Profile::Everything) });
+}
+
 /// A coordinator tried a write again at once that its stopped store refused at once, for ever;
 /// `coordinator/tests/machine.rs`.
 #[test]

@@ -217,6 +217,29 @@ fn elections_splits_and_merges_that_end_are_no_problem() {
 }
 
 #[test]
+fn an_outage_is_not_forgotten_when_its_cause_goes() {
+    let unled = || {
+        let mut told = proven();
+        vitals(&mut told, 2).led = [9].into();
+        told
+    };
+    let (mut without_quorum, mut unknown) = (unled(), unled());
+    vitals(&mut without_quorum, 2).leaderless = [7].into();
+    unknown.voices.answers.remove(&StoreId(3));
+    unknown.voices.unanswered.insert(StoreId(3), "refused".to_owned());
+    for mut told in [without_quorum, unknown] {
+        let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
+        doubts.weigh(&mut told, first);
+        assert!(!doubts.is_open(first), "this look has a verdict");
+        let mut told = unled();
+        doubts.weigh(&mut told, first + GRACE / 2);
+        assert!(doubts.is_open(first), "region 7 has not served yet");
+        doubts.weigh(&mut told, first + GRACE);
+        assert_eq!(Overview::new(&told, 0).problems[0].kind, Kind::NoQuorum);
+    }
+}
+
+#[test]
 fn keys_without_a_region_are_named() {
     let mut told = proven();
     told.regions[0].end_key.0 = "g".into();
