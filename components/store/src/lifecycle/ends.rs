@@ -13,7 +13,7 @@ pub(super) struct Ends {
     by_region: BTreeMap<RegionId, End>,
     /// The regions that still have a peer here, each with the region for which that peer waits.
     open: BTreeMap<RegionId, RegionId>,
-    /// For each target, the version of its newest known merge.
+    /// For each heir, the version of its newest known merge.
     floors: BTreeMap<RegionId, u64>,
 }
 
@@ -24,10 +24,9 @@ impl Ends {
         if !known.is_direct {
             *known = end;
         }
-        if end.is_direct {
-            let floor = self.floors.entry(end.heir).or_default();
-            *floor = end.ended.version.max(*floor);
-        }
+        // An heir that a list names may be the target, and a later heir had a higher version when it got the keys.
+        let floor = self.floors.entry(end.heir).or_default();
+        *floor = end.ended.version.max(*floor);
     }
 
     /// Notes that a region's peer waits here for an heir, which may be a later one than the target.
@@ -66,5 +65,20 @@ impl Ends {
                 return all;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{LogIndex, Term};
+
+    use super::*;
+
+    #[test]
+    fn an_end_from_a_list_sets_the_floor_of_its_heir() {
+        let mut ends = Ends::default();
+        let ended = EndedRegion { region: RegionId(1), last: LogIndex(9), last_term: Term(6), version: 7 };
+        ends.note(End { ended, heir: RegionId(2), is_direct: false });
+        assert_eq!((ends.floor(RegionId(2)), ends.floor(RegionId(1))), (7, 0));
     }
 }
