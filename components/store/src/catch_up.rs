@@ -147,7 +147,9 @@ impl CatchUp {
             return self.is_calm_for(ticks).then(|| part.keys.clone());
         };
         let cannot_tell = never_grants || self.takes_no_questions(view.leader?);
-        if view.role == Role::Leader || cannot_tell && self.is_calm_for(0) {
+        // The freeze may be long over elsewhere, and the snapshot that says so may wait in the leader's queue.
+        let ticks = if never_grants { self.store.shared.config.region.newcomer_ticks } else { 0 };
+        if view.role == Role::Leader || cannot_tell && self.is_calm_for(ticks) {
             return Some(view.descriptor.range.clone());
         }
         part.asked = Some(self.ask(&view));
