@@ -121,7 +121,7 @@ fix: setup ## format, and mend what clippy can mend
 
 bench: setup ## measure; ARGS goes to the benches
 	@# The bench belongs to the package of the program, which the profile leaves unoptimised.
-	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --bench '*' -- $(ARGS)
+	$(CARGO) bench $(CARGO_FLAGS) $(FEATURES) --profile dev --config profile.dev.package.raftyard.opt-level=2 --workspace --bench '*' -- $(ARGS)
 
 release deb: RELEASE := --release
 # Such a program must run on other machines.
