@@ -238,7 +238,7 @@ tests:
     input_series:
       # The 30 days begin after half an hour, and the renewal comes after an hour.
       - {series: 'raftyard_certificate_expiry_timestamp_seconds{instance="a"}', values: 2593800x59 9000000x180}
-      - {series: 'raftyard_certificate_expiry_timestamp_seconds{instance="plain"}', values: +Infx240}
+      - {series: 'raftyard_certificate_expiry_timestamp_seconds{instance="plain"}', values: _x24 Inf}
     promql_expr_test:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardCertificateEndsSoon"}', value: 1}]}
