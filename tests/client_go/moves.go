@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
+	"os"
+	"strconv"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -73,7 +75,11 @@ func newMover(ctx context.Context, endpoints []string) (*mover, error) {
 		client.Close()
 		return nil, err
 	}
-	seed := time.Now().UnixNano()
+	// Only `make chaos` chooses another seed.
+	seed, err := strconv.ParseInt(os.Getenv("CHAOS_SEED"), 10, 64)
+	if err != nil {
+		seed = 1
+	}
 	fmt.Printf("moves of seed %d\n", seed)
 	mover := &mover{
 		splitter: splitter, operators: &operators{address: endpoints[0], client: client}, client: client,
