@@ -60,7 +60,8 @@ impl Killer {
         tokio::time::sleep(self.milliseconds(100, 1500)).await;
     }
 
-    /// Starts a store if it does not run, and waits until it serves. One that left while it was down ends by itself.
+    /// Starts a store if it does not run, and waits until it serves. One that left while it was down ends by itself, and one
+    /// that left later says so.
     async fn serves_or_left(&self, store: &mut Process) {
         let what = format!("{} serves", store.name);
         let (placement, name) = (&self.placement, store.name.clone());
@@ -82,6 +83,7 @@ impl Killer {
             }
             match http::get(&store.status_address, "/readyz").await {
                 Ok((200, _)) => Ok(()),
+                Ok((503, body)) if has_left && body.contains("removed from the cluster") => Ok(()),
                 Ok((status, body)) => Err(format!("/readyz answers {status}: {body}")),
                 Err(error) => Err(error.to_string()),
             }

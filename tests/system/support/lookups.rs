@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::{PdClient, PdConfig};
@@ -16,6 +17,9 @@ use types::seed::Rng;
 
 /// Keys that are asked for together.
 const KEYS_PER_QUESTION: u64 = 4;
+
+/// Without a pause, the questions would take a core from the cluster.
+const PAUSE: Duration = Duration::from_millis(5);
 
 /// A task that asks until it is finished.
 pub struct Lookups {
@@ -40,6 +44,7 @@ impl Lookups {
                 asker.scan().await;
                 asker.query().await;
                 counted.fetch_add(2, Ordering::Relaxed);
+                tokio::time::sleep(PAUSE).await;
             }
         });
         Self { task, is_over, answers }
