@@ -50,13 +50,13 @@ pub struct CtlArgs {
 #[derive(Clone, Debug, Default, Args)]
 pub struct SecurityArgs {
     /// The authorities whose certificates are taken: a PEM file.
-    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "RAFTYARD_CA_PATH")]
     ca_path: Option<PathBuf>,
     /// The certificate to show: a PEM file.
-    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "RAFTYARD_CERT_PATH")]
     cert_path: Option<PathBuf>,
     /// Its private key: a PEM file.
-    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "RAFTYARD_KEY_PATH")]
     key_path: Option<PathBuf>,
 }
 

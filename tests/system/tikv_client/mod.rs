@@ -355,6 +355,10 @@ fn clients_speak_tls_and_show_certificates() {
 
         let told = cluster.ctl(Some(&cluster.client));
         assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
+        let variables = [("RAFTYARD_CA_PATH", ca), ("RAFTYARD_CERT_PATH", cert), ("RAFTYARD_KEY_PATH", key)];
+        let mut ctl = std::process::Command::new(crate::support::process::this_version());
+        let told = ctl.args(["ctl", "store", "--pd", &cluster.coordinator.address]).envs(variables).output().unwrap();
+        assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
         let told = cluster.ctl(None);
         let words = String::from_utf8_lossy(&told.stderr).into_owned() + &String::from_utf8_lossy(&told.stdout);
         assert!(!told.status.success() && words.contains("this port speaks TLS alone"), "{words}");
