@@ -55,6 +55,10 @@ pub struct Doubts {
     since: BTreeMap<Doubt, Instant>,
     /// Doubts for which the look has another problem to tell. They keep their age: that problem can end before the region serves.
     covered: BTreeSet<Doubt>,
+    /// Doubts that were found when the placement driver answered again. They may be as old as any look.
+    undated: BTreeSet<Doubt>,
+    /// Whether the placement driver did not answer in the last look.
+    lacked_pd: bool,
     now: Instant,
 }
 
@@ -66,7 +70,12 @@ impl Doubts {
             (doubt, since)
         };
         let (found, covered) = (find(told), covered(told));
-        (self.since, self.now) = (found.union(&covered).cloned().map(since).collect(), now);
+        let all: BTreeMap<Doubt, Instant> = found.union(&covered).cloned().map(since).collect();
+        let has_returned = self.lacked_pd && told.pd_error.is_none();
+        let is_undated =
+            |doubt: &&Doubt| self.undated.contains(doubt) || has_returned && !self.since.contains_key(doubt);
+        self.undated = all.keys().filter(is_undated).cloned().collect();
+        (self.since, self.now, self.lacked_pd) = (all, now, told.pd_error.is_some());
         self.covered = &covered - &found;
         let lasting = self.uncovered().filter(|(_, since)| now.since(**since) >= GRACE);
         told.lasting = lasting.map(|(doubt, _)| doubt.clone()).collect();
@@ -74,7 +83,8 @@ impl Doubts {
 
     /// Whether a doubt of the look at `first` has neither ended nor lasted. Then there is no verdict yet.
     pub fn is_open(&self, first: Instant) -> bool {
-        self.uncovered().any(|(_, since)| *since <= first && self.now.since(*since) < GRACE)
+        self.uncovered()
+            .any(|(doubt, since)| (*since <= first || self.undated.contains(doubt)) && self.now.since(*since) < GRACE)
     }
 
     fn uncovered(&self) -> impl Iterator<Item = (&Doubt, &Instant)> {

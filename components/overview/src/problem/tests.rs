@@ -240,6 +240,19 @@ fn an_outage_is_not_forgotten_when_its_cause_goes() {
 }
 
 #[test]
+fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
+    let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
+    doubts.weigh(&mut Told { pd_error: Some("no answer".to_owned()), ..Told::default() }, first);
+    let mut told = proven();
+    told.regions[0].end_key.0 = "g".into();
+    for (look, is_open) in [(2, true), (3, true), (4, false)] {
+        doubts.weigh(&mut told, first + GRACE / 2 * look);
+        assert_eq!(doubts.is_open(first), is_open);
+        assert_eq!(Overview::new(&told, 0).problems.is_empty(), is_open);
+    }
+}
+
+#[test]
 fn keys_without_a_region_are_named() {
     let mut told = proven();
     told.regions[0].end_key.0 = "g".into();
