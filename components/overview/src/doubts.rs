@@ -55,6 +55,8 @@ pub struct Doubts {
     since: BTreeMap<Doubt, Instant>,
     /// Doubts for which the look has another problem to tell. They keep their age: that problem can end before the region serves.
     covered: BTreeSet<Doubt>,
+    /// The keys of the doubts about regions and gaps, by their first key.
+    keys: BTreeMap<bytes::Bytes, (KeyRange, Instant)>,
     /// Doubts that were found when the placement driver answered again. They may be as old as any look.
     undated: BTreeSet<Doubt>,
     /// Whether the placement driver did not answer in the last look.
@@ -70,7 +72,8 @@ impl Doubts {
             (doubt, since)
         };
         let (found, covered) = (find(told), covered(told));
-        let all: BTreeMap<Doubt, Instant> = found.union(&covered).cloned().map(since).collect();
+        let mut all: BTreeMap<Doubt, Instant> = found.union(&covered).cloned().map(since).collect();
+        self.follow_keys(told, &mut all);
         let has_returned = self.lacked_pd && told.pd_error.is_none();
         let is_undated =
             |doubt: &&Doubt| self.undated.contains(doubt) || has_returned && !self.since.contains_key(doubt);
@@ -85,6 +88,23 @@ impl Doubts {
     pub fn is_open(&self, first: Instant) -> bool {
         self.uncovered()
             .any(|(doubt, since)| (*since <= first || self.undated.contains(doubt)) && self.now.since(*since) < GRACE)
+    }
+
+    /// Gives a doubt the age of the last look's doubts about the same keys. While the placement driver learns of splits, keys that
+    /// are not served pass from a region to a gap, and from one gap to another.
+    fn follow_keys(&mut self, told: &Told, doubts: &mut BTreeMap<Doubt, Instant>) {
+        let earlier = std::mem::take(&mut self.keys);
+        let regions = told.regions.iter().map(|region| {
+            (Doubt::Unserved(region.id), KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()))
+        });
+        for (doubt, keys) in regions.chain(gaps(told).into_iter().map(|gap| (Doubt::Gap(gap.start.clone()), gap))) {
+            let Some(since) = doubts.get_mut(&doubt) else { continue };
+            let overlaps = |(_, (other, _)): &(_, &(KeyRange, Instant))| other.overlaps(&keys);
+            let before = earlier.range(..keys.start.clone()).next_back().filter(overlaps);
+            let same = before.into_iter().chain(earlier.range(keys.start.clone()..).take_while(overlaps));
+            *since = same.fold(*since, |oldest, (_, (_, since))| oldest.min(*since));
+            self.keys.insert(keys.start.clone(), (keys, *since));
+        }
     }
 
     fn uncovered(&self) -> impl Iterator<Item = (&Doubt, &Instant)> {

@@ -209,7 +209,7 @@ fn elections_splits_and_merges_that_end_are_no_problem() {
         let region = told.regions[at].id;
         vitals(&mut told, 2).unproven = [region].into();
         told.regions[at].pending_peers = told.regions[at].peers[..1].to_vec();
-        told.regions[0].end_key.0 = ["g", "h"][at].into();
+        told.regions[at].end_key.0 = ["g", "z"][at].into();
         doubts.weigh(&mut told, first + GRACE / 2 * look);
         assert_eq!(doubts.is_open(first), look == 0, "only the first look's doubts delay the verdict");
         assert_eq!(Overview::new(&told, 0).problems, []);
@@ -249,6 +249,20 @@ fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
         doubts.weigh(&mut told, first + GRACE / 2 * look);
         assert_eq!(doubts.is_open(first), is_open);
         assert_eq!(Overview::new(&told, 0).problems.is_empty(), is_open);
+    }
+}
+
+#[test]
+fn a_doubt_follows_its_keys_from_a_region_to_a_gap_that_shrinks() {
+    let (mut doubts, first, mut told) = (Doubts::default(), Instant::ORIGIN, proven());
+    vitals(&mut told, 2).led = [9].into();
+    doubts.weigh(&mut told, first);
+    for (look, end, kinds) in [(1, "c", &[][..]), (2, "g", &[Kind::NoRegion])] {
+        let mut told = proven();
+        told.regions[0].end_key.0 = end.into();
+        doubts.weigh(&mut told, first + GRACE / 2 * look);
+        assert_eq!(doubts.is_open(first), kinds.is_empty());
+        assert_eq!(Overview::new(&told, 0).problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(), kinds);
     }
 }
 
