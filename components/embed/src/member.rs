@@ -176,7 +176,7 @@ impl Member {
         Card { ident: store.ident(), hosts, named, met, has_begun: self.has_begun(), joins: self.0.joins }
     }
 
-    /// What it was created with. A network carries this with each card.
+    /// The settings that the member was created with. A network carries this with each card.
     pub fn setup(&self) -> &Setup {
         &self.0.setup
     }

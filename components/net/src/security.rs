@@ -65,7 +65,7 @@ impl Security {
     /// begin later go by the new ones; files that cannot be used change nothing, and the log says so, if there is one.
     ///
     /// # Errors
-    /// When one of the files is missing or does not hold what it should, or no server would take the certificate from a client.
+    /// When one of the files is missing or has the wrong content, or no server would take the certificate from a client.
     pub fn open(files: CertificateFiles, logger: impl Into<Option<Logger>>) -> Result<Self, SecurityError> {
         Self::load(files, None, logger.into().unwrap_or_else(discard_logger))
     }

@@ -3,7 +3,7 @@
 //! | path | answer |
 //! |---|---|
 //! | `/metrics` | every metric, in Prometheus' text format |
-//! | `/status` | who the process is and what it does, as JSON; with `?vitals` also a store's evidence for the cluster's health |
+//! | `/status` | the identity and the state of the process, as JSON; with `?vitals` also a store's evidence for the cluster's health |
 //! | `/livez` | 200 for as long as the process answers at all |
 //! | `/readyz` | 200 while it serves and has caught up since its start, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
 //! | `/config` | its configuration, as JSON |
