@@ -48,9 +48,9 @@ dashboards: setup ## start a playground under load and a Prometheus that watches
 	@$(PROGRAM); exec etc/prometheus/playground.sh "$$program" playground $(ARGS)
 
 # The crate `features` keeps the features of the whole workspace, so one crate's tests need no other build.
-PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/$(CRATE)/Cargo.toml 2>/dev/null | head -n 1)
+PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/*/$(CRATE)/Cargo.toml 2>/dev/null | head -n 1)
 SELECTION = --package raftyard-features --package $(if $(filter raftyard,$(CRATE)),raftyard,$(or $(PACKAGE), \
-  $(error CRATE=$(CRATE) is unknown: choose raftyard or one of $(notdir $(wildcard components/*)))))
+  $(error CRATE=$(CRATE) is unknown: choose raftyard or one of $(notdir $(wildcard components/*/*)))))
 
 # Machines and drivers do not wait for RocksDB.
 sim sim-soak hunts protocol: export ROCKSDB := none
@@ -99,7 +99,7 @@ sim-soak: setup ## run simulated clusters under every profile for MINUTES=10, JO
 	@$(SIMULATOR) --minutes $(MINUTES) --jobs $(JOBS) --seed $(SEED) --profile all $(ARGS)
 
 hunts: setup ## choose anew the seeds that find the planted bugs, after a change of the order of events
-	@$(SIMULATOR) --hunts components/sim/tests/hunts.txt --jobs $$(nproc)
+	@$(SIMULATOR) --hunts components/testing/sim/tests/hunts.txt --jobs $$(nproc)
 
 verify: setup ## check formatting, lints, documentation, layers and dependencies; changes nothing
 	cargo fmt --all --check

@@ -207,7 +207,7 @@ fn every_crate_behind_the_api_is_exported() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let source = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
     // Third-party crates are exported by the crate that uses them in its signatures.
-    let exports: Vec<String> = ["embed/src/parts.rs", "observe/src/lib.rs", "region/src/lib.rs"]
+    let exports: Vec<String> = ["front/embed/src/parts.rs", "base/observe/src/lib.rs", "machines/region/src/lib.rs"]
         .iter()
         .flat_map(|path| source(&format!("components/{path}")).lines().map(str::to_owned).collect::<Vec<_>>())
         .filter(|line| line.starts_with("pub use "))

@@ -6,7 +6,7 @@
 //!
 //! Reading order: [`cluster`], [`process`], then the helpers.
 
-#[path = "../../../components/net/tests/certificates.rs"]
+#[path = "../../../components/io/net/tests/certificates.rs"]
 pub mod certificates;
 pub mod cluster;
 pub mod contents;

@@ -1,0 +1,26 @@
+//! Tools for work on the workspace: the runner of `make test` ([`suite`]), and in `tests/` the checks that read manifests, sources
+//! and documents as text.
+//!
+//! The crate knows no other crate of the workspace, so it is ready in seconds.
+
+use std::path::{Path, PathBuf};
+
+pub mod suite;
+
+/// Crates whose whole behaviour is a function of what is handed in (ARCHITECTURE.md, "Determinism").
+pub const DETERMINISTIC: &[&str] =
+    &["types", "engine", "lease", "region", "apply", "placement", "store", "coordinator", "sim", "snapshot"];
+
+/// The directory of the workspace.
+pub fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).expect("this crate lies in a folder of components/")
+}
+
+/// The folders of `components/`, from the lowest layer to the highest.
+pub const FOLDERS: &[&str] = &["base", "machines", "drivers", "io", "front", "testing"];
+
+/// The directory of a crate, from [`root`]; `None` if no folder has the crate.
+pub fn directory_of(name: &str) -> Option<PathBuf> {
+    let mut directories = FOLDERS.iter().map(|folder| Path::new("components").join(folder).join(name));
+    directories.find(|directory| root().join(directory).is_dir())
+}
