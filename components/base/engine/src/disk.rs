@@ -77,7 +77,7 @@ impl Reserve {
 
 /// What a store may still write, by the room on its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum DiskUsage {
     /// Everything.
     #[default]
     Ample,
@@ -87,7 +87,7 @@ pub enum Room {
     Spent,
 }
 
-impl Room {
+impl DiskUsage {
     /// What it is when so many bytes are free, those that are reserved included, and so many are to be kept back. A disk is
     /// full until there is a quarter more than that: a compaction may take as much, and gives it back.
     #[must_use]
@@ -143,12 +143,12 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_full_until_there_is_clearly_more_room() {
-        assert_eq!(Room::Ample.next(800, 800), Room::Ample);
-        assert_eq!(Room::Ample.next(799, 800), Room::Full);
-        assert_eq!(Room::Full.next(999, 800), Room::Full);
-        assert_eq!(Room::Full.next(1000, 800), Room::Ample);
-        assert_eq!(Room::Ample.next(299, 800), Room::Spent);
-        assert_eq!(Room::Spent.next(300, 800), Room::Full);
-        assert_eq!(Room::Ample.next(0, 0), Room::Ample, "nothing is kept back");
+        assert_eq!(DiskUsage::Ample.next(800, 800), DiskUsage::Ample);
+        assert_eq!(DiskUsage::Ample.next(799, 800), DiskUsage::Full);
+        assert_eq!(DiskUsage::Full.next(999, 800), DiskUsage::Full);
+        assert_eq!(DiskUsage::Full.next(1000, 800), DiskUsage::Ample);
+        assert_eq!(DiskUsage::Ample.next(299, 800), DiskUsage::Spent);
+        assert_eq!(DiskUsage::Spent.next(300, 800), DiskUsage::Full);
+        assert_eq!(DiskUsage::Ample.next(0, 0), DiskUsage::Ample, "nothing is kept back");
     }
 }

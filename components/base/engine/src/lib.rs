@@ -28,7 +28,7 @@ pub mod split;
 pub mod state;
 
 pub use change::{Change, ChangeKind, Child, HashTask};
-pub use disk::{Disk, DiskSpace, Reserve, Room};
+pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
 pub use id_counter::IdCounter;
 pub use log::{

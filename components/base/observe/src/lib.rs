@@ -25,8 +25,8 @@ mod timestamp;
 pub use label::{ByLabel, Label};
 pub use log_file::Reopen;
 pub use logging::{
-    LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, discard_logger, grave_logger, parse_level,
-    region_logger,
+    LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, critical_logger, discard_logger,
+    parse_level, region_logger,
 };
 pub use metrics::{
     ConnectionMetrics, CoordinatorMetrics, QueueMetrics, ServerMetrics, SnapshotMetrics, StoreMetrics, SystemMetrics,

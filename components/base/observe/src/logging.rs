@@ -168,7 +168,7 @@ pub fn closure_logger(least: Level, tell: impl Fn(Level, &str) + Send + Sync + '
 }
 
 /// A logger for programs that have not said where to log: errors go to standard error, all else nowhere.
-pub fn grave_logger() -> Logger {
+pub fn critical_logger() -> Logger {
     closure_logger(Level::Error, |level, line| {
         // There is nowhere left to say that standard error is closed.
         let _ = writeln!(io::stderr(), "raftyard: [{}] {line}", level_name(level));

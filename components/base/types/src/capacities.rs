@@ -55,7 +55,7 @@ pub struct Capacities {
     /// Changes that wait in the coordinator for the write before theirs. Further ones are refused as busy.
     pub coordinator_queue: usize,
     /// Former ranges of regions that the coordinator keeps for keys that no region claims. Further keys have no route.
-    pub remnants: usize,
+    pub stale_routes: usize,
 }
 
 impl Capacities {
@@ -83,6 +83,6 @@ impl Capacities {
         split_cuts: 16,
         coordinator_batch: 128,
         coordinator_queue: 4096,
-        remnants: 16 << 10,
+        stale_routes: 16 << 10,
     };
 }

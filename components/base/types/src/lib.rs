@@ -42,7 +42,6 @@ pub use error::{ErrorCode, RequestError};
 pub use id::{ClusterId, Generation, InstanceId, LogIndex, PeerId, ReadyNumber, RegionId, Round, StoreId, Term};
 pub use membership::{MemberChange, MemberChangeKind};
 pub use merge::{End, EndedRegion, Freeze, FrozenRegion};
-pub use planted::{PlantedBug, PlantedBugs};
 pub use range::{KeyRange, successor};
 pub use range_changes::{Gap, RangeChanges};
 pub use request::{CommandOutput, RequestHeader, Responder, WriteOutput, WriteResponder, WriteResult};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use placement::PlacementConfig;
-use types::{Capacities, ClusterId, PlantedBugs, limits};
+use types::{Capacities, ClusterId, limits};
 
 use crate::borders::encode;
 use crate::error::CoordinatorError;
@@ -31,8 +31,6 @@ pub struct CoordinatorConfig {
     pub placement: PlacementConfig,
     /// Bounds that only tests change.
     pub capacities: Capacities,
-    /// Bugs to be found by the simulator; always none in a build for users.
-    pub planted: PlantedBugs,
 }
 
 impl CoordinatorConfig {
@@ -45,7 +43,6 @@ impl CoordinatorConfig {
             expected_stores: 3,
             placement: PlacementConfig::default(),
             capacities: Capacities::DEFAULT,
-            planted: PlantedBugs::NONE,
         }
     }
 

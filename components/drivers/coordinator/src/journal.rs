@@ -5,10 +5,7 @@ use engine::state::{Family, IterRange};
 use engine::{EngineError, RegionSnapshot};
 use proto::log::{Command, Delete, Operation, Put, WriteBatch, command, operation};
 use store::{ReadResponder, StoreHandle};
-use types::{
-    ColumnFamily, LogIndex, PlantedBug, PlantedBugs, RegionId, RequestError, RequestHeader, Responder, Term,
-    WriteResponder,
-};
+use types::{ColumnFamily, LogIndex, RegionId, RequestError, RequestHeader, Responder, Term, WriteResponder, planted};
 
 use crate::machine::LoadError;
 use crate::record::{RawRecord, RecordWrite};
@@ -34,19 +31,12 @@ pub trait Journal: Send + Sync + 'static {
 pub struct StoreJournal {
     store: StoreHandle,
     region: RegionId,
-    planted: PlantedBugs,
 }
 
 impl StoreJournal {
     /// The records of a store's region. The region belongs to the coordinator alone.
     pub fn new(store: StoreHandle, region: RegionId) -> Self {
-        Self { store, region, planted: PlantedBugs::NONE }
-    }
-
-    /// The same with planted bugs, for the simulator.
-    #[must_use]
-    pub fn planting(self, planted: PlantedBugs) -> Self {
-        Self { planted, ..self }
+        Self { store, region }
     }
 
     /// The region.
@@ -84,7 +74,7 @@ impl Journal for StoreJournal {
         let Some(header) = self.header(None) else {
             return done.respond(Err(RequestError::RegionNotFound { region: self.region }));
         };
-        let early = self.planted.has(PlantedBug::CoordinatorLoadsEarly).then(|| self.unconfirmed());
+        let early = planted!("coordinator-loads-early").then(|| self.unconfirmed());
         let answer = |confirmed: Result<RegionSnapshot, RequestError>| {
             let snapshot = confirmed.and_then(|confirmed| early.unwrap_or(Ok(confirmed)));
             let read = |snapshot| read_all(&snapshot).map_err(|error| LoadError::Engine(error.to_string()));

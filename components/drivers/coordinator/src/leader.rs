@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{Command, Drain, Obstacle, OperatorId, Placement, RegionLoad, RegionOrder, StoreLoad, StoreMerges};
-use types::{Bounds, Instant, PeerId, PlantedBug, RegionId, StoreId, Term};
+use types::{Bounds, Instant, PeerId, RegionId, StoreId, Term, planted};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::ids::{self, IdAllocator};
 use crate::machine::{Answer, Totals};
 use crate::meta::Meta;
+use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreOrders};
 use crate::routing::{RegionInfo, RegionReport, RoutingTable};
 use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
-use crate::transaction::{Transaction, check_id_count};
 
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
@@ -103,7 +103,7 @@ impl Leader {
         });
         let mut leader = Self {
             term,
-            regions: RoutingTable::with_remnants(config.capacities.remnants),
+            regions: RoutingTable::with_stale_routes(config.capacities.stale_routes),
             heard: BTreeMap::new(),
             since: at.now,
             totals: Totals::default(),
@@ -130,10 +130,10 @@ impl Leader {
         }
         let nothing = Plan { writes: Vec::new(), meta: leader.meta.clone(), held: Vec::new() };
         let mut plan = leader.plan_write(config, at).unwrap_or(nothing);
-        if config.planted.has(PlantedBug::IdsGivenAgain) {
+        if planted!("ids-given-again") {
             leader.ids = IdAllocator::resume(leader.meta.id_bound.saturating_sub(crate::ids::RESERVE_STEP));
         }
-        if config.planted.has(PlantedBug::TimestampsFromClock) {
+        if planted!("timestamps-from-clock") {
             leader.oracle = TimestampOracle::resume(0);
         }
         if is_fresh {
@@ -356,7 +356,7 @@ impl Leader {
             return None;
         }
         let bound = self.oracle.bound_ahead(newest_wish.unwrap_or(0).max(believed(latest.unix_ms)));
-        let mut transaction = Transaction {
+        let mut meta_update = MetaUpdate {
             config,
             ids: &mut self.ids,
             id_ceiling,
@@ -367,14 +367,14 @@ impl Leader {
             totals: Totals::default(),
         };
         if needs_bound {
-            transaction.set_timestamp_bound(bound);
+            meta_update.set_timestamp_bound(bound);
         }
         if needs_ids {
-            transaction.reserve_ids();
+            meta_update.reserve_ids();
         }
         let count = self.changes.len().min(config.capacities.coordinator_batch);
-        let held = self.changes.drain(..count).map(|(at, change)| transaction.execute(at, change)).collect();
-        let Transaction { meta, writes, totals, .. } = transaction;
+        let held = self.changes.drain(..count).map(|(at, change)| meta_update.execute(at, change)).collect();
+        let MetaUpdate { meta, writes, totals, .. } = meta_update;
         self.totals.ids += totals.ids;
         Some(Plan { writes, meta, held })
     }

@@ -31,8 +31,8 @@
 //! still give timestamps below its bound. These would be unique, but older than the successor's. To prevent this, each
 //! batch of timestamps would first need a read index.
 //!
-//! Reading order: [`request`], [`machine`], `leader`, `transaction`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
-//! `remnants`, [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
+//! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
+//! `stale_routes`, [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
 
 pub mod borders;
 pub mod config;
@@ -45,15 +45,15 @@ mod leader;
 pub mod leadership;
 pub mod machine;
 mod meta;
+mod meta_update;
 pub mod record;
 pub mod recovery;
-mod remnants;
 pub mod request;
 pub mod routing;
 pub mod safe_point;
+mod stale_routes;
 pub mod store_info;
 pub mod timestamp;
-mod transaction;
 pub mod version;
 pub mod view;
 
@@ -64,7 +64,7 @@ pub use journal::{Journal, StoreJournal};
 pub use layout::LayoutAnswer;
 pub use leadership::{Leadership, home_region};
 pub use machine::{Effect, Input, Machine};
-pub use recovery::{Recovery, RecoveryError, Roll, Witness, recover};
+pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
 pub use request::{Change, IdBatch, Moment, Reply, Request, StoreOrders};
 pub use routing::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use safe_point::{SafePoints, ServiceAnswer, ServiceSafePoint, TxnAdvance};

@@ -16,7 +16,7 @@
 use std::time::Duration;
 
 use placement::{Drain, Obstacle, RegionOrder};
-use types::{Instant, PlantedBug, RequestError, StoreId, Term};
+use types::{Instant, RequestError, StoreId, Term, planted};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -300,7 +300,7 @@ impl Machine {
             return;
         }
         if let (Phase::Idle, Some(term), None) = (&self.phase, self.leadership, &self.flight) {
-            if self.config.planted.has(PlantedBug::CoordinatorLoadsEarly) {
+            if planted!("coordinator-loads-early") {
                 return self.load(term, effects);
             }
             self.phase = Phase::Claiming { term };
@@ -400,7 +400,7 @@ impl Machine {
                 return effects.push(Effect::NotLoaded(cause));
             }
         };
-        let early = self.config.planted.has(PlantedBug::CoordinatorLoadsEarly);
+        let early = planted!("coordinator-loads-early");
         match meta::load(&records) {
             Err(error) => self.fail(error, effects),
             Ok(loaded) if loaded.claim != Some(term) && !early => {}

@@ -41,7 +41,7 @@ const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 
 /// What one store says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witness {
+pub struct StoreSurvey {
     /// The cluster that it belongs to.
     pub cluster: ClusterId,
     /// Who it is, as it registers.
@@ -160,29 +160,29 @@ impl RecoveryError {
 /// # Errors
 /// See [`RecoveryError`].
 pub fn recover(
-    witnesses: Vec<Witness>,
+    surveys: Vec<StoreSurvey>,
     own_address: &str,
     unix_ms: u64,
     incomplete: bool,
 ) -> Result<Recovery, RecoveryError> {
-    let witnesses = by_store(witnesses)?;
-    let regions = newest(witnesses.values().flat_map(|witness| &witness.regions));
-    let first = witnesses.values().next().filter(|_| regions.counts().known > 0).ok_or(RecoveryError::Nothing)?;
+    let surveys = by_store(surveys)?;
+    let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
+    let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RecoveryError::Nothing)?;
     let cluster = first.cluster;
-    let mut missing = missing(&witnesses, &regions);
+    let mut missing = missing(&surveys, &regions);
     let address = |description: &StoreDescription| (description.id, description.address.clone());
     let roll = Roll {
-        found: witnesses.values().map(|witness| address(&witness.description)).collect(),
+        found: surveys.values().map(|survey| address(&survey.description)).collect(),
         missing: missing.iter().map(address).collect(),
     };
     if let Some(lack) = lack(&roll, &regions).filter(|_| !incomplete) {
         return Err(RecoveryError::Incomplete { roll, lack });
     }
-    let bounds = bounds(&witnesses, missing.is_empty(), unix_ms);
-    let found = witnesses.into_values().map(|witness| StoreRecord {
-        state: witness.told.unwrap_or_default().state,
-        instance: witness.instance,
-        description: witness.description,
+    let bounds = bounds(&surveys, missing.is_empty(), unix_ms);
+    let found = surveys.into_values().map(|survey| StoreRecord {
+        state: survey.told.unwrap_or_default().state,
+        instance: survey.instance,
+        description: survey.description,
         bootstrapped: true,
     });
     for unknown in missing.iter_mut().filter(|store| store.address.is_empty()) {
@@ -208,22 +208,22 @@ pub fn recover(
 }
 
 /// The stores by their ids. One that was asked at two addresses has said the same twice.
-fn by_store(witnesses: Vec<Witness>) -> Result<BTreeMap<StoreId, Witness>, RecoveryError> {
-    let mut stores: BTreeMap<StoreId, Witness> = BTreeMap::new();
-    for witness in witnesses {
-        let address = witness.description.address.clone();
-        if let Some(other) = stores.values().next().filter(|other| other.cluster != witness.cluster) {
+fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>, RecoveryError> {
+    let mut stores: BTreeMap<StoreId, StoreSurvey> = BTreeMap::new();
+    for survey in surveys {
+        let address = survey.description.address.clone();
+        if let Some(other) = stores.values().next().filter(|other| other.cluster != survey.cluster) {
             let (other_address, other) = (other.description.address.clone(), other.cluster);
-            return Err(RecoveryError::OtherCluster { address, cluster: witness.cluster, other_address, other });
+            return Err(RecoveryError::OtherCluster { address, cluster: survey.cluster, other_address, other });
         }
-        let store = witness.description.id;
+        let store = survey.description.id;
         if let Some(known) = stores.get(&store) {
             let other_address = known.description.address.clone();
-            if known.instance != witness.instance || other_address != address {
+            if known.instance != survey.instance || other_address != address {
                 return Err(RecoveryError::TwoDisks { store, address, other_address });
             }
         }
-        stores.insert(store, witness);
+        stores.insert(store, survey);
     }
     Ok(stores)
 }
@@ -251,15 +251,15 @@ fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RoutingTab
 }
 
 /// The stores that regions name and that did not answer, as far as others know them; without an address where none does.
-fn missing(witnesses: &BTreeMap<StoreId, Witness>, regions: &RoutingTable) -> Vec<StoreDescription> {
+fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RoutingTable) -> Vec<StoreDescription> {
     let named = regions.regions().flat_map(|info| info.descriptor.peers.iter().map(|peer| peer.store_id));
-    let missing: BTreeSet<StoreId> = named.filter(|store| !witnesses.contains_key(store)).collect();
+    let missing: BTreeSet<StoreId> = named.filter(|store| !surveys.contains_key(store)).collect();
     let describe = |store: StoreId| {
-        let told = witnesses.values().flat_map(|witness| &witness.others).filter(|other| other.id == store);
+        let told = surveys.values().flat_map(|survey| &survey.others).filter(|other| other.id == store);
         let newest = told.max_by_key(|other| other.start_timestamp).cloned();
         newest.unwrap_or_else(|| StoreDescription {
             id: store,
-            version: witnesses.values().next().map(|found| found.description.version.clone()).unwrap_or_default(),
+            version: surveys.values().next().map(|found| found.description.version.clone()).unwrap_or_default(),
             ..StoreDescription::default()
         })
     };
@@ -288,11 +288,11 @@ fn lack(roll: &Roll, regions: &RoutingTable) -> Option<String> {
     covered.map(|covered| format!("no region was found from key {} on", HexKey(&covered)))
 }
 
-fn bounds(witnesses: &BTreeMap<StoreId, Witness>, is_complete: bool, unix_ms: u64) -> Bounds {
-    let told = witnesses.values().filter_map(|witness| witness.told).map(|told| told.bounds);
+fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: u64) -> Bounds {
+    let told = surveys.values().filter_map(|survey| survey.told).map(|told| told.bounds);
     let told = told.fold(Bounds::default(), Bounds::max);
-    let met = witnesses.values().map(|witness| witness.largest_id).max().unwrap_or(0);
-    let all_told = is_complete && witnesses.values().all(|witness| witness.told.is_some());
+    let met = surveys.values().map(|survey| survey.largest_id).max().unwrap_or(0);
+    let all_told = is_complete && surveys.values().all(|survey| survey.told.is_some());
     let blocks = if all_told { BLOCKS_BEHIND_TOLD } else { BLOCKS_BEHIND_MET };
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),

@@ -10,7 +10,7 @@ use placement::{RegionLoad, RegionState};
 use types::{Instant, KeyRange, Peer, RegionDescriptor, RegionId, StoreId, Term};
 
 use crate::error::CoordinatorError;
-use crate::remnants::{Remnant, Remnants};
+use crate::stale_routes::{StaleRoute, StaleRoutes};
 
 /// Most regions that one scan returns; the client goes on behind the last.
 pub const MAX_SCAN_REGIONS: usize = 16 << 10;
@@ -173,7 +173,7 @@ pub(crate) enum Route<'a> {
     /// To the region that claims it.
     Region(&'a RegionInfo),
     /// To the last region that had the key, because no region claims it at the moment.
-    Remnant(&'a Remnant),
+    StaleRoute(&'a StaleRoute),
 }
 
 impl<'a> Route<'a> {
@@ -181,7 +181,7 @@ impl<'a> Route<'a> {
     pub(crate) fn info(self) -> &'a RegionInfo {
         match self {
             Self::Region(info) => info,
-            Self::Remnant(remnant) => &remnant.left,
+            Self::StaleRoute(stale_route) => &stale_route.left,
         }
     }
 }
@@ -191,14 +191,14 @@ impl<'a> Route<'a> {
 pub(crate) struct RoutingTable {
     starts: BTreeMap<Bytes, RegionId>,
     regions: BTreeMap<RegionId, RegionInfo>,
-    remnants: Remnants,
+    stale_routes: StaleRoutes,
     with_leader: usize,
 }
 
 impl RoutingTable {
     /// An empty table that keeps at most so many remnants.
-    pub(crate) fn with_remnants(most: usize) -> Self {
-        Self { remnants: Remnants::new(most), ..Self::default() }
+    pub(crate) fn with_stale_routes(most: usize) -> Self {
+        Self { stale_routes: StaleRoutes::new(most), ..Self::default() }
     }
 
     /// Takes over the layout that the cluster was born with. Only into an empty table: reports know better.
@@ -223,8 +223,8 @@ impl RoutingTable {
         let own = report.load.or(before.as_ref().and_then(|before| before.load));
         let load = absorbed.fold(own, |load, other| RegionLoad::sum(load, other.load));
         self.insert(RegionInfo { load, ..RegionInfo::reported(report, now) });
-        self.remnants.claim(&range);
-        before.iter().chain(&others).for_each(|had| self.remnants.keep(had, &had.descriptor.range, &range));
+        self.stale_routes.claim(&range);
+        before.iter().chain(&others).for_each(|had| self.stale_routes.keep(had, &had.descriptor.range, &range));
         Ok(overlapping)
     }
 
@@ -315,7 +315,7 @@ impl RoutingTable {
 
     /// Where a client is sent with a key; nowhere when no region ever had it.
     pub(crate) fn route_at(&self, key: &[u8]) -> Option<Route<'_>> {
-        self.region_at(key).map(Route::Region).or_else(|| self.remnants.at(key).map(Route::Remnant))
+        self.region_at(key).map(Route::Region).or_else(|| self.stale_routes.at(key).map(Route::StaleRoute))
     }
 
     /// Where a client is sent with the keys right before those of the region that it is sent to with a key.
@@ -323,17 +323,17 @@ impl RoutingTable {
         let start = self.route_at(key)?.info().start();
         let below = self.starts.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(&start[..]))).next_back();
         let region = below.map(|(_, id)| self.by_id(*id)).filter(|info| info.descriptor.range.end == *start);
-        region.map(Route::Region).or_else(|| self.remnants.ending_at(start).map(Route::Remnant))
+        region.map(Route::Region).or_else(|| self.stale_routes.ending_at(start).map(Route::StaleRoute))
     }
 
     /// The routes for the keys of a range, ordered by start key. A region with unclaimed keys may be there more than
     /// once, with the rest of its range.
     pub(crate) fn routes<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a RegionInfo> {
         let mut regions = self.overlapping(range).peekable();
-        let mut remnants = self.remnants.overlapping(range).map(|remnant| &remnant.left).peekable();
-        std::iter::from_fn(move || match (regions.peek(), remnants.peek()) {
-            (Some(region), Some(remnant)) if remnant.start() < region.start() => remnants.next(),
-            (None, _) => remnants.next(),
+        let mut stale_routes = self.stale_routes.overlapping(range).map(|stale_route| &stale_route.left).peekable();
+        std::iter::from_fn(move || match (regions.peek(), stale_routes.peek()) {
+            (Some(region), Some(stale_route)) if stale_route.start() < region.start() => stale_routes.next(),
+            (None, _) => stale_routes.next(),
             _ => regions.next(),
         })
     }

@@ -203,29 +203,29 @@ impl<'a> View<'a> {
             let reason = format!("{asked} look-ups are more than {MAX_QUERIES}: ask in parts");
             return Err(CoordinatorError::Invalid { reason });
         }
-        let (mut regions, mut remnants) = (BTreeMap::new(), Vec::new());
+        let (mut regions, mut stale_routes) = (BTreeMap::new(), Vec::new());
         regions.extend(ids.iter().filter_map(|id| Some((*id, self.region(*id)?))));
         let mut note = |route: Option<Route<'a>>| {
             let info = route?.info();
             match route? {
                 Route::Region(info) => drop(regions.insert(info.descriptor.id, info)),
-                Route::Remnant(remnant) => remnants.push(remnant),
+                Route::StaleRoute(stale_route) => stale_routes.push(stale_route),
             }
             Some(info.descriptor.id)
         };
         let table = &self.leader.regions;
         let by_key = keys.iter().map(|key| note(table.route_at(key))).collect();
         let by_previous_key = previous_keys.iter().map(|key| note(table.route_before(key))).collect();
-        for remnant in remnants {
+        for stale_route in stale_routes {
             // An answer has one place for each region. Where several parts of it are asked for, as it was it had them all.
             regions
-                .entry(remnant.left.descriptor.id)
+                .entry(stale_route.left.descriptor.id)
                 .and_modify(|known| {
-                    if known.start() != remnant.left.start() {
-                        *known = &remnant.whole;
+                    if known.start() != stale_route.left.start() {
+                        *known = &stale_route.whole;
                     }
                 })
-                .or_insert(&remnant.left);
+                .or_insert(&stale_route.left);
         }
         Ok(RegionAnswers { by_key, by_previous_key, regions })
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coordinator::{
     Change, CoordinatorError, LayoutAnswer, Recovery, RecoveryError, RegionReport, Request, StoreDescription,
-    StoreOrders, StoreState, StoreStats, Witness,
+    StoreOrders, StoreState, StoreStats, StoreSurvey,
 };
 use engine::Told;
 use types::{Bounds, ClusterId, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, Term};
@@ -13,8 +13,8 @@ use crate::common::{Bench, config, description};
 
 const OWN_ADDRESS: &str = "127.0.0.1:2379";
 
-fn recover(witnesses: Vec<Witness>, unix_ms: u64, incomplete: bool) -> Result<Recovery, RecoveryError> {
-    coordinator::recover(witnesses, OWN_ADDRESS, unix_ms, incomplete)
+fn recover(surveys: Vec<StoreSurvey>, unix_ms: u64, incomplete: bool) -> Result<Recovery, RecoveryError> {
+    coordinator::recover(surveys, OWN_ADDRESS, unix_ms, incomplete)
 }
 
 /// How many ids lie between two looks at what the stores know.
@@ -35,9 +35,9 @@ fn told(ids: u64, timestamps_ms: u64) -> Option<Told> {
 }
 
 /// Three stores with two regions on each, who were told so much.
-fn witnesses(ids: u64) -> Vec<Witness> {
+fn surveys(ids: u64) -> Vec<StoreSurvey> {
     let regions = vec![region(20, ("", "m"), 2, &[1, 2, 3]), region(21, ("m", ""), 2, &[1, 2, 3])];
-    let witness = |store: u64| Witness {
+    let survey = |store: u64| StoreSurvey {
         cluster: ClusterId(77),
         description: description(store),
         instance: Some(InstanceId(10 + store)),
@@ -46,7 +46,7 @@ fn witnesses(ids: u64) -> Vec<Witness> {
         regions: regions.clone(),
         others: (1..=3).filter(|other| *other != store).map(description).collect(),
     };
-    (1..=3).map(witness).collect()
+    (1..=3).map(survey).collect()
 }
 
 /// A coordinator that has loaded what was made.
@@ -71,7 +71,7 @@ fn heartbeat(bench: &mut Bench, store: u64, known: Option<u64>) -> StoreOrders {
 
 #[test]
 fn the_cluster_is_the_one_that_it_was() {
-    let mut leaving = witnesses(1000);
+    let mut leaving = surveys(1000);
     leaving[2].told.as_mut().unwrap().state = StoreState::Offline;
     leaving[0].description.labels.insert("zone".to_owned(), "a".to_owned());
     let recovery = recover(leaving, NOW_MS, false).unwrap();
@@ -107,7 +107,7 @@ fn the_cluster_is_the_one_that_it_was() {
 #[test]
 fn ids_go_on_above_all_that_can_have_been_given() {
     for known in [0, 5, BLOCK - 1, BLOCK, 7 * BLOCK + 3] {
-        let mut lost = serving(&recover(witnesses(known), NOW_MS, false).unwrap());
+        let mut lost = serving(&recover(surveys(known), NOW_MS, false).unwrap());
         // From here on it is the coordinator that will be lost. Its stores are told where it is.
         let orders: Vec<StoreOrders> = (1..=3).map(|store| heartbeat(&mut lost, store, Some(0))).collect();
         let kept = orders[0].bounds.ids;
@@ -121,7 +121,7 @@ fn ids_go_on_above_all_that_can_have_been_given() {
             }
         };
         assert!(matches!(refused, CoordinatorError::Busy { .. }) && last > kept, "{refused}: {last}, {kept} kept");
-        let mut next = serving(&recover(witnesses(kept), NOW_MS, false).unwrap());
+        let mut next = serving(&recover(surveys(kept), NOW_MS, false).unwrap());
         assert!(next_id(&mut next).unwrap() > last, "{kept} were known, {last} was given");
 
         // One that says nothing new holds the others up only for as long as it is in touch.
@@ -136,7 +136,7 @@ fn ids_go_on_above_all_that_can_have_been_given() {
 /// Its directory was restored from a copy, or it was started again beside its successor.
 #[test]
 fn a_coordinator_that_stores_have_outlived_gives_nothing_more() {
-    let recovery = recover(witnesses(0), NOW_MS, false).unwrap();
+    let recovery = recover(surveys(0), NOW_MS, false).unwrap();
     for (ids, timestamps_ms) in [(recovery.bounds.ids + BLOCK, 0), (0, NOW_MS * 2)] {
         let mut bench = serving(&recovery);
         next_id(&mut bench).unwrap();
@@ -151,7 +151,7 @@ fn a_coordinator_that_stores_have_outlived_gives_nothing_more() {
 
 #[test]
 fn stores_of_earlier_releases_are_not_waited_for() {
-    let mut bench = serving(&recover(witnesses(0), NOW_MS, false).unwrap());
+    let mut bench = serving(&recover(surveys(0), NOW_MS, false).unwrap());
     heartbeat(&mut bench, 1, None);
     for _ in 0..50 {
         bench.ask(|reply| Change::AllocateIds { count: 100_000, reply }).unwrap();
@@ -164,7 +164,7 @@ fn stores_of_earlier_releases_are_not_waited_for() {
 #[test]
 fn timestamps_go_on_above_the_clock_and_above_what_was_told() {
     for (clock, told_ms) in [(NOW_MS, NOW_MS - 5), (NOW_MS - 3_600_000, NOW_MS), (0, NOW_MS), (u64::MAX, NOW_MS)] {
-        let mut stores = witnesses(0);
+        let mut stores = surveys(0);
         stores[1].told = told(0, told_ms);
         let recovery = recover(stores, clock, false).unwrap();
         let mut bench = serving(&recovery);
@@ -177,15 +177,15 @@ fn timestamps_go_on_above_the_clock_and_above_what_was_told() {
 
 #[test]
 fn without_a_word_from_the_coordinator_the_margin_is_wide() {
-    let mut earlier = witnesses(5);
+    let mut earlier = surveys(5);
     (earlier[1].told, earlier[2].largest_id) = (None, 3 * BLOCK);
     let first = next_id(&mut serving(&recover(earlier, NOW_MS, false).unwrap())).unwrap();
     assert_eq!(first, 1003 * BLOCK + 1);
-    let mut two = witnesses(5 * BLOCK);
+    let mut two = surveys(5 * BLOCK);
     two.pop();
     let first = next_id(&mut serving(&recover(two, NOW_MS, false).unwrap())).unwrap();
     assert_eq!(first, 1005 * BLOCK + 1, "nobody knows what a store that is away was told");
-    let mut last = witnesses(5);
+    let mut last = surveys(5);
     last[0].largest_id = u64::MAX - 5;
     let none_left = next_id(&mut serving(&recover(last, NOW_MS, false).unwrap()));
     assert_eq!(none_left, Err(CoordinatorError::Exhausted { what: "ids" }));
@@ -193,7 +193,7 @@ fn without_a_word_from_the_coordinator_the_margin_is_wide() {
 
 #[test]
 fn a_store_that_was_away_comes_back_as_who_it_was() {
-    let mut two = witnesses(1000);
+    let mut two = surveys(1000);
     two.remove(2);
     two[0].others.clear();
     two[1].others = vec![StoreDescription { start_timestamp: 5, ..description(3) }];
@@ -220,22 +220,22 @@ fn a_store_that_was_away_comes_back_as_who_it_was() {
 
 #[test]
 fn contradictions_are_refused() {
-    let mut other_cluster = witnesses(0);
+    let mut other_cluster = surveys(0);
     other_cluster[2].cluster = ClusterId(78);
     let refused = recover(other_cluster, NOW_MS, true).unwrap_err();
     assert!(matches!(refused, RecoveryError::OtherCluster { .. }), "{refused}");
-    let mut two_disks = witnesses(0);
-    two_disks.push(Witness { instance: Some(InstanceId(99)), ..two_disks[0].clone() });
+    let mut two_disks = surveys(0);
+    two_disks.push(StoreSurvey { instance: Some(InstanceId(99)), ..two_disks[0].clone() });
     let refused = recover(two_disks, NOW_MS, true).unwrap_err();
     assert!(matches!(refused, RecoveryError::TwoDisks { store: StoreId(1), .. }), "{refused}");
-    let mut asked_twice = witnesses(0);
+    let mut asked_twice = surveys(0);
     asked_twice.push(asked_twice[0].clone());
-    assert_eq!(recover(asked_twice, NOW_MS, false), recover(witnesses(0), NOW_MS, false));
+    assert_eq!(recover(asked_twice, NOW_MS, false), recover(surveys(0), NOW_MS, false));
 }
 
 #[test]
 fn too_little_is_refused_unless_it_shall_do() {
-    let mut one = witnesses(0);
+    let mut one = surveys(0);
     one.truncate(1);
     let refused = recover(one.clone(), NOW_MS, false).unwrap_err().to_string();
     for part in [
@@ -250,16 +250,16 @@ fn too_little_is_refused_unless_it_shall_do() {
     assert!(next_id(&mut bench).unwrap() > 1000 * BLOCK);
 
     for (left, part) in [(0, "from key 6D on"), (1, "right before key 6D")] {
-        let mut part_of_the_keys = witnesses(0);
-        part_of_the_keys.iter_mut().for_each(|witness| witness.regions = vec![witness.regions[left].clone()]);
+        let mut part_of_the_keys = surveys(0);
+        part_of_the_keys.iter_mut().for_each(|survey| survey.regions = vec![survey.regions[left].clone()]);
         let refused = recover(part_of_the_keys.clone(), NOW_MS, false).unwrap_err().to_string();
         assert!(refused.contains(part), "{part:?} is not in {refused}");
         let bench = serving(&recover(part_of_the_keys, NOW_MS, true).unwrap());
         let view = bench.machine.view(bench.at).unwrap();
         assert!(view.route_at(b"").is_some() && view.route_at(b"z").is_some());
     }
-    let mut empty = witnesses(0);
-    empty.iter_mut().for_each(|witness| witness.regions.clear());
+    let mut empty = surveys(0);
+    empty.iter_mut().for_each(|survey| survey.regions.clear());
     assert_eq!(recover(empty, NOW_MS, true), Err(RecoveryError::Nothing));
     assert_eq!(recover(Vec::new(), NOW_MS, true), Err(RecoveryError::Nothing));
 }
@@ -267,7 +267,7 @@ fn too_little_is_refused_unless_it_shall_do() {
 /// Replicas apply the same splits at different times.
 #[test]
 fn the_replica_that_has_come_furthest_is_believed() {
-    let mut stores = witnesses(0);
+    let mut stores = surveys(0);
     stores[0].regions = vec![region(21, ("", ""), 1, &[1, 2, 3])];
     let bench = serving(&recover(stores, NOW_MS, false).unwrap());
     let view = bench.machine.view(bench.at).unwrap();

@@ -85,7 +85,7 @@ pub enum ReceiveError {
     #[error(
         "receiving a snapshot: it has {bytes} bytes, and the store has room for {room}: free space on the store's disk"
     )]
-    NoRoom {
+    DiskFull {
         /// Its size.
         bytes: u64,
         /// What the store takes.
@@ -132,7 +132,7 @@ impl ReceiveError {
             Self::TooLarge { .. } => ErrorCode("RY-SNAPSHOT-062"),
             Self::Chunk { .. } => ErrorCode("RY-SNAPSHOT-063"),
             Self::Corrupt { .. } => ErrorCode("RY-SNAPSHOT-064"),
-            Self::NoRoom { .. } => ErrorCode("RY-SNAPSHOT-065"),
+            Self::DiskFull { .. } => ErrorCode("RY-SNAPSHOT-065"),
             Self::Content(error) => error.code(),
             Self::Files(error) => error.code(),
         }
@@ -142,7 +142,7 @@ impl ReceiveError {
     pub const fn is_disk_full(&self) -> bool {
         matches!(
             self,
-            Self::NoRoom { .. }
+            Self::DiskFull { .. }
                 | Self::Files(FilesError::DiskFull { .. })
                 | Self::Content(
                     ContentError::Files(FilesError::DiskFull { .. })
@@ -155,7 +155,7 @@ impl ReceiveError {
     pub fn refusal(&self) -> Refusal {
         let kind = match self {
             Self::NotAnnounced { .. } | Self::TooLarge { .. } => RefusalKind::Unwanted,
-            Self::NoRoom { .. } | Self::Files(_) | Self::Content(ContentError::Files(_)) => RefusalKind::Later,
+            Self::DiskFull { .. } | Self::Files(_) | Self::Content(ContentError::Files(_)) => RefusalKind::Later,
             Self::Content(ContentError::Engine { source, .. }) if !matches!(source, EngineError::Corruption { .. }) => {
                 RefusalKind::Later
             }
@@ -237,7 +237,7 @@ impl Receiver {
     /// try.
     pub(crate) fn check_room(&self, room: u64) -> Result<(), ReceiveError> {
         let bytes = self.manifest.file_bytes();
-        if bytes > room { Err(ReceiveError::NoRoom { bytes, room }) } else { Ok(()) }
+        if bytes > room { Err(ReceiveError::DiskFull { bytes, room }) } else { Ok(()) }
     }
 
     /// What it consists of.

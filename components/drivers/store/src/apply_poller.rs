@@ -58,8 +58,7 @@ impl ApplyHandler {
     pub(crate) fn new(shared: Arc<Shared>, writer: WriterId, written: Round) -> Self {
         let round = ApplyRound::new(Arc::clone(&shared.engines.state), writer, written)
             .with_arbiter(shared.lifecycle.claims.clone())
-            .with_capacities(shared.config.region.capacities)
-            .planting(shared.config.planted);
+            .with_capacities(shared.config.region.capacities);
         Self {
             watched: shared.delays.apply.watch(),
             shared,

@@ -11,7 +11,7 @@ use lease::{Denial, Life, Neighbours, Question, Signal, SignalKind, Timing};
 use parking_lot::Mutex;
 use region::{Input, Role};
 use slog::info;
-use types::{Instant, PlantedBug, RegionId};
+use types::{Instant, RegionId, planted};
 
 use crate::config::StoreConfig;
 use crate::handle::StoreHandle;
@@ -22,7 +22,7 @@ use crate::watchdog::Watchdog;
 const PATROL: Duration = Duration::from_secs(300);
 
 /// A store's state for beats.
-pub(crate) struct Beats {
+pub(crate) struct Liveness {
     pub(crate) neighbours: Arc<Neighbours>,
     pub(crate) watchdog: Watchdog,
     /// The region at which the patrol has stopped.
@@ -31,12 +31,12 @@ pub(crate) struct Beats {
     ticked_at: Mutex<Instant>,
 }
 
-impl Beats {
+impl Liveness {
     pub(crate) fn new(config: &StoreConfig, ident: StoreIdent, now: Instant) -> Self {
         // The time is for drivers that give each start the same seed.
         let life = Life(config.region.seed.hash(&[ident.instance.0, now.0]));
         let timing = Timing { tick: config.tick, election_ticks: config.region.election_ticks };
-        let neighbours = Neighbours::new(life, timing, config.planted);
+        let neighbours = Neighbours::new(life, timing);
         let neighbours = Arc::new(neighbours.asking_at_most(config.region.capacities.beat_questions));
         Self { neighbours, watchdog: Watchdog::default(), patrolled: Mutex::default(), ticked_at: Mutex::new(now) }
     }
@@ -44,15 +44,15 @@ impl Beats {
 
 /// One tick passed. Returns whether the store works.
 pub(crate) fn tick(shared: &Shared) -> bool {
-    let (Beats { neighbours, watchdog, ticked_at, .. }, planted) = (&shared.beats, shared.config.planted);
-    if planted.has(PlantedBug::SupportByClock) {
+    let Liveness { neighbours, watchdog, ticked_at, .. } = &shared.beats;
+    if planted!("support-by-clock") {
         let now = shared.around.clock.uptime();
         let passed = now.since(std::mem::replace(&mut ticked_at.lock(), now));
         (1..passed.as_nanos() / shared.config.tick.as_nanos()).for_each(|_| _ = neighbours.tick());
     }
     let round_ticks = watchdog.tick();
     shared.delays.tick(round_ticks);
-    let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted.has(PlantedBug::StuckStoreBeats);
+    let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted!("stuck-store-beats");
     if neighbours.tick() && !is_stuck {
         patrol(shared);
         send_beats(shared);
@@ -72,8 +72,8 @@ fn send_beats(shared: &Shared) {
     needed.remove(&from);
     // The clock is read before any beat leaves (P3).
     for (to, beat) in neighbours.beats(&needed, shared.around.clock.uptime()) {
-        let takes_beats = shared.around.outbox.signal(Signal { from, to, kind: SignalKind::Beat(beat) });
-        neighbours.set_takes_beats(to, takes_beats);
+        let knows_liveness = shared.around.outbox.signal(Signal { from, to, kind: SignalKind::Beat(beat) });
+        neighbours.set_knows_liveness(to, knows_liveness);
     }
 }
 
@@ -81,7 +81,7 @@ fn send_beats(shared: &Shared) {
 /// leader may keep a log for an absent member while the disk gets fuller.
 fn patrol(shared: &Shared) {
     let neighbours = &shared.beats.neighbours;
-    let beat = shared.config.tick * neighbours.timing().beat_ticks();
+    let beat = shared.config.tick * neighbours.timing().heartbeat_ticks();
     let count = (shared.table.len() as u128 * beat.as_nanos()).div_ceil(PATROL.as_nanos());
     for view in shared.table.next(&mut shared.beats.patrolled.lock(), count as usize) {
         let region = view.descriptor.id;
@@ -119,13 +119,13 @@ impl StoreHandle {
         }
         match kind {
             SignalKind::Beat(beat) => {
-                if let Some(mut echo) = shared.beats.neighbours.on_beat(from, &beat) {
+                if let Some(mut echo) = shared.beats.neighbours.on_heartbeat(from, &beat) {
                     echo.denials = beat.questions.iter().filter_map(|question| answer(shared, question)).collect();
                     shared.around.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Echo(echo) });
                 }
             }
             SignalKind::Echo(echo) => {
-                shared.beats.neighbours.on_echo(from, &echo, shared.around.clock.uptime());
+                shared.beats.neighbours.on_response(from, &echo, shared.around.clock.uptime());
                 for denial in echo.denials {
                     // If the mailbox is full, the follower asks again.
                     let _ = shared.raft.send(denial.region.0, Input::Denied(from, denial).into());

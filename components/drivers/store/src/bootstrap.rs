@@ -9,12 +9,10 @@ use engine::{
     WriterId, meta,
 };
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
-use types::{
-    ColumnFamily, KeyRange, LogIndex, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, Round, StoreId, Term,
-};
+use types::{ColumnFamily, KeyRange, LogIndex, PeerId, RegionDescriptor, Round, StoreId, Term, planted};
 
 use crate::error::StoreError;
-use crate::recovery::read_round;
+use crate::restart::read_round;
 use crate::shared::Engines;
 use crate::upkeep::fence;
 
@@ -35,7 +33,7 @@ pub fn bootstrapped(engines: &Engines) -> Result<Option<StoreIdent>, StoreError>
 /// [`StoreError::Ident`] when the store is bootstrapped already, or when its state engine holds data that no bootstrap
 /// left: then the log directory is missing, and starting anew would forget what the store had promised.
 pub fn bootstrap(engines: &Engines, ident: StoreIdent, regions: &[RegionDescriptor]) -> Result<(), StoreError> {
-    bootstrap_planting(engines, ident, regions, PlantedBugs::NONE)
+    make(engines, ident, regions, None)
 }
 
 /// [`bootstrap`] of a store whose regions hold data from the beginning: keys and values of column family `default`. They are
@@ -49,20 +47,7 @@ pub fn bootstrap_holding(
     regions: &[RegionDescriptor],
     data: &[(Bytes, Bytes)],
 ) -> Result<(), StoreError> {
-    make(engines, ident, regions, Some(data), PlantedBugs::NONE)
-}
-
-/// [`bootstrap`] with planted bugs, for the simulator.
-///
-/// # Errors
-/// As [`bootstrap`].
-pub fn bootstrap_planting(
-    engines: &Engines,
-    ident: StoreIdent,
-    regions: &[RegionDescriptor],
-    planted: PlantedBugs,
-) -> Result<(), StoreError> {
-    make(engines, ident, regions, None, planted)
+    make(engines, ident, regions, Some(data))
 }
 
 fn make(
@@ -70,7 +55,6 @@ fn make(
     ident: StoreIdent,
     regions: &[RegionDescriptor],
     data: Option<&[(Bytes, Bytes)]>,
-    planted: PlantedBugs,
 ) -> Result<(), StoreError> {
     if let Some(found) = engines.log.ident()? {
         let cause = format!("the store is bootstrapped already, as store {} of cluster {}", found.store, found.cluster);
@@ -80,7 +64,7 @@ fn make(
     refuse_foreign_state(engines, data.is_some())?;
     let round = write_state(engines, ident, regions, data)?;
     fail_point!("bootstrap-state-written");
-    if !planted.has(PlantedBug::BootstrapUnfenced) {
+    if !planted!("bootstrap-unfenced") {
         fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");

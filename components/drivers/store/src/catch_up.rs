@@ -178,7 +178,7 @@ impl CatchUp {
         self.store.inspect(region, Responder::new(inspected));
         let noted = Arc::clone(&question);
         let granted = move |grant: Result<ReadGrant, RequestError>| {
-            noted.lock().answer = Some(grant.map(|grant| grant.extent.descriptor.range.clone()));
+            noted.lock().answer = Some(grant.map(|grant| grant.range_guard.descriptor.range.clone()));
         };
         let header = RequestHeader { region_id: region, epoch: view.descriptor.epoch, ..RequestHeader::default() };
         self.store.ask(region, Input::ReplicaRead(Read { header, responder: Responder::new(granted) }));

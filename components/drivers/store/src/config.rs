@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use engine::Reserve;
 use region::RegionConfig;
-use types::PlantedBugs;
 use types::limits::MAX_APPEND_BYTES;
 
 use crate::reads::ReadConfig;
@@ -54,8 +53,9 @@ pub struct StoreConfig {
     pub split: SplitConfig,
     /// How long a stopping store tries to hand its leaders over.
     pub stop_timeout: Duration,
-    /// Bugs to be found by the simulator; always none in a build for users.
-    pub planted: PlantedBugs,
+    /// Has no meaning. Released programs may name the field.
+    #[doc(hidden)]
+    pub planted: (),
 }
 
 impl Default for StoreConfig {
@@ -80,7 +80,7 @@ impl Default for StoreConfig {
             snapshots: SnapshotConfig::default(),
             split: SplitConfig::default(),
             stop_timeout: Duration::from_secs(5),
-            planted: PlantedBugs::NONE,
+            planted: (),
         }
     }
 }

@@ -7,10 +7,10 @@ use engine::{Durability, LogBatch, LogOp, WriterId};
 use region::Restored;
 use runtime::system::{Handler, System, SystemConfig};
 use slog::{info, o, warn};
-use types::{Instant, PlantedBug, RegionId};
+use types::{Instant, RegionId, planted};
 
 use crate::apply_poller::ApplyHandler;
-use crate::beats::Beats;
+use crate::beats::Liveness;
 use crate::config::StoreConfig;
 use crate::error::StoreError;
 use crate::handle::{StoreHandle, StoreState};
@@ -22,7 +22,7 @@ use crate::panic::catch;
 use crate::peers::NewPeer;
 use crate::raft_poller::{RaftActor, RaftHandler, RaftMessage};
 use crate::reads::Reads;
-use crate::recovery::{read_round, recover, replay_targets};
+use crate::restart::{read_round, recover, replay_targets};
 use crate::room::DiskWatch;
 use crate::shared::{Engines, Shared, Status, Surroundings};
 use crate::snapshots::{SnapshotWorker, Snapshots};
@@ -48,7 +48,7 @@ impl Store {
         if let Some(warning) = config.fit_to_transport() {
             warn!(around.logger, "{}", warning);
         }
-        let recovered = recover(&engines, config.planted, &around.logger)?;
+        let recovered = recover(&engines, &around.logger)?;
         fail_point!("open-recovered");
         let ident = recovered.ident;
         let next_snapshot = recovered.next_snapshot;
@@ -67,7 +67,7 @@ impl Store {
             apply: System::new(format!("apply-{}", ident.store), system, around.metrics.apply_system.clone()),
             table: RegionTable::default(),
             ticks: Ticks::new(&config.region.capacities),
-            beats: Beats::new(&config, ident, around.clock.uptime()),
+            beats: Liveness::new(&config, ident, around.clock.uptime()),
             delays: Default::default(),
             region_config: Arc::new(config.region.clone()),
             clean_up: CleanUpQueue::default(),
@@ -152,7 +152,7 @@ fn delete_truncated(shared: &Shared, regions: &[Restored]) -> Result<(), StoreEr
 }
 
 pub(crate) fn apply_handler(shared: &Arc<Shared>, number: u16) -> Result<ApplyHandler, StoreError> {
-    let shares = shared.config.planted.has(PlantedBug::RoundKeyShared);
+    let shares = planted!("round-key-shared");
     let writer = WriterId::Apply(if shares { 0 } else { number });
     let written = read_round(&*shared.engines.state, writer)?;
     Ok(ApplyHandler::new(Arc::clone(shared), writer, written))

@@ -16,8 +16,8 @@ use region::{
 use runtime::system::SendError;
 use snapshot::{Received, Reception, Refusal, Transfer, TransferStatus};
 use types::{
-    InstanceId, Instant, KeyRange, LogIndex, MemberChange, Peer, PlantedBug, RegionDescriptor, RegionEpoch, RegionId,
-    RequestError, RequestHeader, Responder, SplitPlan, StoreId, Term, WriteResponder,
+    InstanceId, Instant, KeyRange, LogIndex, MemberChange, Peer, RegionDescriptor, RegionEpoch, RegionId, RequestError,
+    RequestHeader, Responder, SplitPlan, StoreId, Term, WriteResponder, planted,
 };
 
 use crate::error::StoreError;
@@ -407,7 +407,7 @@ impl StoreHandle {
     /// The log engine's; the store fails by it as well.
     pub fn remember_instance(&self, store: StoreId, instance: InstanceId) -> Result<InstanceId, StoreError> {
         self.remember_instances(&[(store, instance)])?;
-        let listens = self.shared.config.planted.has(PlantedBug::WipedStoreVotes);
+        let listens = planted!("wiped-store-votes");
         Ok(self.instance_of(store).filter(|_| !listens).unwrap_or(instance))
     }
 

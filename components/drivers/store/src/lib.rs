@@ -25,7 +25,7 @@
 //! - A peer is in the table of regions only while it is a member that serves.
 //! - One bound holds for the entries and commands that wait for either engine (`unwritten`).
 //!
-//! Reading order: [`handle`], [`mod@bootstrap`], `recovery`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
+//! Reading order: [`handle`], [`mod@bootstrap`], `restart`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
 //! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
 //! `ticks`, `beats` with `watchdog`, `vitals` with `trouble`, [`mod@survey`], `catch_up`.
 
@@ -53,8 +53,8 @@ mod peers;
 mod raft_poller;
 pub mod reads;
 mod rebuild;
-mod recovery;
 mod replace;
+mod restart;
 mod room;
 mod served;
 mod shared;
@@ -71,7 +71,7 @@ mod upkeep;
 mod vitals;
 mod watchdog;
 
-pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_planting, bootstrapped};
+pub use bootstrap::{bootstrap, bootstrap_holding, bootstrapped};
 pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
 pub use catch_up::{Backlog, CatchUp};
 pub use config::StoreConfig;
@@ -80,7 +80,7 @@ pub use error::StoreError;
 pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
 pub use lease::Signal;
 pub use reads::ReadConfig;
-pub use reads::query::{AnswerResponder, AnswerRoom, Found, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
+pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
 pub use rebuild::RebuildResponder;
 pub use room::{DiskStatus, make_room};
 pub use served::Served;

@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, Sender};
 use engine::{Durability, LogBatch, LogOp};
 use region::{Input, Persist, SplitResponder};
 use slog::warn;
-use types::{Generation, PlantedBug, ReadyNumber, RegionDescriptor, RegionId, RequestError};
+use types::{Generation, ReadyNumber, RegionDescriptor, RegionId, RequestError, planted};
 
 use crate::error::StoreError;
 use crate::lifecycle::births::Births;
@@ -159,7 +159,7 @@ fn write_synced(shared: &Arc<Shared>, round: RaftRound) -> Result<Vec<Written>, 
     }
     let (clock, metrics) = (&shared.around.clock, &shared.around.metrics);
     let started = clock.now();
-    let unsynced = shared.config.planted.has(PlantedBug::AnswerBeforeFsync);
+    let unsynced = planted!("answer-before-fsync");
     shared.engines.log.write(batch, if unsynced { Durability::Buffered } else { Durability::Synced })?;
     drop(charge);
     let took = clock.now().since(started);

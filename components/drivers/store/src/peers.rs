@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apply::RegionApplier;
-use region::{Bond, Input, Region, Restored, Role};
+use region::{Fortification, Input, Region, Restored, Role};
 use types::{RegionId, Responder};
 
 use crate::apply_poller::ApplyActor;
@@ -53,7 +53,11 @@ pub(crate) struct PeerParts {
 }
 
 impl PeerParts {
-    pub(crate) fn new(shared: &Shared, restored: Restored, bond: Option<Bond>) -> Result<Self, StoreError> {
+    pub(crate) fn new(
+        shared: &Shared,
+        restored: Restored,
+        fortification: Option<Fortification>,
+    ) -> Result<Self, StoreError> {
         let id = restored.descriptor.id;
         let (peer, apply_state, term) = (restored.peer, restored.apply_state, restored.hard_state.term);
         let (fenced, freeze) = (restored.fenced, restored.freeze);
@@ -63,7 +67,7 @@ impl PeerParts {
         if shared.lifecycle.claims.is_quarantined(id) {
             region.begin_in_quarantine();
         }
-        region.join(Arc::clone(&shared.beats.neighbours), bond);
+        region.join(Arc::clone(&shared.beats.neighbours), fortification);
         let descriptor = Arc::clone(region.descriptor());
         let applier = RegionApplier::new(Arc::clone(&descriptor), peer.id, apply_state).with_freeze(freeze);
         let peer = descriptor.peer(peer.id).copied().filter(|_| !fenced);

@@ -11,7 +11,7 @@ use region::{
 };
 use runtime::system::{Actor, Handler};
 use slog::info;
-use types::{Generation, Instant, PlantedBug, RegionDescriptor, RegionId, RequestError};
+use types::{Generation, Instant, RegionDescriptor, RegionId, RequestError, planted};
 
 use crate::apply_poller::ApplyMessage;
 use crate::deferred::Deferred;
@@ -26,7 +26,7 @@ use crate::peers::PeerParts;
 use crate::reads::Reads;
 use crate::reads::local::Leased;
 use crate::rebuild::{Machine, Next, RebuildResponder, Rest};
-use crate::recovery::restore_region;
+use crate::restart::restore_region;
 use crate::shared::{Shared, Surroundings};
 use crate::totals::Share;
 use crate::trouble::Stopwatch;
@@ -127,7 +127,7 @@ impl RaftActor {
     /// Orders the region's next tick, if the region wants one (Q1).
     fn order_tick(&mut self, shared: &Shared) {
         let pace = self.machine.pace();
-        if pace == Pace::Dozing {
+        if pace == Pace::Idle {
             if !std::mem::replace(&mut self.awaits_slow_tick, true) {
                 shared.ticks.order(self.id, pace);
             }
@@ -203,7 +203,7 @@ impl RaftHandler {
     fn step(&mut self, actor: &mut RaftActor, inbox: &mut Vec<RaftMessage>) -> Result<(), StoreError> {
         let room = self.shared.disk.room();
         if matches!(&actor.machine, Machine::Runs(region) if region.room() != room) {
-            self.take(actor, Input::Room(room))?;
+            self.take(actor, Input::DiskUsage(room))?;
         }
         let bytes = self.shared.disk.free();
         if matches!(&actor.machine, Machine::Runs(region) if region.free_disk() != bytes) {
@@ -242,7 +242,7 @@ impl RaftHandler {
                 }
                 RaftMessage::TakeOver(take_over) => {
                     let rest = actor.rest(&self.shared, &mut self.effects);
-                    if self.shared.config.planted.has(PlantedBug::TakeoverForgetsVote) {
+                    if planted!("takeover-forgets-vote") {
                         rest.hurry();
                     }
                     if let Some(Task::Replace(_)) = rest.take_over(take_over) {
@@ -289,7 +289,7 @@ impl RaftHandler {
             self.end(actor, end);
         }
         // After `end`: a resting peer waits until apply has all of its entries. A dozing peer is sure of a slow tick.
-        let can_wait = || actor.machine.pace() == Pace::Dozing && actor.machine.is_patient();
+        let can_wait = || actor.machine.pace() == Pace::Idle && actor.machine.is_patient();
         if let Some(apply) = actor.deferred.take(self.shared.config.region.capacities.deferred_entries, can_wait) {
             self.apply(apply);
         }
@@ -322,7 +322,7 @@ impl RaftHandler {
     /// Continues with a resting peer, as soon as both engines have completed the writes of its last `RawNode` (D10).
     fn settle(&mut self, actor: &mut RaftActor) -> Result<(), StoreError> {
         let Machine::Rests(rest) = &mut actor.machine else { return Ok(()) };
-        if self.shared.config.planted.has(PlantedBug::OlderGenerationAccepted) {
+        if planted!("older-generation-accepted") {
             rest.hurry();
         }
         match rest.settle() {
@@ -350,7 +350,7 @@ impl RaftHandler {
         let Machine::Rests(rest) = std::mem::replace(&mut actor.machine, resting) else {
             unreachable!("only who rests is renewed");
         };
-        let bond = rest.bond.clone();
+        let fortification = rest.fortification.clone();
         let (take_over, waiting) = rest.end();
         // Before the next `RawNode` starts: the record of a split's child must be in L before the child's first write
         // (D7).
@@ -358,7 +358,7 @@ impl RaftHandler {
             take_over.write(shared, id)?;
         }
         let PeerParts { view, region, apply, .. } =
-            PeerParts::new(shared, restore_region(shared, id, generation)?, bond)?;
+            PeerParts::new(shared, restore_region(shared, id, generation)?, fortification)?;
         shared.apply.register(id.0, apply);
         if let Some(view) = view {
             shared.lifecycle.claims.lives(id, view.peer.id, view.descriptor.range.clone());
@@ -398,11 +398,11 @@ impl RaftHandler {
                 Effect::ReadLog(read) => Reads::read_log(&self.shared, read),
                 // A worker reads: here all regions would wait for it (V5).
                 Effect::Grant(responder, grant) => responder.respond(Ok(grant)),
-                Effect::Permit(permit) => {
-                    let region = permit.extent.descriptor.id;
+                Effect::ReadLease(read_lease) => {
+                    let region = read_lease.range_guard.descriptor.id;
                     self.shared
                         .table
-                        .set_leased(region, Leased { permit, counters: self.shared.splits.flows.open(region) });
+                        .set_leased(region, Leased { read_lease, counters: self.shared.splits.flows.open(region) });
                 }
                 Effect::Ask(store, question) => self.shared.beats.neighbours.ask(store, question),
                 Effect::RefuseRead(responder, error) => {

@@ -11,7 +11,7 @@
 //! dropped.
 
 use engine::ChangeKind;
-use region::{Absorbed, Bond, DeclineSnapshot, Effect, Input, MessageType, Pace, Region, Split, Yielded};
+use region::{Absorbed, DeclineSnapshot, Effect, Fortification, Input, MessageType, Pace, Region, Split, Yielded};
 use types::{Generation, Instant, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
 
 use crate::lifecycle::Task;
@@ -104,7 +104,7 @@ pub(crate) struct Rest {
     /// The newest entry that the old `RawNode` gave to apply, until apply reports it.
     applying: Option<LogIndex>,
     /// The word that the old machine has given. The next machine must keep it (P6).
-    pub(crate) bond: Option<Bond>,
+    pub(crate) fortification: Option<Fortification>,
     next: Next,
     /// The region for which the peer has ended, after that region was told.
     yielded: Option<Yielded>,
@@ -121,7 +121,7 @@ impl Rest {
             generation: region.generation(),
             persist: region.unfinished_persist(),
             applying: region.unfinished_apply(),
-            bond: region.bond(),
+            fortification: region.fortification(),
             next: Next::Wait,
             yielded: None,
             take_over: None,
@@ -137,7 +137,7 @@ impl Rest {
             generation,
             persist: None,
             applying: None,
-            bond: None,
+            fortification: None,
             next: Next::Wait,
             yielded: None,
             take_over: None,
@@ -256,7 +256,7 @@ impl Rest {
             | Input::Message(_)
             | Input::Tick
             | Input::SlowTick
-            | Input::Room(_)
+            | Input::DiskUsage(_)
             | Input::FreeDisk { .. }
             | Input::Measured { .. }
             | Input::Persisted { .. }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-use engine::{Disk, DiskSpace, Reserve, Room};
+use engine::{Disk, DiskSpace, DiskUsage, Reserve};
 use observe::StoreMetrics;
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
@@ -58,22 +58,22 @@ struct Last {
     has_no_reserve: bool,
 }
 
-const ROOMS: [Room; 3] = [Room::Ample, Room::Full, Room::Spent];
+const ROOMS: [DiskUsage; 3] = [DiskUsage::Ample, DiskUsage::Full, DiskUsage::Spent];
 
 impl DiskWatch {
     pub(crate) fn new(disk: Arc<dyn Disk>, reserve: Reserve, refuses_growth: bool) -> Self {
-        let (found, allowance) = (AtomicU8::new(Room::Ample as u8), AtomicU64::new(0));
+        let (found, allowance) = (AtomicU8::new(DiskUsage::Ample as u8), AtomicU64::new(0));
         let free = AtomicU64::new(u64::MAX);
         Self { disk, reserve, refuses_growth, found, allowance, free, last: Mutex::default() }
     }
 
-    fn found(&self) -> Room {
+    fn found(&self) -> DiskUsage {
         ROOMS[usize::from(self.found.load(Ordering::Acquire))]
     }
 
     /// What the store's regions may write.
-    pub(crate) fn room(&self) -> Room {
-        if self.refuses_growth { self.found() } else { Room::Ample }
+    pub(crate) fn room(&self) -> DiskUsage {
+        if self.refuses_growth { self.found() } else { DiskUsage::Ample }
     }
 
     /// About how much the disk still takes in data: a power of two, so that regions hear of a change when it matters.
@@ -101,7 +101,7 @@ impl DiskWatch {
             last.status = DiskStatus::default();
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
-            return self.enter(Room::Ample, last.status, 0, metrics, logger);
+            return self.enter(DiskUsage::Ample, last.status, 0, metrics, logger);
         };
         // A compaction that has begun cannot be held back, so new data must leave its room free.
         let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
@@ -109,17 +109,17 @@ impl DiskWatch {
         let free = available.saturating_add(reserved);
         let room = self.found().next(free, kept_back);
         let for_data = free.saturating_sub(kept_back);
-        let is_full = room != Room::Ample;
+        let is_full = room != DiskUsage::Ample;
         last.status = DiskStatus { capacity, available: if is_full { 0 } else { for_data }, is_full };
         // A full disk is looked at as often as it takes to see that it gets fuller.
-        let allowance = if room == Room::Ample { for_data / 2 } else { self.reserve.of(capacity) / 16 };
+        let allowance = if room == DiskUsage::Ample { for_data / 2 } else { self.reserve.of(capacity) / 16 };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
         self.enter(room, last.status, backlog, metrics, logger);
         let wanted = self.reserve.real(capacity);
         // The size of some disks changes a little all the time.
         let is_as_wanted = (wanted / 2..=wanted * 2 + 4096).contains(&reserved);
-        if !is_as_wanted && (room == Room::Ample || reserved > wanted) && !last.has_no_reserve {
+        if !is_as_wanted && (room == DiskUsage::Ample || reserved > wanted) && !last.has_no_reserve {
             let made = self.disk.reserve(wanted);
             if made.is_err() || self.disk.reserved() < wanted / 2 {
                 last.has_no_reserve = true;
@@ -130,19 +130,19 @@ impl DiskWatch {
         }
     }
 
-    fn enter(&self, room: Room, status: DiskStatus, backlog: u64, metrics: &StoreMetrics, logger: &Logger) {
-        metrics.disk_full.set(i64::from(room != Room::Ample));
+    fn enter(&self, room: DiskUsage, status: DiskStatus, backlog: u64, metrics: &StoreMetrics, logger: &Logger) {
+        metrics.disk_full.set(i64::from(room != DiskUsage::Ample));
         let before = ROOMS[usize::from(self.found.swap(room as u8, Ordering::AcqRel))];
         let (capacity, available) = (status.capacity, status.available);
         match (before, room) {
-            (Room::Ample, Room::Full | Room::Spent) => {
+            (DiskUsage::Ample, DiskUsage::Full | DiskUsage::Spent) => {
                 warn!(logger, "the disk is full: delete data, or make room on it";
                     "capacity" => capacity, "needed_by_compactions" => backlog);
             }
-            (Room::Full, Room::Spent) => {
+            (DiskUsage::Full, DiskUsage::Spent) => {
                 warn!(logger, "more than half of what was kept back on the full disk is gone"; "capacity" => capacity);
             }
-            (Room::Full | Room::Spent, Room::Ample) => {
+            (DiskUsage::Full | DiskUsage::Spent, DiskUsage::Ample) => {
                 info!(logger, "the disk has room again"; "available" => available);
             }
             _ => {}

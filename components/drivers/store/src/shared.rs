@@ -17,7 +17,7 @@ use snapshot::{MemoryFiles, SharedFiles};
 use types::{LogIndex, RegionId};
 
 use crate::apply_poller::ApplyActor;
-use crate::beats::Beats;
+use crate::beats::Liveness;
 use crate::carrier::SnapshotCarrier;
 use crate::config::StoreConfig;
 use crate::error::StoreError;
@@ -93,7 +93,7 @@ pub(crate) struct Shared {
     pub(crate) apply: Arc<System<ApplyActor>>,
     pub(crate) table: RegionTable,
     pub(crate) ticks: Ticks,
-    pub(crate) beats: Beats,
+    pub(crate) beats: Liveness,
     pub(crate) delays: Delays,
     pub(crate) clean_up: CleanUpQueue,
     pub(crate) status: Status,

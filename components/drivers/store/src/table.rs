@@ -138,7 +138,7 @@ impl RegionTable {
         let inner = self.inner.read();
         let leased = inner.leased.get(inner.last_within(Bound::Included(key))?)?;
         // The permit's own range counts: after a split the permit is newer than the view for a moment.
-        leased.permit.extent.descriptor.range.contains(key).then(|| Arc::clone(leased))
+        leased.read_lease.range_guard.descriptor.range.contains(key).then(|| Arc::clone(leased))
     }
 
     /// The stores on which the regions have members.

@@ -159,7 +159,7 @@ fn run_lifecycle(mut worker: LifecycleWorker, stopped: &Receiver<()>) {
 }
 
 /// How long orders for snapshots wait, while as many as may be are on their way, before it is looked whether one has ended.
-const PERMIT_PAUSE: Duration = Duration::from_millis(100);
+const READ_LEASE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Builds snapshots, hashes regions and removes what is discarded until the other end of `stopped` is dropped.
 fn run_snapshots(mut worker: SnapshotWorker, discarded: &Receiver<Box<dyn Send>>, stopped: &Receiver<()>) {
@@ -168,7 +168,8 @@ fn run_snapshots(mut worker: SnapshotWorker, discarded: &Receiver<Box<dyn Send>>
         discarded.try_iter().for_each(drop);
         if !shared.is_running() || !guarded(&shared, || worker.step()) {
             let orders = || shared.snapshots.outgoing.queue().clone();
-            let (orders, pause) = if worker.may_build() { (orders(), never()) } else { (never(), after(PERMIT_PAUSE)) };
+            let (orders, pause) =
+                if worker.may_build() { (orders(), never()) } else { (never(), after(READ_LEASE_PAUSE)) };
             select! {
                 recv(stopped) -> _ => return,
                 recv(pause) -> _ => {}

@@ -50,7 +50,7 @@ impl Ticks {
     pub(crate) fn order(&self, region: RegionId, pace: Pace) {
         match pace {
             Pace::Asleep => {}
-            Pace::Dozing => {
+            Pace::Idle => {
                 let orders = &mut *self.orders.lock();
                 orders.dozing.push_back((orders.now, region));
             }
@@ -75,7 +75,7 @@ impl Ticks {
     }
 
     /// Counts a tick, and takes the regions that have dozed for `ticks`.
-    fn take_dozing(&self, ticks: u32) -> Vec<RegionId> {
+    fn take_idle(&self, ticks: u32) -> Vec<RegionId> {
         let orders = &mut *self.orders.lock();
         orders.now += 1;
         let most = if std::mem::take(&mut orders.has_writes) { self.most_slow_under_load } else { MOST_SLOW };
@@ -116,7 +116,7 @@ pub(crate) fn tick(shared: &Shared) {
     let most_spare = shared.config.region.capacities.spare_ticks;
     let room = if shared.beats.neighbours.is_young() { 0 } else { most_spare.saturating_sub(shared.raft.queued()) };
     let due = shared.ticks.take(room);
-    let slow = shared.ticks.take_dozing(shared.config.region.election_ticks);
+    let slow = shared.ticks.take_idle(shared.config.region.election_ticks);
     shared.raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
     shared.raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
 }
@@ -130,20 +130,20 @@ mod tests {
     #[test]
     fn slow_ticks_give_way_to_writes() {
         let ticks = Ticks::new(&Capacities::DEFAULT);
-        (1..=1000).for_each(|region| ticks.order(RegionId(region), Pace::Dozing));
+        (1..=1000).for_each(|region| ticks.order(RegionId(region), Pace::Idle));
         ticks.note_writes();
-        assert_eq!(ticks.take_dozing(1), Vec::from_iter((1..=128).map(RegionId)));
-        assert_eq!(ticks.take_dozing(1), Vec::from_iter((129..=1000).map(RegionId)));
+        assert_eq!(ticks.take_idle(1), Vec::from_iter((1..=128).map(RegionId)));
+        assert_eq!(ticks.take_idle(1), Vec::from_iter((129..=1000).map(RegionId)));
     }
 
     #[test]
     fn a_slow_tick_comes_once_after_its_time() {
         let ticks = Ticks::new(&Capacities::DEFAULT);
-        ticks.order(RegionId(7), Pace::Dozing);
-        assert_eq!(ticks.take_dozing(2), []);
-        ticks.order(RegionId(3), Pace::Dozing);
-        assert_eq!(ticks.take_dozing(2), [RegionId(7)]);
-        assert_eq!(ticks.take_dozing(2), [RegionId(3)]);
+        ticks.order(RegionId(7), Pace::Idle);
+        assert_eq!(ticks.take_idle(2), []);
+        ticks.order(RegionId(3), Pace::Idle);
+        assert_eq!(ticks.take_idle(2), [RegionId(7)]);
+        assert_eq!(ticks.take_idle(2), [RegionId(3)]);
         assert_eq!(ticks.take(MOST_SPARE), []);
     }
 

@@ -9,7 +9,7 @@ use engine::{Durability, LogBatch, LogOp, StateEngine, WriterId};
 use observe::metrics::store::Queue;
 use parking_lot::Mutex;
 use slog::{debug, info};
-use types::{Instant, PlantedBug, RegionId, Round};
+use types::{Instant, RegionId, Round, planted};
 
 use crate::error::StoreError;
 use crate::shared::Shared;
@@ -229,7 +229,7 @@ impl Upkeep {
 
     fn delete_passed(&mut self, shared: &Shared, now: Instant) -> Result<(), StoreError> {
         let mut batch = LogBatch::default();
-        let early = shared.config.planted.has(PlantedBug::LogDeletedEarly);
+        let early = planted!("log-deleted-early");
         for (writer, written) in shared.clean_up.written() {
             let durable = if early { written } else { shared.engines.state.persisted_round(writer)? };
             batch.ops.extend(shared.clean_up.advance(writer, durable, now).into_iter().map(delete));

@@ -13,7 +13,7 @@ fn cluster(old_store: Option<StoreId>) -> Cluster {
     let mut config = config();
     config.region.max_log_bytes = 500;
     let mut cluster = Cluster::with_spare(3, 1, 2, config);
-    cluster.network.carry_beats(old_store);
+    cluster.network.carry_liveness(old_store);
     cluster.elect_all();
     cluster.regions.clone().iter().for_each(|region| lead(&mut cluster, region.id, 0));
     cluster.put_all(&pairs(40, "before"));

@@ -14,7 +14,7 @@ impl Writes {
     /// A sleeping region gets so many writes, one after the other. No time passes meanwhile.
     fn new(count: usize, value: &str) -> Self {
         let mut cluster = Cluster::with_config(3, 1, StoreConfig::default());
-        cluster.network.carry_beats(None);
+        cluster.network.carry_liveness(None);
         cluster.elect_all();
         (0..100).for_each(|_| cluster.tick());
         let leader = cluster.leader(cluster.regions[0].id).unwrap();
@@ -68,7 +68,7 @@ fn entries_that_all_members_have_leave_the_memory() {
 #[test]
 fn starting_peers_wait_without_ticks_and_then_elect_at_once() {
     let mut cluster = Cluster::with_config(3, 1500, StoreConfig::default());
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     (0..3).for_each(|at| cluster.kill(at));
     (0..3).for_each(|at| cluster.open(at).unwrap());

@@ -8,7 +8,7 @@ const VALUE_BYTES: usize = 40 << 10;
 
 fn cluster(stores: u64) -> (Cluster, usize) {
     let mut cluster = Cluster::with_config(stores, 1, StoreConfig::default());
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     rest(&mut cluster);
     let leader = cluster.leader(cluster.regions[0].id).unwrap();

@@ -19,7 +19,7 @@ const CHILD: RegionId = RegionId(7);
 /// Three stores with beats, regions that the first store leads, and 40 acknowledged keys.
 fn cluster(regions: usize, spare: u64, config: StoreConfig) -> Cluster {
     let mut cluster = Cluster::with_spare(3, spare, regions, config);
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     for region in cluster.regions.clone() {
         lead(&mut cluster, region.id, 0);
@@ -212,7 +212,7 @@ fn quiet_regions_leave_none_frozen() {
     let mut config = StoreConfig::default();
     config.split.merge_quiet_after = Duration::from_secs(1);
     let mut cluster = Cluster::with_config(3, 200, config);
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     for _ in 0..300 {
         cluster.nodes.iter_mut().filter_map(|node| node.stepper.as_mut()).for_each(Stepper::run_split_check);

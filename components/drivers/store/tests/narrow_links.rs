@@ -12,7 +12,7 @@ fn start(sleep: bool) -> (Cluster, RegionId) {
     let mut config = StoreConfig::default();
     config.region.sleep = sleep;
     let mut cluster = Cluster::with_config(3, 1, config);
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     cluster.put_all(&pairs(1, "first"));
     let region = cluster.regions[0].id;

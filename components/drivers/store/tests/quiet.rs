@@ -13,7 +13,7 @@ fn cluster() -> Cluster {
     let mut config = StoreConfig::default();
     config.split.merge_quiet_after = 3 * SECOND;
     let mut cluster = Cluster::with_config(3, 2, config);
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     cluster.regions.clone().iter().for_each(|region| lead(&mut cluster, region.id, 0));
     cluster

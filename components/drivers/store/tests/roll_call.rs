@@ -23,7 +23,7 @@ fn a_change_of_voters_needs_answers_from_after_the_order() {
         let mut config = store::StoreConfig::default();
         config.region.newcomer_ticks = 60;
         let mut cluster = Cluster::with_spare(voters, 1, 1, config);
-        cluster.network.carry_beats(None);
+        cluster.network.carry_liveness(None);
         cluster.elect_all();
         let id = cluster.regions[0].id;
         lead(&mut cluster, id, 0);

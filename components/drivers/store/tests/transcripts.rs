@@ -86,7 +86,7 @@ fn prefix(region: RegionId) -> &'static str {
 impl Story {
     fn new() -> Self {
         let cluster = Cluster::with_config(3, 1, moves::config());
-        cluster.network.carry_beats(None);
+        cluster.network.carry_liveness(None);
         let (region, (lines, said)) = (cluster.regions[0].id, Default::default());
         let mut story = Self { cluster, region, lines, said, loses: None, shows_messages: true, ms: 0 };
         story.look();
@@ -243,7 +243,7 @@ impl Story {
             "restart" => self.cluster.open(at(1)).unwrap(),
             "suspend" => _ = self.cluster.clock.advance(Duration::from_millis(number(1).unwrap())),
             "slow" => self.cluster.slow = number(1).map(|_| at(1)).into_iter().collect(),
-            "old" => self.cluster.network.carry_beats(number(1).map(StoreId)),
+            "old" => self.cluster.network.carry_liveness(number(1).map(StoreId)),
             _ => panic!("there is no command {command:?}"),
         }
         self.settle();

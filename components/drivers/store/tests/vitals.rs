@@ -28,7 +28,7 @@ fn gauges(cluster: &Cluster, at: usize) -> (i64, i64) {
 
 fn beating() -> Cluster {
     let mut cluster = Cluster::new(3, 2);
-    cluster.network.carry_beats(None);
+    cluster.network.carry_liveness(None);
     cluster.elect_all();
     cluster.put_all(&pairs(10, "before"));
     cluster

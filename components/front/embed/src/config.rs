@@ -62,7 +62,7 @@ impl Config {
             log_engine: LogEngineConfig::default(),
             state_engine: StateEngineConfig::default(),
             settings: Settings::default(),
-            logger: observe::grave_logger(),
+            logger: observe::critical_logger(),
             engine_logger: observe::discard_logger(),
             metrics: Registry::new(),
             on_failure: None,

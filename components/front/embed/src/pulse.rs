@@ -118,13 +118,13 @@ impl Timers {
 }
 
 /// The thread behind a [`Pulse`]; ends when it is dropped.
-pub(crate) struct Beat {
+pub(crate) struct TimerThread {
     pulse: Pulse,
     stop: Option<Sender<()>>,
     thread: Option<Box<dyn Joinable>>,
 }
 
-impl Beat {
+impl TimerThread {
     pub(crate) fn start(spawner: &dyn Spawner, store: StoreId, clock: Arc<dyn Clock>) -> Result<Self, StoreError> {
         let (nudge, nudged) = bounded(1);
         let (stop, stopped) = bounded::<()>(0);
@@ -151,7 +151,7 @@ fn beat_until(pulse: &Pulse, stopped: &Receiver<()>, nudged: &Receiver<()>) {
     }
 }
 
-impl Drop for Beat {
+impl Drop for TimerThread {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {

@@ -24,7 +24,7 @@ use crate::ids::IdAllocator;
 use crate::member::{Member, Standing};
 use crate::network::Network;
 use crate::operation::Operation;
-use crate::pulse::{Beat, Timers};
+use crate::pulse::{TimerThread, Timers};
 use crate::reader::Reader;
 use crate::request::{Pair, RegionRequest, RegionResponse};
 use crate::routing::{Place, Routing, Unknown};
@@ -70,7 +70,7 @@ pub struct Store {
     replica: Reader,
     metrics: Registry,
     /// Ends the waits of operations that are still under way when the store is gone.
-    _beat: Option<Beat>,
+    _beat: Option<TimerThread>,
 }
 
 /// A store that is open already and that somebody else drives, for [`Store::attach`].
@@ -209,7 +209,7 @@ impl Store {
         );
         handle.attach_split_ids(Arc::new(ids));
         let running = store.start(&ThreadSpawner)?;
-        let beat = Beat::start(&ThreadSpawner, config.store, clock)?;
+        let beat = TimerThread::start(&ThreadSpawner, config.store, clock)?;
         let member = Member::new(
             handle.clone(),
             &config.members,
@@ -249,7 +249,7 @@ impl Store {
         Self::new(None, routing, metrics, None)
     }
 
-    fn new(running: Option<RunningStore>, routing: Routing, metrics: Registry, beat: Option<Beat>) -> Self {
+    fn new(running: Option<RunningStore>, routing: Routing, metrics: Registry, beat: Option<TimerThread>) -> Self {
         let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
         Self { running, routing: Arc::new(routing), reader, replica, metrics, _beat: beat }
     }

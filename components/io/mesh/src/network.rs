@@ -8,7 +8,7 @@ use std::time::Duration;
 use embed::request::{RegionRequest, RegionResponder};
 use embed::{Member, Network, Sealed};
 use net::{Bounds, Port, Security};
-use observe::{ConnectionMetrics, Registry, grave_logger};
+use observe::{ConnectionMetrics, Registry, critical_logger};
 use parking_lot::RwLock;
 use prost::Message as _;
 use region::RegionMessage;
@@ -62,7 +62,7 @@ impl Default for TcpOptions {
             advertise: String::new(),
             security: Security::plain(),
             threads: 2,
-            logger: grave_logger(),
+            logger: critical_logger(),
             metrics: Registry::new(),
         }
     }

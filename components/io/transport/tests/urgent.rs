@@ -1,6 +1,6 @@
 //! Beats, heartbeats and votes have a connection of their own, to the stores that know it.
 
-use lease::{Beat, Life, Signal, SignalKind};
+use lease::{Life, LivenessHeartbeat, Signal, SignalKind};
 use prost::Message as _;
 use proto::transport::{Batch, Hello, Welcome};
 use region::{MessageType, RegionMessage};
@@ -20,7 +20,13 @@ const OLD_FEATURES: u64 = 7;
 const FEATURES: u64 = 15;
 
 fn beat(sent: u64) -> Signal {
-    let beat = Beat { life: Life(1), sent: Instant(sent), hears_you: true, needs_you: true, questions: Vec::new() };
+    let beat = LivenessHeartbeat {
+        life: Life(1),
+        sent: Instant(sent),
+        hears_you: true,
+        needs_you: true,
+        questions: Vec::new(),
+    };
     Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Beat(beat) }
 }
 

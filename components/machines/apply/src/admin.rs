@@ -8,8 +8,8 @@ use engine::meta::{
 use engine::{ApplyState, ChangeKind, Child, Family, HashTask};
 use proto::log::CompactLog;
 use types::{
-    CommandKind, End, EndedRegion, Freeze, FrozenRegion, Gap, LogIndex, MemberChange, PlantedBug, RangeChanges,
-    RegionDescriptor, RegionId, RequestError, SplitPlan, SplitRegions, StoreId,
+    CommandKind, End, EndedRegion, Freeze, FrozenRegion, Gap, LogIndex, MemberChange, RangeChanges, RegionDescriptor,
+    RegionId, RequestError, SplitPlan, SplitRegions, StoreId, planted,
 };
 
 use crate::applier::{ApplyError, RegionApplier, compact_log};
@@ -28,7 +28,7 @@ impl ApplyRound {
     ) -> Result<Option<ChangeKind>, ApplyError> {
         let AdminCommand { epoch, kind } = command;
         let (region, command) = (Arc::clone(&applier.descriptor), kind.command());
-        let takes_any = command == CommandKind::Absorb && self.planted.has(PlantedBug::AbsorbAnyEpoch);
+        let takes_any = command == CommandKind::Absorb && planted!("absorb-any-epoch");
         if !region.epoch.admits(command, epoch) && !takes_any {
             let error = RequestError::EpochNotMatch { region: region.id, current: vec![(*region).clone()] };
             return Ok(Some(ChangeKind::Refused(error)));
@@ -104,7 +104,7 @@ impl ApplyRound {
         let range_changes = self.note_range_change(derived.id, state, None)?;
         let mut born = Vec::with_capacity(children.len());
         for mut descriptor in children {
-            if self.planted.has(PlantedBug::ChildEpochNotRaised) {
+            if planted!("child-epoch-not-raised") {
                 descriptor.epoch.version = region.epoch.version;
             }
             let peer = descriptor.peers[position];

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use engine::{StateBatch, StateRead};
-use types::{Capacities, ColumnFamily, PlantedBug, PlantedBugs};
+use types::{Capacities, ColumnFamily, planted};
 
 use crate::overlay::{Overlay, Pending};
 
@@ -19,18 +19,12 @@ pub const MAX_BATCH_CHANGES: usize = Capacities::DEFAULT.batch_changes;
 pub(crate) struct PendingBatch {
     pub batch: StateBatch,
     overlay: Overlay,
-    planted: PlantedBugs,
 }
 
 impl PendingBatch {
-    /// The same with planted bugs.
-    pub fn planting(self, planted: PlantedBugs) -> Self {
-        Self { planted, ..self }
-    }
-
     /// A key's value as it is behind all changes so far.
     pub fn get(&mut self, engine: &dyn StateRead, family: ColumnFamily, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        if self.batch.is_empty() || self.planted.has(PlantedBug::SwapReadsEngine) {
+        if self.batch.is_empty() || planted!("swap-reads-engine") {
             return engine.get(family.into(), key);
         }
         match self.overlay.look_up(self.batch.ops(), family, key) {

@@ -7,8 +7,8 @@ use engine::meta::apply_state_key;
 use engine::{ApplyState, Change, Entry, Family, StateEngine, StateOp, WriterId};
 use proto::log::Command;
 use types::{
-    Capacities, Generation, LogIndex, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, RequestError, Round,
-    WriteResponder, WriteResult,
+    Capacities, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError, Round, WriteResponder,
+    WriteResult, planted,
 };
 
 use crate::applier::{ApplyError, RegionApplier, check_apply_state};
@@ -117,7 +117,6 @@ pub struct ApplyRound {
     pub(crate) outcome: RoundOutcome,
     failed: bool,
     pub(crate) capacities: Capacities,
-    pub(crate) planted: PlantedBugs,
 }
 
 /// A region's progress in this round.
@@ -140,14 +139,7 @@ impl ApplyRound {
             outcome: RoundOutcome::default(),
             failed: false,
             capacities: Capacities::DEFAULT,
-            planted: PlantedBugs::NONE,
         }
-    }
-
-    /// The same with planted bugs, for the simulator.
-    #[must_use]
-    pub fn planting(self, planted: PlantedBugs) -> Self {
-        Self { planted, pending: self.pending.planting(planted), ..self }
     }
 
     /// The same with other bounds than those of a real store.
@@ -311,7 +303,7 @@ impl ApplyRound {
     pub(crate) fn write(&mut self) -> Result<(), ApplyError> {
         let round = self.written.next();
         let batch = &mut self.pending.batch;
-        if self.planted.has(PlantedBug::AppliedTwice) {
+        if planted!("applied-twice") {
             self.engine.write(batch)?;
             batch.clear();
         }

@@ -1,6 +1,6 @@
 //! The promises between stores, on which the leases and the sleep of all regions rest.
 //!
-//! Store X sends store Y a [`Beat`] five times in each election timeout. Y answers with a [`Promise`]: "no peer of mine
+//! Store X sends store Y a [`LivenessHeartbeat`] five times in each election timeout. Y answers with a [`Promise`]: "no peer of mine
 //! that follows a leader on X helps to replace that leader". X keeps the answer as a [`Support`]. The other direction is
 //! the same. A region adds one fact, the word of each member: "I follow you, under the promise with this number".
 //!
@@ -21,4 +21,4 @@ mod signal;
 
 pub use neighbours::{Neighbours, Presence, Timing};
 pub use promise::{Promise, PromiseNumber, Support};
-pub use signal::{Beat, Denial, Echo, Life, MAX_QUESTIONS, Question, Signal, SignalKind};
+pub use signal::{Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Signal, SignalKind};

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use types::{Instant, PlantedBug, PlantedBugs, RegionId, StoreId};
+use types::{Instant, RegionId, StoreId, planted};
 
 use crate::promise::{Promise, PromiseNumber, Support};
-use crate::signal::{Beat, Echo, Life, MAX_QUESTIONS, Question};
+use crate::signal::{Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
 
 /// All times of the protocol follow from two settings.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl Timing {
     }
 
     /// The ticks from one beat to the next.
-    pub fn beat_ticks(self) -> u32 {
+    pub fn heartbeat_ticks(self) -> u32 {
         (self.election_ticks / 5).max(1)
     }
 }
@@ -70,7 +70,6 @@ struct Neighbour {
 pub struct Neighbours {
     life: Life,
     timing: Timing,
-    planted: PlantedBugs,
     most_questions: usize,
     ticks: AtomicU64,
     numbers: AtomicU64,
@@ -80,13 +79,12 @@ pub struct Neighbours {
 
 impl Neighbours {
     /// The state of a process that has just started.
-    pub fn new(life: Life, timing: Timing, planted: PlantedBugs) -> Self {
+    pub fn new(life: Life, timing: Timing) -> Self {
         // From a random place on, so that no earlier process has used the same numbers. The shift leaves room to count.
         let numbers = AtomicU64::new(life.0 >> 1);
         Self {
             life,
             timing,
-            planted,
             most_questions: MAX_QUESTIONS,
             ticks: AtomicU64::new(0),
             numbers,
@@ -131,11 +129,11 @@ impl Neighbours {
                 promise.end();
             }
         }
-        self.ticks.fetch_add(1, Ordering::AcqRel).is_multiple_of(self.timing.beat_ticks().into())
+        self.ticks.fetch_add(1, Ordering::AcqRel).is_multiple_of(self.timing.heartbeat_ticks().into())
     }
 
     /// The beats to send now. `needed` are the other stores on which the regions of this store have members.
-    pub fn beats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, Beat)> {
+    pub fn beats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, LivenessHeartbeat)> {
         let mut stores = self.stores.lock();
         stores.retain(|store, neighbour| {
             needed.contains(store) || neighbour.heard_for > 0 || neighbour.promise.is_some()
@@ -145,23 +143,23 @@ impl Neighbours {
         }
         let beat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
             let needs_you = needed.contains(store);
-            let hears_you = neighbour.heard_for > 0 || self.planted.has(PlantedBug::DeafStoreBeats);
+            let hears_you = neighbour.heard_for > 0 || planted!("deaf-store-beats");
             let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
-            let beat = Beat { life: self.life, sent: now, hears_you, needs_you, questions };
+            let beat = LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions };
             (needs_you || neighbour.needs_us).then_some((*store, beat))
         };
         stores.iter_mut().filter_map(beat).collect()
     }
 
     /// Notes whether beats can reach a store at all. An earlier release takes no beats, so its silence means nothing.
-    pub fn set_takes_beats(&self, store: StoreId, takes_beats: bool) {
+    pub fn set_knows_liveness(&self, store: StoreId, knows_liveness: bool) {
         if let Some(neighbour) = self.stores.lock().get_mut(&store) {
-            neighbour.takes_no_beats = !takes_beats;
+            neighbour.takes_no_beats = !knows_liveness;
         }
     }
 
     /// Takes a beat, and gives or renews the promise if the rules allow that. The caller adds the denials.
-    pub fn on_beat(&self, from: StoreId, beat: &Beat) -> Option<Echo> {
+    pub fn on_heartbeat(&self, from: StoreId, beat: &LivenessHeartbeat) -> Option<LivenessResponse> {
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
         (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, beat.needs_you);
@@ -176,18 +174,18 @@ impl Neighbours {
         }
         neighbour.silent_ticks = 0;
         let (number, lasts) = (promise.number, self.timing.promise());
-        Some(Echo { life: beat.life, sent: beat.sent, number, lasts, denials: Vec::new() })
+        Some(LivenessResponse { life: beat.life, sent: beat.sent, number, lasts, denials: Vec::new() })
     }
 
     /// Takes the answer to a beat (P3).
-    pub fn on_echo(&self, from: StoreId, echo: &Echo, now: Instant) {
+    pub fn on_response(&self, from: StoreId, echo: &LivenessResponse, now: Instant) {
         // The time of another process says nothing on this clock.
         if echo.life != self.life || echo.sent > now {
             return;
         }
         let mut stores = self.stores.lock();
         let Some(neighbour) = stores.get_mut(&from) else { return };
-        let begin = if self.planted.has(PlantedBug::LeaseFromAnswer) { now } else { echo.sent };
+        let begin = if planted!("lease-from-answer") { now } else { echo.sent };
         let end = begin + echo.lasts.min(self.timing.promise()) / 3 * 2;
         match &mut neighbour.support {
             Some((_, renewed)) if echo.sent < *renewed => {}
@@ -215,7 +213,7 @@ impl Neighbours {
     pub fn ask(&self, store: StoreId, mut question: Question) {
         if let Some(Neighbour { questions, .. }) = self.stores.lock().get_mut(&store)
             && questions.len() < self.most_questions
-            && !self.planted.has(PlantedBug::NoQuestion)
+            && !planted!("no-question")
         {
             question.wants_heartbeat |= questions.get(&question.region).is_some_and(|earlier| earlier.wants_heartbeat);
             questions.insert(question.region, question);

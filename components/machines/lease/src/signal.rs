@@ -28,14 +28,14 @@ pub struct Signal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SignalKind {
     /// A request for a promise.
-    Beat(Beat),
+    Beat(LivenessHeartbeat),
     /// The answer.
-    Echo(Echo),
+    Echo(LivenessResponse),
 }
 
 /// Says that the sender works, and asks for a promise.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beat {
+pub struct LivenessHeartbeat {
     /// The sender's process.
     pub life: Life,
     /// The sender's clock before the beat left. The receiver only returns the value.
@@ -48,9 +48,9 @@ pub struct Beat {
     pub questions: Vec<Question>,
 }
 
-/// The answer to a [`Beat`].
+/// The answer to a [`LivenessHeartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Echo {
+pub struct LivenessResponse {
     /// The beat's life.
     pub life: Life,
     /// The beat's time.

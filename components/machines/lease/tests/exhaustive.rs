@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use lease::{Beat, Echo, Life, Neighbours, Presence, Promise, Support, Timing};
-use types::{Instant, PlantedBugs, StoreId};
+use lease::{Life, LivenessHeartbeat, LivenessResponse, Neighbours, Presence, Promise, Support, Timing};
+use types::{Instant, StoreId};
 
 const X: StoreId = StoreId(1);
 const Y: StoreId = StoreId(2);
@@ -15,17 +15,17 @@ const TIMING: Timing = Timing { tick: Duration::from_millis(50), election_ticks:
 const HIDDEN: Duration = Duration::from_millis(100);
 
 fn process(life: u64) -> Neighbours {
-    Neighbours::new(Life(life << 32), TIMING, PlantedBugs::NONE)
+    Neighbours::new(Life(life << 32), TIMING)
 }
 
-fn beat(from: &Neighbours, to: StoreId, now: Instant) -> Beat {
+fn beat(from: &Neighbours, to: StoreId, now: Instant) -> LivenessHeartbeat {
     from.beats(&BTreeSet::from([to]), now).remove(0).1
 }
 
 /// A process of X that hears Y all the time.
 fn asker(life: u64) -> Neighbours {
     let x = process(life);
-    x.on_beat(Y, &Beat { hears_you: true, ..beat(&process(99), X, Instant::ORIGIN) });
+    x.on_heartbeat(Y, &LivenessHeartbeat { hears_you: true, ..beat(&process(99), X, Instant::ORIGIN) });
     x
 }
 
@@ -34,9 +34,9 @@ enum Event {
     /// X sends a beat.
     Send,
     /// The first or the second beat arrives at Y. A copy stays on its way.
-    Beat(usize),
+    LivenessHeartbeat(usize),
     /// The first or the second echo on its way arrives at X.
-    Echo(usize),
+    LivenessResponse(usize),
     /// Seven ticks of Y, the first one at once.
     Wait,
     RestartX,
@@ -49,8 +49,8 @@ struct World {
     /// X's clock, and how far that clock moves between two ticks of Y.
     now: Instant,
     tick: Duration,
-    beats: Vec<Beat>,
-    echoes: VecDeque<Echo>,
+    beats: Vec<LivenessHeartbeat>,
+    echoes: VecDeque<LivenessResponse>,
     /// Each promise, and whether an earlier process gave it.
     promises: Vec<(Arc<Promise>, bool)>,
     supports: Vec<Arc<Support>>,
@@ -70,13 +70,13 @@ impl World {
         match event {
             Event::Send if self.beats.len() == 2 => return None,
             Event::Send => self.beats.push(beat(&self.x, Y, self.now)),
-            Event::Beat(place) => {
+            Event::LivenessHeartbeat(place) => {
                 self.left[0] = self.left[0].checked_sub(1)?;
-                self.echoes.push_back(self.y.on_beat(X, self.beats.get(place)?)?);
+                self.echoes.push_back(self.y.on_heartbeat(X, self.beats.get(place)?)?);
                 self.promises.push((self.y.promise_to(X).unwrap(), false));
             }
-            Event::Echo(place) => {
-                self.x.on_echo(Y, &self.echoes.remove(place)?, self.now);
+            Event::LivenessResponse(place) => {
+                self.x.on_response(Y, &self.echoes.remove(place)?, self.now);
                 self.supports.extend(self.x.support_from(Y));
             }
             Event::Wait => {
@@ -120,7 +120,16 @@ fn explore(tick: Duration, schedule: &mut Vec<Event>) -> u64 {
         return 0;
     }
     let mut supported = world.supports.iter().any(|support| support.holds(world.now)).into();
-    for event in [Send, Beat(0), Beat(1), Echo(0), Echo(1), Wait, RestartX, RestartY] {
+    for event in [
+        Send,
+        LivenessHeartbeat(0),
+        LivenessHeartbeat(1),
+        LivenessResponse(0),
+        LivenessResponse(1),
+        Wait,
+        RestartX,
+        RestartY,
+    ] {
         schedule.push(event);
         supported += explore(tick, schedule);
         schedule.pop();
@@ -139,14 +148,14 @@ fn no_support_outlasts_its_promise() {
 #[test]
 fn a_store_that_does_not_hear_gets_no_promise() {
     let (x, y) = (process(1), process(2));
-    assert_eq!(y.on_beat(X, &beat(&x, Y, Instant::ORIGIN)), None);
-    assert!(x.on_beat(Y, &beat(&y, X, Instant::ORIGIN)).is_some());
-    assert!(y.on_beat(X, &beat(&x, Y, Instant::ORIGIN)).is_some());
+    assert_eq!(y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN)), None);
+    assert!(x.on_heartbeat(Y, &beat(&y, X, Instant::ORIGIN)).is_some());
+    assert!(y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN)).is_some());
     // From here on only the beats of X arrive.
     for _ in 0..20 {
         x.tick();
         y.tick();
-        y.on_beat(X, &beat(&x, Y, Instant::ORIGIN));
+        y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN));
     }
     assert_eq!((y.take_changed()[&X], x.take_changed()[&Y]), (Presence::Silent, Presence::Silent));
 }
@@ -157,6 +166,6 @@ fn a_store_that_takes_no_beats_is_never_silent() {
     beat(&x, Y, Instant::ORIGIN);
     (0..20).for_each(|_| _ = x.tick());
     assert_eq!((x.silence(Y), x.take_changed()[&Y]), (Some(20), Presence::Silent));
-    x.set_takes_beats(Y, false);
+    x.set_knows_liveness(Y, false);
     assert_eq!((x.silence(Y), x.take_changed()[&Y]), (None, Presence::Unknown));
 }

@@ -44,7 +44,8 @@ pub struct StoreRow {
     pub version: String,
     /// "No answer", or the placement driver's word: Up, Disconnected, Down or Offline.
     pub state: String,
-    pub is_well: bool,
+    #[serde(rename = "is_well")]
+    pub is_healthy: bool,
     pub leaders: u64,
     pub regions: u64,
     pub disk_capacity: u64,
@@ -158,7 +159,7 @@ fn store_row(voices: &Voices, store: &Store) -> StoreRow {
         status_address: identity.status_address.clone(),
         version: version.cloned().unwrap_or_default(),
         state: state.to_owned(),
-        is_well: !["No answer", "Disconnected", "Down"].contains(&state),
+        is_healthy: !["No answer", "Disconnected", "Down"].contains(&state),
         leaders: now.and_then(|now| now.leaders).unwrap_or(if is_silent { 0 } else { status.leader_count }),
         regions: now.and_then(|now| now.regions).unwrap_or(status.region_count),
         disk_capacity: status.capacity(),

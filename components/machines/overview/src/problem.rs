@@ -98,7 +98,7 @@ impl Serialize for Kind {
 
 impl Kind {
     /// Whether people should look at once: data cannot be used, or may be lost when one more thing breaks.
-    pub fn is_grave(self) -> bool {
+    pub fn is_critical(self) -> bool {
         self <= Self::PdSilent
     }
 }
@@ -118,7 +118,7 @@ pub struct Problem {
 
 impl Problem {
     fn new(kind: Kind, text: String) -> Self {
-        Self { kind, grave: kind.is_grave(), text, store_ids: Vec::new(), region_ids: Vec::new() }
+        Self { kind, grave: kind.is_critical(), text, store_ids: Vec::new(), region_ids: Vec::new() }
     }
 
     fn of_store(kind: Kind, store: StoreId, text: String) -> Self {

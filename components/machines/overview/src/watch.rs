@@ -36,12 +36,12 @@ const FRESH: Duration = Duration::from_secs(1);
 const FRESH_BY_REGION: Duration = Duration::from_millis(1);
 
 /// Where stores are found while the placement driver has not answered yet.
-type Acquaintances = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
+type AddressCache = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
 
 /// Looks at a cluster again and again. An overview is made once a second at most, for however many pages.
 pub struct Watch {
     cluster: Cluster,
-    acquaintances: Acquaintances,
+    address_cache: AddressCache,
     clock: MonotonicClock,
     last: Mutex<Last>,
 }
@@ -54,10 +54,10 @@ struct Last {
 }
 
 impl Watch {
-    /// Looks at a cluster. `acquaintances` are stores that are known without the placement driver.
-    pub fn new(cluster: &Cluster, acquaintances: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
-        let (cluster, acquaintances) = (cluster.patient(PATIENCE), Box::new(acquaintances));
-        Self { cluster, acquaintances, clock: MonotonicClock::new(), last: Mutex::default() }
+    /// Looks at a cluster. `address_cache` are stores that are known without the placement driver.
+    pub fn new(cluster: &Cluster, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
+        let (cluster, address_cache) = (cluster.patient(PATIENCE), Box::new(address_cache));
+        Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 
     /// How the cluster is now, or was a moment ago. A new doubt delays the answer until the doubt has ended, at most for about
@@ -89,7 +89,7 @@ impl Watch {
     /// Asks everything once. `known` are the stores of the look before.
     async fn look(&self, known: &mut Vec<Store>) -> Told {
         if known.is_empty() {
-            *known = (self.acquaintances)();
+            *known = (self.address_cache)();
         }
         let mut told = Told::default();
         let (stores, regions, operators, settings, coordinator, ()) = tokio::join!(

@@ -12,7 +12,7 @@ use prost::Message as _;
 use proto::log::{Admin, EntryBatch, admin};
 use slog::{error, info};
 use types::limits::INITIAL_LOG_INDEX;
-use types::{CommandKind, FrozenRegion, LogIndex, Peer, PlantedBug, RegionEpoch, RegionId};
+use types::{CommandKind, FrozenRegion, LogIndex, Peer, RegionEpoch, RegionId, planted};
 
 use crate::admin::InFlightCommand;
 use crate::effect::{Absorbed, Decline, Drain, Effect};
@@ -44,7 +44,7 @@ impl Region {
         }
         let AbsorbRequest { source, freeze, is_overdue } = request;
         let is_meant = (freeze.target, freeze.target_epoch) == (self.descriptor.id, self.descriptor.epoch);
-        if !is_meant && !self.config.planted.has(PlantedBug::AbsorbAnyEpoch) {
+        if !is_meant && !planted!("absorb-any-epoch") {
             return Ok(());
         }
         let source = FrozenRegion { descriptor: source, freeze: freeze.index, last_term: freeze.last_term };
@@ -68,7 +68,7 @@ impl Region {
         }
         // The merge would have made the next version after this one.
         let before = theirs.version.max(source.epoch.version);
-        if self.config.planted.has(PlantedBug::FullListNeverDeclines) {
+        if planted!("full-list-never-declines") {
             let gap = self.range_changes.gap(self.config.capacities.ended_regions);
             return (gap.all <= theirs.version).then_some(Evidence::Proof);
         }
@@ -118,14 +118,13 @@ impl Region {
             return Ok(());
         }
         let absorbed = absorbed_by(&self.node.store().entry(index)?);
-        let planted = self.config.planted;
-        if planted.has(PlantedBug::SourceNotDrained) {
+        if planted!("source-not-drained") {
             self.let_go(index);
             return Ok(());
         }
         let takes_effect = absorbed.filter(|(epoch, _)| {
             let fits = self.descriptor.epoch.admits(CommandKind::Absorb, *epoch);
-            (fits || planted.has(PlantedBug::AbsorbAnyEpoch)) && self.freeze.is_none()
+            (fits || planted!("absorb-any-epoch")) && self.freeze.is_none()
         });
         let merged = takes_effect
             .and_then(|(_, source)| self.descriptor.absorb(&source.descriptor).ok().map(|merged| (source, merged)));

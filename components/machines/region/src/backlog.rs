@@ -14,7 +14,7 @@ use crate::message::RegionMessage;
 
 /// A leader's word to take over (`TimeoutNow`) that waits for apply.
 #[derive(Debug)]
-pub(crate) struct Summons {
+pub(crate) struct PendingTransfer {
     message: RegionMessage,
     /// Ticks until the leader no longer waits.
     ticks_left: u32,
@@ -39,31 +39,33 @@ impl Region {
 
     /// Keeps a word to take over for later if this peer has something to apply; gives the message back otherwise. What comes first
     /// may be a change of members, and raft campaigns under no configuration that has passed.
-    pub(crate) fn put_off_summons(&mut self, message: RegionMessage) -> Option<RegionMessage> {
+    pub(crate) fn defer_transfer(&mut self, message: RegionMessage) -> Option<RegionMessage> {
         if message.raft.get_msg_type() != MessageType::MsgTimeoutNow || !self.is_behind_its_log() {
             return Some(message);
         }
         // The leader waits for one election timeout, and began to wait before its word left.
-        self.summons = Some(Box::new(Summons { message, ticks_left: self.config.election_ticks / 2 }));
+        self.pending_transfer = Some(Box::new(PendingTransfer { message, ticks_left: self.config.election_ticks / 2 }));
         None
     }
 
     /// Obeys a word to take over that had to wait, if the word still holds.
-    pub(crate) fn answer_summons(&mut self) {
+    pub(crate) fn resume_transfer(&mut self) {
         if self.is_behind_its_log() {
             return;
         }
-        let Some(message) = self.summons.take().map(|summons| summons.message) else { return };
+        let Some(message) = self.pending_transfer.take().map(|pending_transfer| pending_transfer.message) else {
+            return;
+        };
         if self.check_message(&message).is_ok() {
             self.step_raft(message.from, message.raft);
         }
     }
 
     /// One tick passed.
-    pub(crate) fn tick_summons(&mut self) {
-        if let Some(summons) = &mut self.summons {
-            summons.ticks_left = summons.ticks_left.saturating_sub(1);
+    pub(crate) fn tick_pending_transfer(&mut self) {
+        if let Some(pending_transfer) = &mut self.pending_transfer {
+            pending_transfer.ticks_left = pending_transfer.ticks_left.saturating_sub(1);
         }
-        self.summons.take_if(|summons| summons.ticks_left == 0);
+        self.pending_transfer.take_if(|pending_transfer| pending_transfer.ticks_left == 0);
     }
 }

@@ -17,7 +17,7 @@
 use engine::ApplyState;
 use proto::log::{CompactLog, admin};
 use slog::debug;
-use types::{LogIndex, PeerId, PlantedBug};
+use types::{LogIndex, PeerId, planted};
 
 use crate::machine::{Region, RegionError};
 use crate::role::Leader;
@@ -102,7 +102,7 @@ impl Region {
     /// Most bytes of log that are kept for a member that is behind.
     fn worthwhile_log_bytes(&self) -> u64 {
         let most = self.most_log_bytes();
-        if self.config.planted.has(PlantedBug::LogOutgrowsData) {
+        if planted!("log-outgrows-data") {
             return most;
         }
         let Scale { data_bytes, free_bytes } = self.scale;

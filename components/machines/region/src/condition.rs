@@ -63,7 +63,7 @@ impl Region {
         let votes = self.descriptor.peer(self.peer.id).is_some_and(|peer| peer.role != PeerRole::Learner);
         // A dozing follower puts apply off on purpose (Q6).
         let is_waiting =
-            leader.is_some() && has_writes || votes && (self.is_fenced() || has_writes && self.pace() > Pace::Dozing);
+            leader.is_some() && has_writes || votes && (self.is_fenced() || has_writes && self.pace() > Pace::Idle);
         Waits {
             leads: leader.is_some(),
             is_frozen: self.freeze.is_some(),

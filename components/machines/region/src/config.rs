@@ -1,8 +1,8 @@
 //! Settings of a region's peer. All peers of a store share them.
 
+use types::Capacities;
 use types::limits;
 use types::seed::Seed;
-use types::{Capacities, PlantedBugs};
 
 /// Settings of all peers of a store.
 #[derive(Clone, Debug)]
@@ -51,8 +51,6 @@ pub struct RegionConfig {
     pub capacities: Capacities,
     /// Where the peers' chance comes from.
     pub seed: Seed,
-    /// Bugs to be found by the simulator; always none in a build for users.
-    pub planted: PlantedBugs,
 }
 
 impl Default for RegionConfig {
@@ -77,7 +75,6 @@ impl Default for RegionConfig {
             sleep: true,
             capacities: Capacities::DEFAULT,
             seed: Seed(0),
-            planted: PlantedBugs::NONE,
         }
     }
 }

@@ -188,7 +188,7 @@ impl Region {
     /// Quarantines a machine before its first input, because its data are known to differ from most others'.
     pub fn begin_in_quarantine(&mut self) {
         self.consistency.quarantined = true;
-        self.wholeness.give_up();
+        self.guard_state.give_up();
     }
 
     /// Leads no more, for data that differ from most others' have come to this replica by a merge or a split.
@@ -208,7 +208,7 @@ impl Region {
         );
         self.consistency.quarantined = true;
         // At once: what is read here is not what the region holds.
-        self.wholeness.give_up();
+        self.guard_state.give_up();
         effects.push(Effect::Quarantined(descriptor.range.clone()));
         if self.standing.role != Role::Leader {
             // It reported when it compared itself with its leader.

@@ -9,13 +9,13 @@ use types::{
     RegionDescriptor, RegionId, RequestError, StoreId, Term, WriteResponder,
 };
 
-use crate::extent::Extent;
 use crate::input::{
     AbsorbRequest, GrantResponder, Inspector, MembersResponder, MergeResponder, RegionStatus, SplitResponder,
     TransferResponder,
 };
 use crate::message::{Evidence, RegionMessage};
-use crate::permit::Permit;
+use crate::range_guard::RangeGuard;
+use crate::read_lease::ReadLease;
 
 /// A peer's raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub struct Apply {
 #[derive(Clone, Debug)]
 pub struct ReadGrant {
     /// The region, and whether its data are whole.
-    pub extent: Extent,
+    pub range_guard: RangeGuard,
     /// An index that is applied. Under a lease, many later entries may be applied too.
     pub applied: LogIndex,
 }
@@ -327,7 +327,7 @@ pub enum Effect {
     /// Allow a confirmed read.
     Grant(GrantResponder, ReadGrant),
     /// Let readers use this permit, in place of the region's previous one.
-    Permit(Arc<Permit>),
+    ReadLease(Arc<ReadLease>),
     /// Ask a store about its leader, with the next beat.
     Ask(StoreId, Question),
     /// Read the log for members that are behind.

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use types::{Instant, LogIndex, Peer, PlantedBug, Term};
+use types::{Instant, LogIndex, Peer, Term, planted};
 
 use crate::effect::Effect;
 use crate::input::{GrantResponder, Read};
@@ -47,7 +47,7 @@ impl Region {
     /// Queues a read that any member may serve, or refuses it.
     pub(crate) fn on_replica_read(&mut self, read: Read, effects: &mut Vec<Effect>) {
         // Only a store that sends beats understands the question.
-        if !self.follows_bond() || !self.is_sound_member() || self.consistency.is_quarantined() {
+        if !self.follows_fortified_leader() || !self.is_sound_member() || self.consistency.is_quarantined() {
             return self.on_read(read, effects);
         }
         match self.check_address(&read.header).and_then(|()| self.check_room()) {
@@ -63,7 +63,7 @@ impl Region {
         }
         let log = &self.node.raft.raft_log;
         // Readers see an entry as soon as apply has written it. The machine hears of that later.
-        let visible = if self.config.planted.has(PlantedBug::IndexToldLate) { log.applied } else { log.committed };
+        let visible = if planted!("index-told-late") { log.applied } else { log.committed };
         let Some(leader) = self.leader_mut() else { return };
         let read = WaitingRead::Member { peer: from, number };
         if leader.lease.holds(at) {
@@ -93,7 +93,7 @@ impl Region {
             self.grant_reads(effects);
         }
         // The answer is also the news of a commit. The entry itself may arrive after the answer.
-        if self.follows_bond() {
+        if self.follows_fortified_leader() {
             let log = &mut self.node.raft.raft_log;
             for (index, term) in self.follower_reads.asked.iter().filter_map(|asked| asked.entry) {
                 if index.0 <= log.last_index() {
@@ -107,12 +107,12 @@ impl Region {
             return;
         }
         let reads = std::mem::take(&mut self.follower_reads.queued);
-        let (Some(bond), Some(neighbours)) = (&self.bond, &self.neighbours) else {
+        let (Some(fortification), Some(neighbours)) = (&self.fortification, &self.neighbours) else {
             return self.send_to_leader(reads, effects);
         };
         // A number of the whole process: a late answer to an earlier machine must not count for these reads.
         let number = neighbours.next_number().get();
-        self.send_note(bond.leader, Note::AskIndex { number }, effects);
+        self.send_note(fortification.leader, Note::AskIndex { number }, effects);
         self.follower_reads.asked.push_back(Asked { number, entry: None, ticks: 0, reads });
     }
 

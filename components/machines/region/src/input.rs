@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use engine::{ApplyState, Change, EngineError, Entry, Room};
+use engine::{ApplyState, Change, DiskUsage, EngineError, Entry};
 use lease::Denial;
 use proto::log::Command;
 use types::{
@@ -274,10 +274,10 @@ pub enum Input {
     Inspect(Inspector),
     /// One tick of the store's clock passed.
     Tick,
-    /// An election timeout or more passed since the peer asked for this input by [`Pace::Dozing`](crate::Pace::Dozing).
+    /// An election timeout or more passed since the peer asked for this input by [`Pace::Idle`](crate::Pace::Idle).
     SlowTick,
-    /// The level of the store's free disk space has changed (D18). A machine begins with [`Room::Ample`].
-    Room(Room),
+    /// The level of the store's free disk space has changed (D18). A machine begins with [`DiskUsage::Ample`].
+    DiskUsage(DiskUsage),
     /// The approximate free space on the store's disk.
     FreeDisk {
         /// A large number if the free space is unknown.

@@ -44,7 +44,7 @@
 //! | a restart finds the snapshot's data damaged | | [`Restored::fenced`]: the peer only asks for a new snapshot | D10 |
 //! | the peer must go | [`Effect::Destroy`] | the steps of D9 | D9 |
 //! | a peer has had no leader for long | [`Effect::LeaderMissing`] | ask the placement driver, if there is one; [`Input::Members`] | |
-//! | a lease begins | [`Effect::Permit`] | show the permit to readers | V3 |
+//! | a lease begins | [`Effect::ReadLease`] | show the permit to readers | V3 |
 //! | a bound peer doubts its leader | [`Effect::Ask`] | send the question with the next beat; [`Input::Denied`] if the answer is no | Q4 |
 //! | a round ends | | send the ticks that [`Region::pace`] asks for | Q1 |
 //! | replicas are compared | [`Effect::Hash`] | hash on a worker, then [`Input::HashComputed`] | |
@@ -57,14 +57,14 @@
 //! Reading order: [`input`], [`effect`], [`config`], then [`machine`]. Then the files that extend it, one for each
 //! concern:
 //! - when work may leave the machine: `ready` with `persists` and `applies`;
-//! - requests: `role`, `requests`, `proposals` with `waiting`, `reads` with [`extent`], `transfer`, `validate` with
+//! - requests: `role`, `requests`, `proposals` with `waiting`, `reads` with [`range_guard`], `transfer`, `validate` with
 //!   `contacts`;
 //! - elections: `elections` with `backlog`;
-//! - leases and sleep: `bond`, `permit`, `follower_reads`, `sleep`;
+//! - leases and sleep: `fortification`, `read_lease`, `follower_reads`, `sleep`;
 //! - the log: `compaction`, `progress`, `room`, `status`, `condition`; below raft, `storage`, `cache` and `log_reads`;
 //! - changes of the region: `admin`, `splits`, `merges` and `absorb`, `membership` with `plan`, `roll_call` and `joint`,
 //!   `consistency`;
-//! - the life of a peer: `snapshots` and `restore`, `newcomer`, `removal`, `unapplied`, `fence`.
+//! - the life of a peer: `snapshots` and `install`, `newcomer`, `removal`, `unapplied`, `fence`.
 //!
 //! `tests/transcripts/` shows each behaviour as a readable log.
 
@@ -72,7 +72,6 @@ mod absorb;
 mod admin;
 mod applies;
 mod backlog;
-mod bond;
 mod cache;
 mod compaction;
 mod condition;
@@ -81,10 +80,11 @@ mod consistency;
 mod contacts;
 pub mod effect;
 mod elections;
-pub mod extent;
 mod fence;
 mod follower_reads;
+mod fortification;
 pub mod input;
+mod install;
 mod joint;
 mod library_log;
 mod log_reads;
@@ -93,16 +93,16 @@ mod membership;
 mod merges;
 pub mod message;
 mod newcomer;
-mod permit;
 mod persists;
 mod plan;
 mod progress;
 mod proposals;
+pub mod range_guard;
+mod read_lease;
 mod reads;
 mod ready;
 mod removal;
 mod requests;
-mod restore;
 mod role;
 mod roll_call;
 mod room;
@@ -116,7 +116,6 @@ mod unapplied;
 mod validate;
 mod waiting;
 
-pub use bond::Bond;
 pub use cache::entries_bytes;
 pub use condition::{Condition, Waits};
 pub use config::RegionConfig;
@@ -124,15 +123,16 @@ pub use effect::{
     Absorbed, Apply, ApplySnapshot, BuildSnapshot, CancelSnapshot, Decline, DeclineSnapshot, Destroy, Drain, Effect,
     Inconsistency, Persist, ReadGrant, ReadLog, Role, RoleChange, SendSnapshot, Split, Yielded,
 };
-pub use extent::Extent;
+pub use fortification::Fortification;
 pub use input::{
     AbsorbRequest, BuiltSnapshot, GrantResponder, Input, Inspector, MemberStatus, MembersRequest, MembersResponder,
     MergeRequest, MergeResponder, Proposal, Read, RegionStatus, SplitRequest, SplitResponder, TransferResponder,
 };
 pub use machine::{Region, RegionError, Restored};
 pub use message::{Evidence, MessageType, Note, RegionMessage};
-pub use permit::Permit;
 /// What [`RegionMessage::raft`] is made of.
 pub use raft_proto;
+pub use range_guard::RangeGuard;
+pub use read_lease::ReadLease;
 pub use sleep::Pace;
 pub use validate::{DropReason, Dropped};

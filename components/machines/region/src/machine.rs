@@ -2,32 +2,31 @@
 
 use std::sync::Arc;
 
-use engine::{ApplyState, Change, EngineError, HardState, Invitation, LogEngine, Room};
+use engine::{ApplyState, Change, DiskUsage, EngineError, HardState, Invitation, LogEngine};
 use lease::Neighbours;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, RawNode, ReadOnlyOption, StateRole};
 use slog::{Logger, debug, info, o, warn};
 use types::{
-    Freeze, Gap, Generation, LogIndex, Peer, PlantedBug, RangeChanges, ReadyNumber, RegionDescriptor, RequestError,
-    Term,
+    Freeze, Gap, Generation, LogIndex, Peer, RangeChanges, ReadyNumber, RegionDescriptor, RequestError, Term, planted,
 };
 
 use crate::applies::Applies;
-use crate::backlog::Summons;
-use crate::bond::Bond;
+use crate::backlog::PendingTransfer;
 use crate::compaction::Scale;
 use crate::config::RegionConfig;
 use crate::consistency::Consistency;
 use crate::contacts::Contacts;
 use crate::effect::{Effect, Role};
 use crate::elections::{ElectionTimeouts, Restraint};
-use crate::extent::Wholeness;
 use crate::follower_reads::FollowerReads;
+use crate::fortification::Fortification;
 use crate::input::Input;
 use crate::library_log::library_logger;
 use crate::merges::{Ending, Frozen};
 use crate::message::RegionMessage;
 use crate::persists::Persists;
+use crate::range_guard::GuardState;
 use crate::reads::ConfirmedReads;
 use crate::role::{RoleState, Standing};
 use crate::sleep::Sleep;
@@ -102,7 +101,7 @@ pub struct Region {
     pub(crate) restraint: Restraint,
     /// The store's promises and supports.
     pub(crate) neighbours: Option<Arc<Neighbours>>,
-    pub(crate) bond: Option<Bond>,
+    pub(crate) fortification: Option<Fortification>,
     /// The term that the peer had when this machine started.
     pub(crate) started_in: Term,
     pub(crate) sleep: Sleep,
@@ -111,10 +110,10 @@ pub struct Region {
     pub(crate) waiting: Waiting,
     pub(crate) confirmed: ConfirmedReads,
     pub(crate) follower_reads: FollowerReads,
-    pub(crate) wholeness: Wholeness,
+    pub(crate) guard_state: GuardState,
     pub(crate) transfer: Option<Transfer>,
     /// A leader's request to take over the leadership, while it waits for apply.
-    pub(crate) summons: Option<Box<Summons>>,
+    pub(crate) pending_transfer: Option<Box<PendingTransfer>>,
     pub(crate) consistency: Consistency,
     /// The regions that the last split separated from this one.
     pub(crate) siblings: Vec<RegionDescriptor>,
@@ -141,7 +140,7 @@ pub struct Region {
     /// have much longer logs.
     pub(crate) began_at: Option<LogIndex>,
     /// The level of the store's free disk space (D18).
-    pub(crate) room: Room,
+    pub(crate) room: DiskUsage,
     pub(crate) dropped: Dropped,
 }
 
@@ -182,12 +181,12 @@ impl Region {
             confirmed: ConfirmedReads::default(),
             follower_reads: FollowerReads::default(),
             neighbours: None,
-            bond: None,
+            fortification: None,
             started_in: hard_state.term,
             sleep: Sleep::default(),
-            wholeness: Wholeness::new(),
+            guard_state: GuardState::new(),
             transfer: None,
-            summons: None,
+            pending_transfer: None,
             consistency: Consistency::default(),
             siblings: Vec::new(),
             gap: restored.gap.unwrap_or_else(|| range_changes.gap(config.capacities.ended_regions)),
@@ -201,7 +200,7 @@ impl Region {
             ended: false,
 
             scale: Scale::default(),
-            room: Room::default(),
+            room: DiskUsage::default(),
             dropped: Dropped::default(),
             descriptor: Arc::new(descriptor),
             config,
@@ -220,7 +219,7 @@ impl Region {
             region.fence();
         }
         if freeze.is_some() {
-            region.wholeness.freeze();
+            region.guard_state.freeze();
         }
         region.remember_invitation(invitation);
         region.check_store()?;
@@ -244,7 +243,7 @@ impl Region {
             return Ok(());
         }
         // First: a sleeping peer has not seen its promise end, and the input may be a request for its vote.
-        self.review_bond(effects);
+        self.review_fortification(effects);
         match input {
             Input::Message(message) => self.on_message(*message, effects)?,
             Input::Propose(proposal) => self.on_propose(proposal, effects),
@@ -271,7 +270,7 @@ impl Region {
             Input::Inspect(inspector) => effects.push(Effect::Inspected(inspector, Box::new(self.status()))),
             Input::Tick => self.on_tick(effects)?,
             Input::SlowTick => self.on_slow_tick(effects),
-            Input::Room(room) => self.on_room(room),
+            Input::DiskUsage(room) => self.on_room(room),
             Input::FreeDisk { bytes } => self.scale.free_bytes = bytes,
             Input::Measured { bytes } => self.scale.data_bytes = bytes,
             // Results for another `RawNode` say nothing about this one's readies and entries (D11).
@@ -325,7 +324,7 @@ impl Region {
         self.order_snapshots(effects);
         self.order_log_reads(effects);
         self.after_raft(effects)?;
-        self.issue_permit(effects);
+        self.issue_read_lease(effects);
         self.wake_if_needed();
         Ok(())
     }
@@ -340,7 +339,7 @@ impl Region {
     pub(crate) fn end(&mut self, effects: &mut Vec<Effect>) {
         self.ended = true;
         // First, because after this call the lifecycle replaces or clears the data (V2).
-        self.wholeness.give_up();
+        self.guard_state.give_up();
         let error = match &self.ending {
             Some(Ending::Merged(_, Some(merged))) => {
                 RequestError::EpochNotMatch { region: self.descriptor.id, current: vec![(**merged).clone()] }
@@ -419,7 +418,7 @@ impl Region {
     }
 
     fn is_own(&self, generation: Generation) -> bool {
-        generation == self.generation || self.config.planted.has(PlantedBug::OlderGenerationAccepted)
+        generation == self.generation || planted!("older-generation-accepted")
     }
 
     fn on_message(&mut self, mut message: RegionMessage, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
@@ -448,7 +447,7 @@ impl Region {
             self.drop_message(&message, DropReason::Restrained);
             return Ok(());
         }
-        let Some(mut message) = self.put_off_summons(message) else { return Ok(()) };
+        let Some(mut message) = self.defer_transfer(message) else { return Ok(()) };
         if !self.spare_own_disk(&mut message.raft) {
             self.drop_message(&message, DropReason::DiskFull);
             return Ok(());
@@ -504,7 +503,7 @@ impl Region {
         self.tick_follower_reads(effects);
         self.tick_waiting(effects);
         self.tick_transfer(effects);
-        self.tick_summons();
+        self.tick_pending_transfer();
         self.tick_levelling(effects);
         self.tick_frozen(effects)?;
         self.applies.tick();
@@ -558,11 +557,11 @@ impl Region {
         // that the entry is applied (D12).
         self.adopt(changes, effects)?;
         // After `adopt`: the next extents must have the new range (V2).
-        self.wholeness.applied(apply_state.applied);
+        self.guard_state.applied(apply_state.applied);
         self.node.advance_apply_to(apply_state.applied.0);
         self.set_apply_state(apply_state)?;
         // The rest waits for applied entries, and so comes after `set_apply_state`.
-        self.answer_summons();
+        self.resume_transfer();
         self.grant_reads(effects);
         self.settle_held(effects)?;
         self.end_if_due(effects);

@@ -24,8 +24,8 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, Conf
 use slog::{info, warn};
 use types::entry::ENTRY_VERSION;
 use types::{
-    CommandKind, LogIndex, MemberChange, MemberChangeKind, Peer, PeerId, PeerRole, PlantedBug, RegionDescriptor,
-    RequestError,
+    CommandKind, LogIndex, MemberChange, MemberChangeKind, Peer, PeerId, PeerRole, RegionDescriptor, RequestError,
+    planted,
 };
 
 use crate::admin::{InFlight, InFlightCommand, leadership_lost};
@@ -142,7 +142,7 @@ impl Region {
             return Ok(());
         }
         if self.descriptor.is_joint() {
-            if self.config.planted.has(PlantedBug::JointForever) {
+            if planted!("joint-forever") {
                 return Ok(());
             }
             return self.drive_joint(effects);
@@ -273,7 +273,7 @@ impl Region {
             Some(peer) => self.peer = peer,
             None => {
                 self.applies.stop();
-                if self.config.planted.has(PlantedBug::DestroyedAtApply) {
+                if planted!("destroyed-at-apply") {
                     self.ending = Some(Ending::Removed(Vec::new()));
                 }
             }
@@ -287,7 +287,7 @@ impl Region {
         let (next, most) = (self.last_index().next(), self.config.capacities.removed_peers);
         if let Some(leader) = self.leader_mut() {
             // Before the members hear of the commit: the permit counts the old voters.
-            leader.lease.end_permit();
+            leader.lease.end_read_lease();
             leader.removed.configuration_begins(next);
             gone.into_iter().for_each(|peer| leader.removed.remember(peer, most));
         }
@@ -344,7 +344,7 @@ impl Region {
 
     fn has_caught_up(&self, member: PeerId) -> bool {
         let lag = self.last_index().0.saturating_sub(self.matched(member).0);
-        let early = self.config.planted.has(PlantedBug::PromotedTooEarly);
+        let early = planted!("promoted-too-early");
         early
             || (self.is_healthy(member) && !self.needs_snapshot(member) && lag <= self.config.capacities.promotion_lag)
     }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use proto::log::{Freeze as FreezeEntry, Thaw, admin};
 use slog::{info, warn};
 use types::{
-    CommandKind, EndedRegion, Freeze, LogIndex, PeerId, PlantedBug, RegionDescriptor, RegionId, RequestError, Term,
+    CommandKind, EndedRegion, Freeze, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError, Term, planted,
 };
 
 use crate::admin::InFlightCommand;
@@ -116,7 +116,7 @@ impl Region {
     /// Freezes the region if the log is level now. In the same step, so that nothing comes in between.
     pub(crate) fn freeze_if_level(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         // Every round of every region comes by here: the members are looked at only where a merge waits.
-        let hurries = self.config.planted.has(PlantedBug::FreezeInAHurry);
+        let hurries = planted!("freeze-in-a-hurry");
         if self.leader().is_none_or(|leader| leader.levelling.is_none()) || !self.is_level() && !hurries {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Region {
             target_conf_ver: target.epoch.conf_ver,
             target_version: target.epoch.version,
         };
-        if self.config.planted.has(PlantedBug::AskedTooEarly)
+        if planted!("asked-too-early")
             && let Ok(source) = self.descriptor.freeze(target.id)
         {
             let (index, last_term) = (self.last_index().next(), Term(self.node.raft.raft_log.last_term()));
@@ -239,7 +239,7 @@ impl Region {
         info!(self.logger, "region frozen"; "index" => index.0, "target_id" => freeze.target.0);
         self.descriptor = descriptor;
         self.freeze = Some(freeze.into());
-        self.wholeness.freeze();
+        self.guard_state.freeze();
         if let Some(InFlightCommand::Freeze(responder)) = self.settle_in_flight(index) {
             effects.push(Effect::MergeEnded(responder, Ok(freeze)));
         }
@@ -251,7 +251,7 @@ impl Region {
         info!(self.logger, "region thawed"; "index" => index.0);
         self.descriptor = Arc::clone(&descriptor);
         self.freeze = None;
-        self.wholeness.thaw();
+        self.guard_state.thaw();
         let _the_thaw = self.settle_in_flight(index);
         self.refuse_parked(&self.epoch_not_match(), effects);
         effects.push(Effect::Thawed(descriptor));

@@ -7,13 +7,13 @@
 //! 3. **Confirmed,** until the peer has applied everything that was committed when the read was asked.
 //!
 //! The first two states end with the leadership. A confirmed read stays valid, and a peer serves it even after it has
-//! lost the leadership. The driver then reads the data outside the machine, under an [`Extent`](crate::Extent).
+//! lost the leadership. The driver then reads the data outside the machine, under an [`RangeGuard`](crate::RangeGuard).
 
 use std::collections::VecDeque;
 
 use engine::ApplyState;
 use raft::ReadState;
-use types::{LogIndex, Peer, PlantedBug, Term};
+use types::{LogIndex, Peer, Term, planted};
 
 use crate::effect::{Effect, ReadGrant};
 use crate::input::{GrantResponder, Read};
@@ -159,7 +159,7 @@ impl Region {
         let (term, most) = (self.standing.term, self.config.capacities.read_questions);
         let context = self.leader_mut().and_then(|leader| leader.reads.ask(term, most));
         let Some(context) = context else { return };
-        if self.config.planted.has(PlantedBug::ReadUnconfirmed) {
+        if planted!("read-unconfirmed") {
             let index = self.node.raft.raft_log.committed;
             self.node.raft.read_states.push(ReadState { index, request_ctx: context });
         } else {
@@ -182,12 +182,12 @@ impl Region {
     /// Grants the confirmed reads that are applied far enough, unless the region's range has changed meanwhile. While a split
     /// is on its way through apply, or the region is frozen, they wait: the end says which region has their keys.
     pub(crate) fn grant_reads(&mut self, effects: &mut Vec<Effect>) {
-        if self.confirmed.count() == 0 || self.wholeness.may_return() {
+        if self.confirmed.count() == 0 || self.guard_state.may_return() {
             return;
         }
-        let extent = self.wholeness.extent(&self.descriptor);
+        let range_guard = self.guard_state.range_guard(&self.descriptor);
         let ApplyState { applied, applied_term, .. } = self.node.store().apply_state();
-        let early = self.config.planted.has(PlantedBug::ReadBeforeApplied);
+        let early = planted!("read-before-applied");
         for read in self.confirmed.take(if early { LogIndex(u64::MAX) } else { applied }) {
             let (responder, version) = match read {
                 WaitingRead::Client { responder, version } => (responder, version),
@@ -196,12 +196,12 @@ impl Region {
                     continue;
                 }
             };
-            effects.push(match extent.clone() {
+            effects.push(match range_guard.clone() {
                 None => Effect::RefuseRead(responder, self.not_leader()),
                 Some(_) if version != self.descriptor.epoch.version => {
                     Effect::RefuseRead(responder, self.epoch_not_match())
                 }
-                Some(extent) => Effect::Grant(responder, ReadGrant { extent, applied }),
+                Some(range_guard) => Effect::Grant(responder, ReadGrant { range_guard, applied }),
             });
         }
     }

@@ -6,7 +6,7 @@
 use engine::Entry;
 use raft::eraftpb::{Message, MessageType};
 use slog::debug;
-use types::{LogIndex, PeerId, PlantedBug, RangeChanges, ReadyNumber, RequestError, Term};
+use types::{LogIndex, PeerId, RangeChanges, ReadyNumber, RequestError, Term, planted};
 
 use crate::cache::entry_bytes;
 use crate::effect::{Apply, Effect, Persist};
@@ -74,19 +74,18 @@ impl Region {
         // written (D1).
         let mut hard_state = from_raft_hard_state(&self.node.raft.hard_state());
         let mut demand = self.persists.demand(hard_state.term, hard_state.vote, hard_state.commit, !entries.is_empty());
-        let planted = self.config.planted;
-        if planted.has(PlantedBug::ReadyHardState) && !entries.is_empty() {
+        if planted!("ready-hard-state") && !entries.is_empty() {
             hard_state = ready.hs().map(from_raft_hard_state).unwrap_or_default();
         }
-        if planted.has(PlantedBug::VoteNotPersisted) {
+        if planted!("vote-not-persisted") {
             hard_state.vote = PeerId(0);
         }
-        if planted.has(PlantedBug::LoneVoterSendsEarly) {
+        if planted!("lone-voter-sends-early") {
             demand.barrier = false;
         }
         // Before any message of this ready: a new term or vote sets a barrier here, and the barrier holds back `early`
         // messages too (D1).
-        let complete = self.persists.begin(number, demand) || planted.has(PlantedBug::AppliedBeforeDurable);
+        let complete = self.persists.begin(number, demand) || planted!("applied-before-durable");
         // The followers write in parallel with the leader. The leader counts its own copy only after
         // `on_persist_ready`.
         for message in early {
@@ -122,7 +121,7 @@ impl Region {
 
     /// The log engine has synced all readies up to this one.
     pub(crate) fn on_persisted(&mut self, durable: ReadyNumber, effects: &mut Vec<Effect>) {
-        let early = self.config.planted.has(PlantedBug::AckOutOfOrder);
+        let early = planted!("ack-out-of-order");
         let (complete, released) = self.persists.complete(if early { self.persists.newest() } else { durable });
         if let Some(number) = complete {
             self.node.on_persist_ready(number.0);
@@ -165,11 +164,11 @@ impl Region {
         }
         let split = entries.iter().rfind(|entry| is_split(entry)).map(|entry| LogIndex(entry.index));
         if let Some(index) = split
-            && !self.config.planted.has(PlantedBug::SplitServesParent)
+            && !planted!("split-serves-parent")
         {
             // Before `Effect::Apply` (V2): after that effect, apply may give some of the region's keys to a child at
             // any moment.
-            self.wholeness.split(index);
+            self.guard_state.split(index);
         }
         effects.push(Effect::Apply(Apply {
             region: self.descriptor.id,
@@ -181,7 +180,7 @@ impl Region {
 
     /// Sends a message. An append with more entries than a message may hold is sent in parts.
     fn send(&mut self, mut message: Message, effects: &mut Vec<Effect>) {
-        if !self.spare_full_disk(&mut message) || self.breaks_bond(&message) {
+        if !self.spare_full_disk(&mut message) || self.breaks_fortification(&message) {
             return;
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
@@ -199,7 +198,7 @@ impl Region {
     /// creates a child or counts other members before the region's leader does.
     fn lower_commit(&self, message: &mut Message) {
         let applied = self.node.raft.raft_log.applied;
-        if message.commit <= applied || self.config.planted.has(PlantedBug::CommitToldEarly) {
+        if message.commit <= applied || planted!("commit-told-early") {
             return;
         }
         match message.get_msg_type() {

@@ -14,7 +14,7 @@
 //! - If all members that the peer knows are gone, a placement driver can help, if there is one.
 
 use slog::info;
-use types::{End, EndedRegion, LogIndex, Peer, PeerId, PlantedBug, RangeChanges, RegionEpoch, RegionId};
+use types::{End, EndedRegion, LogIndex, Peer, PeerId, RangeChanges, RegionEpoch, RegionId, planted};
 
 use crate::effect::{Destroy, Effect, Role, Yielded};
 use crate::machine::{Region, RegionError};
@@ -63,7 +63,7 @@ impl Region {
     pub(crate) fn tell_removed(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let committed = LogIndex(self.node.raft.raft_log.committed);
         let (last, handing_over) = (self.last_index(), self.node.raft.lead_transferee.is_some());
-        let early = self.config.planted.has(PlantedBug::GcTooEarly);
+        let early = planted!("gc-too-early");
         let Some(leader) = self.leader_mut() else { return Ok(()) };
         if leader.removed.to_tell.is_empty() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Region {
         let settled_at = leader.removed.settled_at;
         if committed >= settled_at || early {
             for peer in std::mem::take(&mut leader.removed.to_tell) {
-                let tells = !self.config.planted.has(PlantedBug::RemovedNeverTold);
+                let tells = !planted!("removed-never-told");
                 if tells && self.descriptor.peer(peer.id).is_none() {
                     self.send_note(peer, Note::Gc, effects);
                 }
@@ -117,7 +117,7 @@ impl Region {
         message: &RegionMessage,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
-        let obeys_all = note == Note::Gc && self.config.planted.has(PlantedBug::StaleGcObeyed);
+        let obeys_all = note == Note::Gc && planted!("stale-gc-obeyed");
         if message.region != self.descriptor.id || message.to.id != self.peer.id && !obeys_all {
             return Ok(());
         }
@@ -281,7 +281,7 @@ impl Region {
     /// may be a split, whose children only this log can create (D9).
     pub(crate) fn end_if_due(&mut self, effects: &mut Vec<Effect>) {
         let Some(ending) = self.ending.clone().filter(|_| !self.ended) else { return };
-        let early = self.config.planted.has(PlantedBug::GcWhileReplaying);
+        let early = planted!("gc-while-replaying");
         if self.is_behind_its_log() && !(early && self.is_replaying()) {
             return;
         }

@@ -18,18 +18,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::{Entry, EntryType, Room};
+use engine::{DiskUsage, Entry, EntryType};
 use prost::Message as _;
 use proto::log::{Command, EntryBatch, command, operation};
 use raft::eraftpb::{Message, MessageType};
 use slog::info;
 use types::reserved::is_reserved;
-use types::{ColumnFamily, LogIndex, PeerId, PeerRole, PlantedBug, RequestError, StoreId};
+use types::{ColumnFamily, LogIndex, PeerId, PeerRole, RequestError, StoreId, planted};
 
 use crate::effect::Effect;
 use crate::machine::{Region, RegionError};
 use crate::message::RegionMessage;
-use crate::permit::is_quorum;
+use crate::read_lease::is_quorum;
 use crate::transfer::AfterTransfer;
 
 /// How many times shorter logs are while a disk is full.
@@ -82,7 +82,7 @@ fn withhold_growth(message: &mut Message, withheld: impl Fn(&Entry) -> bool) -> 
 
 impl Region {
     /// What this store may write, as the region was told last.
-    pub fn room(&self) -> Room {
+    pub fn room(&self) -> DiskUsage {
         self.room
     }
 
@@ -92,24 +92,24 @@ impl Region {
     }
 
     /// The store's disk has another room.
-    pub(crate) fn on_room(&mut self, room: Room) {
+    pub(crate) fn on_room(&mut self, room: DiskUsage) {
         self.room = room;
     }
 
     /// Whether this leader's disk is full, and the members with room could do without this peer.
     pub(crate) fn should_make_way(&self) -> bool {
-        self.room != Room::Ample && self.can_do_without_full()
+        self.room != DiskUsage::Ample && self.can_do_without_full()
     }
 
     /// Whether some member's disk is full.
     pub(crate) fn is_room_short(&self) -> bool {
-        self.room != Room::Ample || self.leader().is_some_and(|leader| !leader.full_disks.is_empty())
+        self.room != DiskUsage::Ample || self.leader().is_some_and(|leader| !leader.full_disks.is_empty())
     }
 
     /// Whether a member's disk is full, as far as this peer knows.
     pub(crate) fn has_full_disk(&self, member: PeerId) -> bool {
         if member == self.peer.id {
-            return self.room != Room::Ample;
+            return self.room != DiskUsage::Ample;
         }
         self.leader().is_some_and(|leader| leader.full_disks.contains_key(&member))
     }
@@ -141,11 +141,11 @@ impl Region {
 
     /// Checks that the region may take a command although disks are full.
     pub(crate) fn check_growth(&self, command: &Command) -> Result<(), RequestError> {
-        if !self.is_room_short() || !grows(command) || self.config.planted.has(PlantedBug::GrowthOnFullDisk) {
+        if !self.is_room_short() || !grows(command) || planted!("growth-on-full-disk") {
             return Ok(());
         }
         let goes_on = self.can_do_without_full();
-        if goes_on && self.room == Room::Ample {
+        if goes_on && self.room == DiskUsage::Ample {
             return Ok(());
         }
         if goes_on && self.successor_with_room().is_some() {
@@ -168,7 +168,7 @@ impl Region {
     /// that leaves nothing to take.
     pub(crate) fn spare_own_disk(&self, message: &mut Message) -> bool {
         let committed = LogIndex(message.commit);
-        self.room != Room::Spent || withhold_growth(message, |entry| LogIndex(entry.index) <= committed)
+        self.room != DiskUsage::Spent || withhold_growth(message, |entry| LogIndex(entry.index) <= committed)
     }
 
     /// How many times shorter than usual the log is kept.
@@ -186,7 +186,7 @@ impl Region {
     /// Whether a snapshot may be ordered for a member now, and whether it must be next to nothing: a store takes no other while
     /// its disk is full. On either side a full disk may have it fail, so that it is not tried again and again.
     pub(crate) fn may_order_snapshot(&mut self, member: PeerId) -> Option<bool> {
-        let (pause, is_own_full) = (self.config.newcomer_ticks, self.room != Room::Ample);
+        let (pause, is_own_full) = (self.config.newcomer_ticks, self.room != DiskUsage::Ample);
         let leader = self.leader_mut()?;
         let Some(full) = leader.full_disks.get_mut(&member) else {
             let may_order = !is_own_full || leader.snapshot_pause == 0;

@@ -4,13 +4,13 @@
 //! needed only to bring a member up to date, and ticks only while something waits. Members do not agree on sleep: each peer
 //! decides for itself, and a sleeping peer takes every input as usual.
 
-use engine::Room;
-use types::{LogIndex, Peer, PlantedBug};
+use engine::DiskUsage;
+use types::{LogIndex, Peer, planted};
 
 use crate::Role;
 use crate::effect::Effect;
 use crate::machine::Region;
-use crate::permit::is_quorum;
+use crate::read_lease::is_quorum;
 use crate::role::Leader;
 
 /// Election timeouts for which a region without a leader counts as in use after a request.
@@ -22,7 +22,7 @@ pub enum Pace {
     /// No ticks. The driver must send one when the presence of a member's store, or the room on the disk, changes (Q3).
     Asleep,
     /// One [`Input::SlowTick`](crate::Input::SlowTick) after an election timeout or later: the peer only waits to see whether more writes come.
-    Dozing,
+    Idle,
     /// Ticks as far as the store has time to spare: the peer has no leader, and no client waits for the peer (Q5).
     #[default]
     Spare,
@@ -68,11 +68,11 @@ impl Region {
     /// Whether an [`Input::Applied`](crate::Input::Applied) without changes may wait for the peer's next input. This saves a round
     /// for each write. True only if a tick will come, and nothing but the peer's sleep depends on the applied index.
     pub fn is_patient(&self) -> bool {
-        let is_settled = |leader: &Leader| leader.lease.has_permit() && !leader.is_changing();
-        matches!(self.sleep.pace, Pace::Dozing | Pace::Awake)
+        let is_settled = |leader: &Leader| leader.lease.has_read_lease() && !leader.is_changing();
+        matches!(self.sleep.pace, Pace::Idle | Pace::Awake)
             && !self.is_idle()
             && !self.has_task()
-            && self.leader().map_or_else(|| self.follows_bond(), is_settled)
+            && self.leader().map_or_else(|| self.follows_fortified_leader(), is_settled)
     }
 
     /// A client needs the region's leader.
@@ -135,7 +135,7 @@ impl Region {
         if self.sleep.is_quiet {
             self.trust_words();
         }
-        if self.sleep.is_quiet || self.bond.is_some() {
+        if self.sleep.is_quiet || self.fortification.is_some() {
             // Otherwise a leader's next check for a quorum could come before the first answers.
             self.node.raft.election_elapsed = 0;
         } else if !self.is_replaying() && self.may_campaign() {
@@ -170,7 +170,7 @@ impl Region {
             let Some(progress) = self.node.raft.prs().get(member.id.0) else { return false };
             // While writes come, each append tells the last commit.
             let knows_commit = progress.committed_index >= log.applied || !self.is_idle();
-            progress.matched >= due.0 && knows_commit || self.config.planted.has(PlantedBug::SleepsWithMemberBehind)
+            progress.matched >= due.0 && knows_commit || planted!("sleeps-with-member-behind")
         };
         let needs_none = |member: &Peer| match leader.lease.support_of(member.id) {
             Some(_) => is_level(member),
@@ -205,19 +205,19 @@ impl Region {
     fn misses_leader(&self) -> bool {
         let log = &self.node.raft.raft_log;
         let lacks_commit = log.committed < log.last_index() && self.sleep.idle_ticks / 2 >= self.config.election_ticks;
-        !self.follows_bond()
+        !self.follows_fortified_leader()
             // The store wakes and patrols a follower only for a leader that is among the known members.
             || self.known_leader().is_none()
             || self.is_contested
             || lacks_commit
-            || self.sleep.told_full_disk != (self.room != Room::Ample)
+            || self.sleep.told_full_disk != (self.room != DiskUsage::Ample)
     }
 
     /// Whether the peer does more than replicate and apply writes.
     fn has_task(&self) -> bool {
         self.confirmed.count() + self.follower_reads.count() > 0
             || self.transfer.is_some()
-            || self.summons.is_some()
+            || self.pending_transfer.is_some()
             || self.freeze.is_some()
             || self.ending.is_some()
             || !self.applies.has_room()
@@ -240,13 +240,13 @@ impl Region {
         } else if self.is_idle() && is_applied {
             Pace::Asleep
         } else {
-            Pace::Dozing
+            Pace::Idle
         }
     }
 
     /// Counts the time in which the peer has dozed. A peer that is awake by now counts its ticks instead.
     pub(crate) fn on_slow_tick(&mut self, effects: &mut Vec<Effect>) {
-        if !std::mem::take(&mut self.sleep.has_written) && self.sleep.pace == Pace::Dozing {
+        if !std::mem::take(&mut self.sleep.has_written) && self.sleep.pace == Pace::Idle {
             self.pass_ticks(self.config.election_ticks, effects);
             if self.sleep.pace == Pace::Awake {
                 // The members lack the last commit. With their answers a leader can sleep at its next tick.
@@ -271,7 +271,7 @@ impl Region {
             Pace::Awake if self.sleep.in_use_for == 0 && self.waits_in_vain() => Pace::Spare,
             pace => pace,
         };
-        if self.sleep.pace <= Pace::Dozing {
+        if self.sleep.pace <= Pace::Idle {
             self.sleep.is_quiet = self.leader().is_some();
             self.trust_words();
             self.measure_lag(self.last_index());
@@ -299,7 +299,7 @@ impl Region {
     /// Wakes the peer if the inputs of a round have given it a reason.
     pub(crate) fn wake_if_needed(&mut self) {
         match self.sleep.pace {
-            Pace::Asleep | Pace::Dozing => self.sleep.pace = self.sleep.pace.max(self.needed_pace()),
+            Pace::Asleep | Pace::Idle => self.sleep.pace = self.sleep.pace.max(self.needed_pace()),
             Pace::Spare if self.sleep.in_use_for > 0 || self.standing.leader.is_some() => self.wake(),
             Pace::Spare | Pace::Awake => {}
         }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use proto::log::admin;
 use slog::info;
 use types::limits::{INITIAL_LOG_TERM, MAX_KEY_BYTES, MAX_SPLIT_REGIONS};
-use types::{CommandKind, LogIndex, PlantedBug, RegionDescriptor, RequestError};
+use types::{CommandKind, LogIndex, RegionDescriptor, RequestError, planted};
 
 use crate::admin::InFlightCommand;
 use crate::effect::{Effect, Role, Split};
@@ -67,8 +67,8 @@ impl Region {
             "index" => index.0, "range" => %derived.range, "version" => derived.epoch.version,
             "children" => ?children.iter().map(|child| child.descriptor.id).collect::<Vec<_>>(),
         );
-        if self.config.planted.has(PlantedBug::SplitServesParent) {
-            self.wholeness.split(index);
+        if planted!("split-serves-parent") {
+            self.guard_state.split(index);
         }
         self.descriptor = Arc::clone(&derived);
         self.siblings = children.iter().map(|child| child.descriptor.clone()).collect();

@@ -10,7 +10,7 @@
 //! wait always ends.
 
 use slog::info;
-use types::{EndedRegion, LogIndex, PlantedBug, RangeChanges, Term};
+use types::{EndedRegion, LogIndex, RangeChanges, Term, planted};
 
 use crate::machine::Region;
 use crate::message::RegionMessage;
@@ -22,7 +22,7 @@ impl Region {
     /// Whether the peer's own log holds entries that the peer knows to be committed and has not applied. Behind its own removal
     /// it applies nothing.
     pub(crate) fn is_behind_its_log(&self) -> bool {
-        if self.config.planted.has(PlantedBug::SplitSkipped) {
+        if planted!("split-skipped") {
             return self.is_replaying();
         }
         let applied = self.node.store().apply_state().applied;
@@ -36,7 +36,7 @@ impl Region {
             return Ok(());
         }
         self.learn_commits(&message.range_changes);
-        let early = self.config.planted.has(PlantedBug::SnapshotWhileReplaying) && self.is_replaying();
+        let early = planted!("snapshot-while-replaying") && self.is_replaying();
         if self.is_behind_its_log() && !early { Err(DropReason::Restrained) } else { Ok(()) }
     }
 

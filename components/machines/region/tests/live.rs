@@ -181,20 +181,20 @@ fn granted(cluster: &mut Cluster, id: u64) -> ReadGrant {
 fn an_extent_ends_before_apply_can_see_its_split() {
     let mut cluster = three();
     let grant = granted(&mut cluster, 1);
-    assert!(!grant.extent.has_ended());
+    assert!(!grant.range_guard.has_ended());
     cluster.member(1).holds_apply = true;
     run(&mut cluster, 1, 1);
-    assert!(!grant.extent.has_ended(), "what users write leaves the data whole");
+    assert!(!grant.range_guard.has_ended(), "what users write leaves the data whole");
     split(&mut cluster, 1, &[("m", 2)], "split");
     cluster.deliver_until_quiet();
-    assert!(!cluster.member(1).applying.is_empty() && grant.extent.has_ended());
+    assert!(!cluster.member(1).applying.is_empty() && grant.range_guard.has_ended());
 
     cluster.member(1).holds_apply = false;
     cluster.round(1, Vec::new());
     assert_eq!(answer(&cluster, "split"), Some(Answer::Split(vec![2, 1])));
     let next = granted(&mut cluster, 1);
-    assert!(!next.extent.has_ended() && grant.extent.has_ended());
-    assert_eq!(next.extent.descriptor, cluster.region_of(1));
+    assert!(!next.range_guard.has_ended() && grant.range_guard.has_ended());
+    assert_eq!(next.range_guard.descriptor, cluster.region_of(1));
 }
 
 /// A read that was confirmed before the split, and has to wait for an entry before it.
@@ -228,10 +228,10 @@ fn an_extent_survives_a_change_of_members_and_ends_with_its_machine() {
     change(&mut cluster, 1, vec![learn(3)], "learn");
     cluster.deliver_until_quiet();
     assert_eq!(answer(&cluster, "learn"), Some(Answer::Done));
-    assert!(!grant.extent.has_ended());
+    assert!(!grant.range_guard.has_ended());
     let region = cluster.member(1).region.take().unwrap();
     region.shut_down(&mut Vec::new());
-    assert!(grant.extent.has_ended());
+    assert!(grant.range_guard.has_ended());
 }
 
 #[test]
@@ -430,7 +430,7 @@ fn the_extent_of_a_replica_that_differs_ends_at_once() {
     let mut cluster = three();
     let grant = granted(&mut cluster, 1);
     damage_and_compare(&mut cluster, 1);
-    assert!(status(&cluster, 1).quarantined && grant.extent.has_ended());
+    assert!(status(&cluster, 1).quarantined && grant.range_guard.has_ended());
 }
 
 fn status(cluster: &Cluster, member: u64) -> RegionStatus {

@@ -36,7 +36,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::Room;
+use engine::DiskUsage;
 use region::{Input, RegionConfig, RegionMessage};
 use types::{LogIndex, MemberChange, PeerId, RegionDescriptor, RequestHeader, StoreId, Term};
 
@@ -232,9 +232,9 @@ impl Script {
             ["unreachable", id, other] => {
                 cluster.round(number(id), vec![Input::Unreachable { peer: PeerId(number(other)) }]);
             }
-            ["full", id] => cluster.round(number(id), vec![Input::Room(Room::Full)]),
-            ["spent", id] => cluster.round(number(id), vec![Input::Room(Room::Spent)]),
-            ["room", id] => cluster.round(number(id), vec![Input::Room(Room::Ample)]),
+            ["full", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Full)]),
+            ["spent", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Spent)]),
+            ["room", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Ample)]),
             ["crash", id] => cluster.crash(number(id), 0),
             ["restart", id] => cluster.start(number(id), true),
             ["lose", "state", id] => cluster.member(number(id)).lose_state(),

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Parser;
+use sim::planted::{HUNTS, Hunt};
 use sim::{Profile, Topic};
-use types::{PlantedBug, PlantedBugs};
 
 /// Runs whole clusters on one thread each, from seeds, under faults, and checks what they do.
 #[derive(Clone, Debug, Parser)]
@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
 
     /// Plant a bug, which the run should find; a build with the feature `planted` can.
     #[arg(long, value_name = "NAME", value_parser = parse_planted)]
-    pub(crate) planted: Option<PlantedBugs>,
+    pub(crate) planted: Option<&'static str>,
 
     /// Find a seed for each planted bug, and write the seeds into this file; `make hunts` does.
     #[arg(long, value_name = "FILE", conflicts_with = "planted")]
@@ -79,10 +79,15 @@ fn parse_profiles(text: &str) -> Result<Profiles, String> {
     text.split(',').map(str::parse).collect::<Result<_, _>>().map(Profiles)
 }
 
-fn parse_planted(name: &str) -> Result<PlantedBugs, String> {
-    let bug: PlantedBug = name.parse().map_err(|error: types::planted::UnknownBug| error.to_string())?;
-    PlantedBugs::only(bug)
-        .ok_or_else(|| "this build can hold no planted bug: build it with --features planted".to_owned())
+fn parse_planted(name: &str) -> Result<&'static str, String> {
+    let Some(hunt) = Hunt::of(name) else {
+        let names: Vec<_> = HUNTS.iter().map(|hunt| hunt.bug).collect();
+        return Err(format!("there is no planted bug {name:?}; there are: {}", names.join(", ")));
+    };
+    if !types::planted::IS_BUILT_IN {
+        return Err("this build can hold no planted bug: build it with --features planted".to_owned());
+    }
+    Ok(hunt.bug)
 }
 
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {

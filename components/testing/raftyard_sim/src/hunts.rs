@@ -46,7 +46,7 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
             Err(missed) => println!("{missed}"),
         }
     }
-    let lines = HUNTS.iter().zip(seeds).filter_map(|(hunt, seed)| Some(format!("{} {}\n", hunt.bug.name(), seed?)));
+    let lines = HUNTS.iter().zip(seeds).filter_map(|(hunt, seed)| Some(format!("{} {}\n", hunt.bug, seed?)));
     std::fs::write(file, lines.collect::<String>())?;
     println!("{found} of {} bugs are found; {changed} seeds are new", HUNTS.len());
     Ok(found == HUNTS.len())

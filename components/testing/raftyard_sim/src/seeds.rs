@@ -30,7 +30,7 @@ impl Seeds {
             stores: arguments.stores as usize,
             regions: arguments.regions as usize,
             verbose: arguments.verbose,
-            planted: arguments.planted.unwrap_or_default(),
+            planted: arguments.planted,
             topic: arguments.about,
             ..Settings::new(0, profiles[0])
         };

@@ -38,7 +38,7 @@ impl Shape {
             split_cuts: draw(1, 2, usual.split_cuts),
             coordinator_batch: draw(1, 3, usual.coordinator_batch),
             coordinator_queue: draw(4, 16, usual.coordinator_queue),
-            remnants: draw(1, 4, usual.remnants),
+            stale_routes: draw(1, 4, usual.stale_routes),
         };
         if topic == Some(Topic::MissMerges) {
             let region = &mut self.store.region;

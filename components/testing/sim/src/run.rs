@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator::{Change, IdBatch, Reply};
 use parking_lot::Mutex;
 use region::{Inspector, RegionStatus};
-use types::{Instant, KeyRange, PlantedBugs, RegionDescriptor, RegionId};
+use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
 use crate::coordinating::serves;
@@ -57,8 +57,8 @@ pub struct Settings {
     pub regions: usize,
     /// Whether everything is said as it happens.
     pub verbose: bool,
-    /// Bugs that are to be found.
-    pub planted: PlantedBugs,
+    /// The name of a planted bug, which the run should find.
+    pub planted: Option<&'static str>,
     /// What the run is about, if it is about something.
     pub topic: Option<Topic>,
 }
@@ -66,8 +66,7 @@ pub struct Settings {
 impl Settings {
     /// An ordinary run of a seed: three stores, twenty regions.
     pub fn new(seed: u64, profile: Profile) -> Self {
-        let planted = PlantedBugs::NONE;
-        Self { seed, profile, steps: 20_000, stores: 3, regions: 20, verbose: false, planted, topic: None }
+        Self { seed, profile, steps: 20_000, stores: 3, regions: 20, verbose: false, planted: None, topic: None }
     }
 }
 
@@ -109,11 +108,11 @@ pub struct Failure {
 /// When something happened that must not, or did not happen that must.
 pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
+    let _bug = types::planted::plant(settings.planted);
     let seed = settings.seed;
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
-    let shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
-    let mut shape = shape.planting(settings.planted);
+    let mut shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
     shape.preempts_apply = settings.profile == Profile::Clock;
     shape.store.split = splitting::draw(&mut Dice::fork(seed, "splitting", 0));
     if is_idle {

@@ -8,7 +8,7 @@ use coordinator::CoordinatorConfig;
 use engine::memory::MemOptions;
 use placement::PlacementConfig;
 use store::StoreConfig;
-use types::{ClusterId, PeerRole, PlantedBugs, RegionDescriptor, StoreId};
+use types::{ClusterId, PeerRole, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
 use crate::workload::WorkloadConfig;
@@ -93,12 +93,6 @@ impl Shape {
         self
     }
 
-    /// The same cluster with planted bugs.
-    pub(crate) fn planting(mut self, planted: PlantedBugs) -> Self {
-        (self.store.planted, self.store.region.planted, self.disk.planted) = (planted, planted, planted);
-        self
-    }
-
     pub(crate) fn election_timeout(&self) -> Duration {
         self.store.tick * self.store.region.election_ticks
     }
@@ -110,7 +104,6 @@ impl Shape {
             expected_stores: self.stores,
             placement: self.placement.clone(),
             capacities: self.store.region.capacities,
-            planted: self.store.planted,
             ..CoordinatorConfig::new(CLUSTER)
         }
     }

@@ -174,9 +174,7 @@ impl Simulation {
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
         let Process::Joining(joining) = &mut node.process else { return Ok(false) };
-        if let Err(error) =
-            store::bootstrap_planting(&joining.engines, joining.ident, regions, self.shape.store.planted)
-        {
+        if let Err(error) = store::bootstrap(&joining.engines, joining.ident, regions) {
             self.refused(at, &error)?;
             return Ok(false);
         }

@@ -8,8 +8,20 @@ use std::path::{Path, PathBuf};
 pub mod suite;
 
 /// Crates whose whole behaviour is a function of what is handed in (ARCHITECTURE.md, "Determinism").
-pub const DETERMINISTIC: &[&str] =
-    &["types", "engine", "lease", "region", "apply", "placement", "store", "coordinator", "sim", "snapshot"];
+pub const DETERMINISTIC: &[&str] = &[
+    "types",
+    "engine",
+    "lease",
+    "region",
+    "apply",
+    "placement",
+    "store",
+    "coordinator",
+    "sim",
+    "snapshot",
+    "routes",
+    "node",
+];
 
 /// The directory of the workspace.
 pub fn root() -> &'static Path {

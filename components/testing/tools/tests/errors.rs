@@ -109,7 +109,9 @@ fn the_page_explains_every_code() {
     let root = tools::root();
     let mut sources = Vec::new();
     read_sources(&root.join("src"), &mut sources);
-    for component in std::fs::read_dir(root.join("components")).unwrap() {
+    for component in
+        tools::FOLDERS.iter().flat_map(|folder| std::fs::read_dir(root.join("components").join(folder)).unwrap())
+    {
         let folder = component.unwrap().path().join("src");
         if folder.exists() {
             read_sources(&folder, &mut sources);

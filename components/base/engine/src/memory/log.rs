@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
-use types::{InstanceId, LogIndex, PeerId, PlantedBug, RegionId, StoreId, Term};
+use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term, planted};
 
 use super::disk::{CrashPoint, Process, locked};
 use super::fault::FaultPoint;
@@ -155,8 +155,7 @@ impl MemLogEngine {
     pub(super) fn open(process: Process) -> Result<Self> {
         let shared = &process.shared;
         shared.log.lock().check_openable()?;
-        let planted = shared.options.planted;
-        if planted.has(PlantedBug::GapPassedOver) {
+        if planted!("gap-passed-over") {
             let mut disk = shared.log.lock();
             let behind = std::mem::take(&mut disk.tail).into_behind().collect();
             disk.content.apply(behind, None);
@@ -164,7 +163,7 @@ impl MemLogEngine {
         // No sync covered the writes from the gap on, so none of them was acknowledged (D15). A crash between two steps leaves the
         // rest to the next opening.
         while !shared.log.lock().tail.is_nothing() {
-            if planted.has(PlantedBug::GapTakenForDamage) {
+            if planted!("gap-taken-for-damage") {
                 let cause = "a record does not fit its checksum".to_owned();
                 return Err(EngineError::Corruption { engine: "log", cause });
             }

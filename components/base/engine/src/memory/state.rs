@@ -97,7 +97,7 @@ impl StateEngine for MemStateEngine {
         let mut content = self.lock(FaultPoint::StateFlush)?;
         let space = &self.process.shared.space;
         space.check(FaultPoint::StateFlush, content.unflushed_bytes())?;
-        content.flush(space, self.process.shared.options.planted);
+        content.flush(space);
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::ops::{Add, Bound};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use types::{ColumnFamily, KeyRange, PlantedBug, PlantedBugs};
+use types::{ColumnFamily, KeyRange, planted};
 
 use super::file::Pair;
 use super::space::Space;
@@ -147,7 +147,7 @@ impl StateContent {
         self.since.push(Event::Batch(batch.clone()));
     }
 
-    pub(super) fn flush(&mut self, space: &Space, planted: PlantedBugs) {
+    pub(super) fn flush(&mut self, space: &Space) {
         if self.unflushed_batches > 0 {
             self.statistics.flushes += 1;
             self.statistics.flushed_bytes += self.unflushed_bytes;
@@ -155,7 +155,7 @@ impl StateContent {
         let current = self.current.clone();
         let before = std::mem::take(&mut self.flushed);
         self.restart_from(current, space);
-        if planted.has(PlantedBug::OneFamilyFlushed) {
+        if planted!("one-family-flushed") {
             user_families().for_each(|family| *self.flushed.family_mut(family) = before.family(family).clone());
         }
     }

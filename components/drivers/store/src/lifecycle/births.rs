@@ -10,14 +10,14 @@ use std::sync::Arc;
 use engine::{Birth, Child, Durability, HardState, Lifecycle, LogBatch, LogOp};
 use region::{Input, Split};
 use slog::info;
-use types::{LogIndex, PeerId, PlantedBug, RegionDescriptor, RegionId};
+use types::{LogIndex, PeerId, RegionDescriptor, RegionId, planted};
 
 use super::claims::How;
 use super::{Task, early};
 use crate::error::StoreError;
 use crate::peers::NewPeer;
 use crate::raft_poller::RaftMessage;
-use crate::recovery::restore_region;
+use crate::restart::restore_region;
 use crate::shared::Shared;
 
 /// A split's child for which a message has already created the peer.
@@ -33,7 +33,7 @@ impl TakeOver {
     pub(crate) fn write(&self, shared: &Shared, region: RegionId) -> Result<(), StoreError> {
         let mut ops = vec![LogOp::PutLifecycle { region, lifecycle: self.lifecycle }];
         if let Some(peer) = self.lifecycle.peer
-            && shared.config.planted.has(PlantedBug::TakeoverForgetsVote)
+            && planted!("takeover-forgets-vote")
         {
             ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN });
         }
@@ -68,11 +68,10 @@ impl Births {
 
     /// The records that must be durable in L before any child starts (D7).
     pub(crate) fn log_ops(&self, shared: &Shared) -> Vec<LogOp> {
-        let planted = shared.config.planted;
         // In the same batch as the children's records. If S loses the split in a crash, the restart knows by the floor
         // that the split is committed, and the parent's replay creates the children again (D8).
         let mut ops = vec![LogOp::RaiseCommitFloor { region: self.parent, floor: self.index }];
-        if planted.has(PlantedBug::FloorNotRaised) {
+        if planted!("floor-not-raised") {
             ops.clear();
         }
         for child in self.children.iter().filter(|child| child.created) {
@@ -80,7 +79,7 @@ impl Births {
             if shared.lifecycle.claims.making(region) == Some(How::Anew) {
                 let lifecycle = self.lifecycle(child);
                 let (peer, hard_state) = (child.peer.id, HardState::BORN);
-                if !planted.has(PlantedBug::ChildRecordLate) {
+                if !planted!("child-record-late") {
                     ops.push(LogOp::PutLifecycle { region, lifecycle });
                 }
                 ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state });

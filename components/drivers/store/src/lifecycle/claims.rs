@@ -25,7 +25,7 @@
 //!
 //! Splitting and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
 //! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
-//! ([`recovery`](crate::recovery)).
+//! ([`restart`](crate::restart)).
 
 use std::collections::{BTreeMap, BTreeSet};
 

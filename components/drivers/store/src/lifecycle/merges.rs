@@ -10,7 +10,7 @@
 
 use region::{AbsorbRequest, Absorbed, Evidence, Input, Note, RegionMessage};
 use slog::info;
-use types::{End, PlantedBug, RangeChanges};
+use types::{End, RangeChanges, planted};
 
 use super::{Standing, Task};
 use crate::shared::Shared;
@@ -20,7 +20,7 @@ use crate::shared::Shared;
 pub(crate) fn ask(shared: &Shared, request: AbsorbRequest) {
     let (claims, target) = (&shared.lifecycle.claims, request.freeze.target);
     // A peer applies all committed entries that it knows of before it goes (D9).
-    if claims.has_left(target) && !shared.config.planted.has(PlantedBug::FullListNeverDeclines) {
+    if claims.has_left(target) && !planted!("full-list-never-declines") {
         let decline = Input::Decline { freeze: request.freeze.index, evidence: Evidence::Local };
         let _ = shared.raft.force_send(request.source.id.0, decline.into());
     }

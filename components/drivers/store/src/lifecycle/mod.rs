@@ -4,7 +4,7 @@
 //! are two kinds of changes:
 //! - **Removals ([`removal`]) and snapshots ([`replacement`])** cannot be replayed from a raft log. They are machines
 //!   of durable steps, and one thread per store does the steps one at a time (D6). After a crash between two steps, the
-//!   restart continues from what L and S hold (D8, `recovery`).
+//!   restart continues from what L and S hold (D8, `restart`).
 //! - **Splits ([`births`]) and merges ([`merges`])** replay from the raft log. Children start in the round of their
 //!   parent. A merged region's peer is removed after its neighbour has the keys.
 //!

@@ -13,7 +13,7 @@
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StateRead, meta};
 use region::Destroy;
 use slog::info;
-use types::{EndedRegion, KeyRange, PeerId, PlantedBug, RegionId};
+use types::{EndedRegion, KeyRange, PeerId, RegionId, planted};
 
 use super::clear;
 use super::sources::{Sources, record_end};
@@ -146,12 +146,12 @@ impl Removal {
             tools.write(batch)?;
         }
         let has_records = self.leavers.iter().any(|leaver| !matches!(leaver.had, Had::Nothing));
-        let early = shared.config.planted.has(PlantedBug::RemovalUnfenced);
+        let early = planted!("removal-unfenced");
         Ok(if has_records && !early { Step::Fence } else { Step::Done })
     }
 
     fn forget(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
-        let forgets = tools.shared.config.planted.has(PlantedBug::NextPeerForgotten);
+        let forgets = planted!("next-peer-forgotten");
         // After the fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
         // a log, and the store would not start (D8).
         let mut batch = LogBatch::default();
@@ -171,7 +171,7 @@ impl Removal {
             if !matches!(had, Had::Nothing) {
                 // Empty if a neighbour has the keys.
                 let mut ranges = shared.lifecycle.claims.ranges(*region);
-                if matches!(had, Had::Note) && shared.config.planted.has(PlantedBug::MergedKeysCleared) {
+                if matches!(had, Had::Note) && planted!("merged-keys-cleared") {
                     let gone = meta::read_gone(&*shared.engines.state)?.into_iter();
                     ranges.extend(gone.filter(|gone| gone.region == *region).map(|gone| gone.range));
                 }

@@ -13,7 +13,7 @@ use observe::metrics::SnapshotOutcome;
 use region::ApplySnapshot;
 use slog::{info, warn};
 use snapshot::{Received, Transfer};
-use types::{KeyRange, PeerId, PlantedBug, PlantedBugs, RegionId};
+use types::{KeyRange, PeerId, RegionId, planted};
 
 use super::sources::{self, Sources, record_end};
 use super::worker::{Step, Tools};
@@ -61,9 +61,9 @@ impl Replacement {
     }
 
     /// The ranges to clear: the new one, and the old one if the new one does not enclose it.
-    fn ranges(&self, planted: PlantedBugs) -> Vec<KeyRange> {
+    fn ranges(&self) -> Vec<KeyRange> {
         let (old, new) = (&self.apply.old, &self.apply.descriptor.range);
-        let new_alone = planted.has(PlantedBug::SnapshotClearsNewRange);
+        let new_alone = planted!("snapshot-clears-new-range");
         if old.peers.is_empty() || new.encloses(&old.range) || new_alone {
             return vec![new.clone()];
         }
@@ -72,13 +72,13 @@ impl Replacement {
 
     fn reserve(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
         let (shared, region) = (tools.shared, self.apply.descriptor.id);
-        let apart = shared.config.planted.has(PlantedBug::MergedEndApart);
+        let apart = planted!("merged-end-apart");
         let sources = if apart { Some(Vec::new()) } else { self.sources.gather(shared, region) };
         let Some(sources) = sources else { return Ok(Step::Blocked) };
         // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
         // whole claim, and clear it.
         let mut regions = sources.iter().map(|(source, _)| *source).chain([region]);
-        let hurries = shared.config.planted.has(PlantedBug::SnapshotBeforeBirths);
+        let hurries = planted!("snapshot-before-births");
         if !hurries && regions.any(|region| shared.lifecycle.claims.is_giving_birth(region)) {
             return Ok(Step::Blocked);
         }
@@ -89,7 +89,7 @@ impl Replacement {
                 region,
                 self.apply.peer.id,
                 (self.apply.generation, self.apply.descriptor.epoch.version),
-                &self.ranges(shared.config.planted),
+                &self.ranges(),
                 &sources,
             );
         if !reserved {
@@ -113,7 +113,7 @@ impl Replacement {
         // The reservation comes before the fence. So no other operation can change the keys after the fence, and the
         // fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
         // files (D6).
-        Ok(if shared.config.planted.has(PlantedBug::SnapshotUnfenced) { Step::Done } else { Step::Fence })
+        Ok(if planted!("snapshot-unfenced") { Step::Done } else { Step::Fence })
     }
 
     fn mark(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
@@ -165,7 +165,7 @@ impl Replacement {
         install(tools.writer, marker, received)?;
         tools.note();
         self.stage = Stage::Unmark;
-        let early = tools.shared.config.planted.has(PlantedBug::MarkerDroppedEarly);
+        let early = planted!("marker-dropped-early");
         Ok(if early { Step::Done } else { Step::Fence })
     }
 

@@ -9,13 +9,13 @@
 
 use engine::{StateBatch, meta};
 use region::Input;
-use types::{End, EndedRegion, Instant, PeerId, PlantedBug, RegionId};
+use types::{End, EndedRegion, Instant, PeerId, RegionId, planted};
 
 use crate::shared::Shared;
 
 /// The regions whose peers end with a snapshot of this version: those of the snapshot's list, and those that the store knows of.
 pub(crate) fn of_snapshot(shared: &Shared, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
-    if shared.config.planted.has(PlantedBug::UnlistedSourceStays) {
+    if planted!("unlisted-source-stays") {
         return listed.to_vec();
     }
     shared.lifecycle.claims.sources(region, version, listed)

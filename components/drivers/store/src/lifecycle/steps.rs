@@ -7,7 +7,7 @@ use snapshot::Received;
 use types::{ColumnFamily, KeyRange, Round};
 
 use crate::error::StoreError;
-use crate::recovery::read_round;
+use crate::restart::read_round;
 use crate::upkeep::fence;
 
 /// Writes to S with the lifecycle's own numbers (D3).

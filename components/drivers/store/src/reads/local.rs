@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::polling::is_poller;
-use region::Permit;
+use region::ReadLease;
 use types::reserved::is_reserved;
 use types::{ColumnFamily, Instant, KeyRange, RegionId, RequestHeader, Term, successor};
 
-use super::permits;
 use super::query::Query;
+use super::read_leases;
 use crate::handle::StoreHandle;
 use crate::served::RequestKind;
 use crate::split::flow::Counters;
 
 /// All that a reader needs of a region, behind one look into the table.
 pub(crate) struct Leased {
-    pub(crate) permit: Arc<Permit>,
+    pub(crate) read_lease: Arc<ReadLease>,
     pub(crate) counters: Arc<Counters>,
 }
 
@@ -47,7 +47,7 @@ impl Detour {
 impl StoreHandle {
     /// The term in which this store holds the lease of a region at this moment.
     pub fn lease(&self, region: RegionId) -> Option<Term> {
-        self.shared.table.leased(region).filter(|leased| self.holds(leased)).map(|leased| leased.permit.term)
+        self.shared.table.leased(region).filter(|leased| self.holds(leased)).map(|leased| leased.read_lease.term)
     }
 
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use
@@ -57,10 +57,10 @@ impl StoreHandle {
         if !self.may_read_here(1) || is_reserved(family, key) {
             return None;
         }
-        let leased = permits::of_key(shared, key).filter(|leased| self.holds(leased))?;
+        let leased = read_leases::of_key(shared, key).filter(|leased| self.holds(leased))?;
         let value = shared.engines.state.get(family.into(), key).ok()?;
         // After the read (V1): meanwhile the keys may have gone to another region, or may have been cleared.
-        if leased.permit.extent.has_ended() {
+        if leased.read_lease.range_guard.has_ended() {
             return None;
         }
         shared.around.metrics.lease_reads.inc();
@@ -72,8 +72,8 @@ impl StoreHandle {
 
     /// The permit for a read, if the lease holds now. The data may be read later: they only get newer while the extent lasts.
     pub(super) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
-        permits::of_region(&self.shared, header.region_id)
-            .filter(|leased| leased.permit.admits(header) && self.holds(leased))
+        read_leases::of_region(&self.shared, header.region_id)
+            .filter(|leased| leased.read_lease.admits(header) && self.holds(leased))
     }
 
     /// Whether a query is short enough for the calling thread.
@@ -92,7 +92,7 @@ impl StoreHandle {
     }
 
     fn holds(&self, leased: &Leased) -> bool {
-        self.refusal().is_none() && leased.permit.holds(self.shared.around.clock.uptime())
+        self.refusal().is_none() && leased.read_lease.holds(self.shared.around.clock.uptime())
     }
 }
 

@@ -8,7 +8,7 @@ use types::{ColumnFamily, KeyRange, RequestError, successor};
 
 use super::checksum::Checksum;
 use super::error::ReadError;
-use super::pairs::{Pairs, Room};
+use super::pairs::{AnswerBudget, Pairs};
 use super::query::{Found, Scan};
 use super::walk::{Slice, Walk};
 
@@ -29,12 +29,12 @@ pub(super) enum Look {
 }
 
 impl Look {
-    pub(super) fn at_keys(family: ColumnFamily, keys: Vec<Bytes>, room: Room) -> Self {
+    pub(super) fn at_keys(family: ColumnFamily, keys: Vec<Bytes>, room: AnswerBudget) -> Self {
         let asked = enclosing(keys.iter());
         Self::MultiGet { family, keys: keys.into_iter(), asked, found: Pairs::within(room) }
     }
 
-    pub(super) fn at_pairs(scan: Scan, room: Room) -> Self {
+    pub(super) fn at_pairs(scan: Scan, room: AnswerBudget) -> Self {
         let Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache } = scan;
         let asked = hull(&ranges);
         let options = IterRange { key_only, skip_cache, ..IterRange::default() };

@@ -15,15 +15,15 @@
 //! Both kinds of workers have a bounded queue. When it is full, the answer is "busy". Under [`Stepper`](crate::Stepper)
 //! the driver of the store does the workers' jobs, one at a time.
 //!
-//! Reading order: [`query`], `local` with `permits`, `worker`, `look` with `pairs`, `walk`.
+//! Reading order: [`query`], `local` with `read_leases`, `worker`, `look` with `pairs`, `walk`.
 
 mod checksum;
 mod error;
 pub(crate) mod local;
 mod look;
 mod pairs;
-mod permits;
 pub mod query;
+mod read_leases;
 mod walk;
 mod worker;
 
@@ -39,7 +39,7 @@ use types::{ColumnFamily, RequestError, RequestHeader, Responder};
 
 use self::local::Detour;
 use self::look::Look;
-use self::pairs::Room;
+use self::pairs::AnswerBudget;
 use self::query::{AnswerResponder, Pair, Query, ReadRequest, ReadResponder, Scan};
 use self::walk::Slice;
 use self::worker::{Asked, Granted, Unfinished};
@@ -175,7 +175,7 @@ impl StoreHandle {
         }
         let mut asked = Asked::new(&self.shared, header, deadline, room, replica_read, responder);
         let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(asked, query) };
-        let grant = leased.permit.grant();
+        let grant = leased.read_lease.grant();
         asked.counters = Some(Arc::clone(&leased.counters));
         self.shared.around.metrics.lease_reads.inc();
         let (detour, began) = (&self.shared.reads.detour, asked.since);
@@ -209,7 +209,7 @@ pub fn get(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result
 /// # Errors
 /// `Invalid` with the engine's words when reading fails.
 pub fn scan(region: &RegionSnapshot, scan: Scan) -> Result<(Vec<Pair>, bool), RequestError> {
-    let mut look = Look::at_pairs(scan, Room::Endless);
+    let mut look = Look::at_pairs(scan, AnswerBudget::Endless);
     while !look.go_on(region, Slice::LONG)? {}
     Ok(look.end().0.into_pairs())
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use types::{KeyRange, RequestError};
 
 use super::look::Seen;
-use super::query::{AnswerRoom, Pair};
+use super::query::{MemoryBudget, Pair};
 
 /// Most bytes of keys and values in an answer whose client sees to its room.
 const MAX_OWN_BYTES: usize = 64 << 20;
@@ -22,16 +22,16 @@ const STEP_BYTES: usize = 1 << 20;
 
 /// The room for an answer.
 #[derive(Clone, Debug)]
-pub(super) enum Room {
+pub(super) enum AnswerBudget {
     /// Without a bound.
     Endless,
     /// The client's.
     Own,
     /// Shared with other answers.
-    Shared(Arc<dyn AnswerRoom>),
+    Shared(Arc<dyn MemoryBudget>),
 }
 
-impl Room {
+impl AnswerBudget {
     /// Most bytes that an answer may have.
     fn most(&self) -> usize {
         match self {
@@ -57,11 +57,11 @@ pub(super) struct Pairs {
     bytes: usize,
     /// For how many there is room.
     taken: usize,
-    room: Room,
+    room: AnswerBudget,
 }
 
 impl Pairs {
-    pub(super) fn within(room: Room) -> Self {
+    pub(super) fn within(room: AnswerBudget) -> Self {
         Self { pairs: Vec::new(), bytes: 0, taken: SMALL_BYTES, room }
     }
 
@@ -74,7 +74,7 @@ impl Pairs {
             let reason = format!("the answer would be larger than {most} bytes: ask for fewer pairs");
             return Err(RequestError::Invalid { reason });
         }
-        if let Room::Shared(room) = &self.room
+        if let AnswerBudget::Shared(room) = &self.room
             && self.bytes > self.taken
         {
             let step = (self.bytes - self.taken).max(STEP_BYTES);
@@ -117,7 +117,7 @@ mod tests {
     #[derive(Debug)]
     struct Bounded(Mutex<usize>);
 
-    impl AnswerRoom for Bounded {
+    impl MemoryBudget for Bounded {
         fn take(&self, bytes: usize) -> Result<(), RequestError> {
             let mut left = self.0.lock();
             *left = left.checked_sub(bytes).ok_or(RequestError::ServerIsBusy { reason: "full" })?;
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn an_answer_has_room_for_so_much_and_no_more() {
         let half = Bytes::from(vec![0; MAX_OWN_BYTES / 2]);
-        let mut found = Pairs::within(Room::Own);
+        let mut found = Pairs::within(AnswerBudget::Own);
         found.add("".into(), half.clone()).unwrap();
         found.add("".into(), half).unwrap();
         assert!(matches!(found.add("".into(), "c".into()), Err(RequestError::Invalid { .. })));
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn small_answers_take_no_shared_room_and_large_ones_take_enough() {
         let room = Arc::new(Bounded(Mutex::new(2 * STEP_BYTES)));
-        let shared = || Room::Shared(room.clone());
+        let shared = || AnswerBudget::Shared(room.clone());
         Pairs::within(shared()).add("".into(), vec![0; SMALL_BYTES].into()).unwrap();
         shared().take_at_once(SMALL_BYTES).unwrap();
         assert_eq!(*room.0.lock(), 2 * STEP_BYTES);

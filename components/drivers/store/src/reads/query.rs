@@ -21,13 +21,13 @@ pub struct ReadRequest {
     /// When the client stops waiting for the answer, by [the store's clock](crate::StoreHandle::now).
     pub deadline: Option<Instant>,
     /// Where there is room for a large answer; `None` where the client sees to that.
-    pub room: Option<Arc<dyn AnswerRoom>>,
+    pub room: Option<Arc<dyn MemoryBudget>>,
     /// Whether a follower or a learner may serve the read. The read is linearizable all the same.
     pub replica_read: bool,
 }
 
 /// Room for an answer, in memory that many answers share.
-pub trait AnswerRoom: std::fmt::Debug + Send + Sync {
+pub trait MemoryBudget: std::fmt::Debug + Send + Sync {
     /// Takes so many bytes more. Small answers take none.
     ///
     /// # Errors

@@ -10,12 +10,12 @@ use region::{GrantResponder, Input, Read, ReadGrant};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
-use types::{Instant, PlantedBug, RegionDescriptor, RequestError, RequestHeader};
+use types::{Instant, RegionDescriptor, RequestError, RequestHeader, planted};
 
 use super::error::ReadError;
 use super::look::{Look, Seen, seen_key, value};
-use super::pairs::Room;
-use super::query::{AnswerResponder, AnswerRoom, Found, Query, ReadAnswer};
+use super::pairs::AnswerBudget;
+use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::walk::Slice;
 use super::{Quick, Reads};
 use crate::handle::StoreHandle;
@@ -28,7 +28,7 @@ use crate::split::flow::Counters;
 pub(super) struct Asked {
     header: RequestHeader,
     deadline: Option<Instant>,
-    room: Room,
+    room: AnswerBudget,
     replica_read: bool,
     /// The kind under which the read is counted, once the read has begun.
     kind: Option<RequestKind>,
@@ -47,14 +47,14 @@ impl Asked {
         shared: &Shared,
         header: RequestHeader,
         deadline: Option<Instant>,
-        room: Option<Arc<dyn AnswerRoom>>,
+        room: Option<Arc<dyn MemoryBudget>>,
         replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
         let (metrics, clock) = (Arc::clone(&shared.around.metrics), Arc::clone(&shared.around.clock));
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
-        let room = room.map_or(Room::Own, Room::Shared);
+        let room = room.map_or(AnswerBudget::Own, AnswerBudget::Shared);
         Self {
             header,
             deadline,
@@ -138,12 +138,12 @@ impl Granted {
 
     /// Reads for a blink. Most reads are over then.
     pub(super) fn begin(self, shared: &Arc<Shared>) {
-        let Self { mut asked, query, grant: ReadGrant { extent, applied } } = self;
+        let Self { mut asked, query, grant: ReadGrant { range_guard, applied } } = self;
         asked.kind = RequestKind::of_read(&query);
         if asked.is_late() {
             return asked.turn_away(LATE);
         }
-        let (state, descriptor) = (&shared.engines.state, Arc::clone(&extent.descriptor));
+        let (state, descriptor) = (&shared.engines.state, Arc::clone(&range_guard.descriptor));
         if let Query::Get { family, key } = query {
             // Without a snapshot, which would take a lock that all of the engine's readers and writers share.
             let data: Arc<dyn StateRead> = state.clone();
@@ -152,7 +152,7 @@ impl Granted {
                 asked.room.take_at_once(value.as_ref().map_or(0, Bytes::len))?;
                 Ok(value)
             });
-            if extent.has_ended() && !shared.config.planted.has(PlantedBug::ClockBeforeRead) {
+            if range_guard.has_ended() && !planted!("clock-before-read") {
                 return asked.ask_again(shared, Query::Get { family, key });
             }
             return match read {
@@ -165,7 +165,7 @@ impl Granted {
         }
         let region = RegionSnapshot { descriptor, applied, data: state.snapshot() };
         // Behind the snapshot (V1): later changes of the region are not in the snapshot.
-        if extent.has_ended() {
+        if range_guard.has_ended() {
             return asked.ask_again(shared, query);
         }
         let look = match query {

@@ -7,7 +7,7 @@ use engine::{EngineError, meta};
 use parking_lot::Mutex;
 use region::{MessageType, RegionMessage};
 use snapshot::{Announced, Offer, Received, Reception, Receptions, Refusal, RefusalKind, Transfer};
-use types::{LogIndex, PeerId, PlantedBug, RegionId, StoreId};
+use types::{LogIndex, PeerId, RegionId, StoreId, planted};
 
 use super::Discards;
 use crate::lifecycle::newcomers::contest;
@@ -104,8 +104,7 @@ pub(crate) fn offer(
         contest(shared, message, &descriptor.range, ended);
         return Err(refusal(RefusalKind::Later, "the peer or its keys are not free for it here"));
     }
-    let planted = shared.config.planted;
-    let early = planted.has(PlantedBug::SnapshotWhileReplaying) || planted.has(PlantedBug::SplitSkipped);
+    let early = planted!("snapshot-while-replaying") || planted!("split-skipped");
     // Where an engine does not answer, the peer itself has the last word.
     if !early && is_behind_its_log(shared, message.region).unwrap_or(false) {
         return Err(refusal(RefusalKind::Later, "the peer has yet to apply what its own log holds"));

@@ -66,7 +66,7 @@ pub struct Network(Arc<Mutex<Wires>>);
 
 impl Network {
     /// Carries beats from now on, between all stores but an old one.
-    pub fn carry_beats(&self, old_store: Option<StoreId>) {
+    pub fn carry_liveness(&self, old_store: Option<StoreId>) {
         let mut wires = self.0.lock().unwrap();
         (wires.signals, wires.old_store) = (Some(Vec::new()), old_store);
     }

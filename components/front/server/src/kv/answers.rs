@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use store::AnswerRoom;
+use store::MemoryBudget;
 use types::RequestError;
 
 /// How long a client may take nothing of its answer while others wait for the room.
@@ -66,7 +66,7 @@ impl Place {
     }
 }
 
-impl AnswerRoom for Place {
+impl MemoryBudget for Place {
     /// An answer that is alone always finds room. Others begin while half of the room is free, so that those that have begun can
     /// be read to their end.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {

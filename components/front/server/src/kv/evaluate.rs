@@ -7,7 +7,7 @@ use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
-use store::{AnswerRoom, ReadAnswer, ReadRequest, StoreHandle, StoreState};
+use store::{MemoryBudget, ReadAnswer, ReadRequest, StoreHandle, StoreState};
 use types::{ClusterId, RegionId, RequestError, RequestHeader, Responder, StoreId};
 
 use super::KvConfig;
@@ -85,7 +85,7 @@ impl Evaluator {
             }
             Plan::Read(query, answer) => {
                 let place = self.answers.place();
-                let room: Arc<dyn AnswerRoom> = place.clone();
+                let room: Arc<dyn MemoryBudget> = place.clone();
                 let entry = EntryKey::of(&query);
                 let responder = Responder::new(move |result: Result<ReadAnswer, RequestError>| {
                     // Only the answer has the range under which the data were read.

@@ -60,7 +60,7 @@ pub enum NodeError {
     Recovery(#[from] RecoveryError),
     /// A coordinator was to be made anew, and no store says anything.
     #[error("no store tells what it knows of its cluster: {causes}")]
-    Unwitnessed {
+    NoSurvey {
         /// Who was asked, and why each did not.
         causes: String,
     },
@@ -119,7 +119,7 @@ impl NodeError {
             Self::OtherCluster { .. } => ErrorCode("RY-SERVER-005"),
             Self::Server { .. } => ErrorCode("RY-SERVER-006"),
             Self::Role(_) => ErrorCode("RY-SERVER-007"),
-            Self::Unwitnessed { .. } => ErrorCode("RY-SERVER-008"),
+            Self::NoSurvey { .. } => ErrorCode("RY-SERVER-008"),
             Self::CoordinatorExists { .. } => ErrorCode("RY-SERVER-009"),
             Self::DataDir { .. } => ErrorCode("RY-SERVER-011"),
         }

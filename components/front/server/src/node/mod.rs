@@ -3,10 +3,10 @@
 //! A node owns its tokio runtime, so that ending it ends every connection and task at once: a node that was killed must
 //! not answer from the grave. Starting and stopping block; call them on a thread of your own, not inside a runtime.
 //!
-//! Reading order: [`check`], [`store_node`], `join`, `founding`, `registration`, `acquaintances`, `reports`, [`coordinator_node`], `witness` with [`recovery`], then the
+//! Reading order: [`check`], [`store_node`], `join`, `founding`, `registration`, `address_cache`, `reports`, [`coordinator_node`], `witness` with [`recovery`], then the
 //! helpers.
 
-mod acquaintances;
+mod address_cache;
 pub mod check;
 pub mod coordinator_node;
 mod engines;

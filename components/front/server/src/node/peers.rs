@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use transport::{AddressResolver, ResolveError};
 use types::StoreId;
 
-use super::acquaintances::{Acquaintances, peer_address};
+use super::address_cache::{AddressCache, peer_address};
 
 /// How long the placement driver may take for an address before the one that is remembered is tried.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Asks the placement driver where stores are, and remembers it for when there is none.
 pub(super) struct PdResolver {
     pub(super) pd: PdClient,
-    pub(super) met: Arc<Acquaintances>,
+    pub(super) met: Arc<AddressCache>,
 }
 
 impl AddressResolver for PdResolver {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::testify;
-use coordinator::{StoreDescription, Witness};
+use coordinator::{StoreDescription, StoreSurvey};
 use engine::Told;
 use futures::future::join_all;
 use net::Security;
@@ -35,13 +35,13 @@ pub struct RecoverFrom {
 /// Asks stores what they know, and those that they name, until nobody new is named.
 ///
 /// # Errors
-/// `Unwitnessed` when nobody answers.
+/// `NoSurvey` when nobody answers.
 pub(super) async fn question(
     addresses: &[String],
     security: &Security,
     logger: &Logger,
-) -> Result<Vec<Witness>, NodeError> {
-    let (mut asked, mut witnesses, mut silent) = (BTreeSet::new(), Vec::new(), Vec::new());
+) -> Result<Vec<StoreSurvey>, NodeError> {
+    let (mut asked, mut surveys, mut silent) = (BTreeSet::new(), Vec::new(), Vec::new());
     let mut next: BTreeSet<String> = addresses.iter().cloned().collect();
     while !next.is_empty() {
         let answers = join_all(next.iter().map(|address| ask(address, security))).await;
@@ -52,7 +52,7 @@ pub(super) async fn question(
                         "address" => &address, "cluster_id" => witness.cluster.0, "regions" => witness.regions.len(),
                         "told" => ?witness.told, "largest_id" => witness.largest_id);
                     next.extend(witness.others.iter().map(|other| other.address.clone()));
-                    witnesses.push(witness);
+                    surveys.push(witness);
                 }
                 Err(cause) => {
                     warn!(logger, "a store tells nothing"; "address" => &address, "cause" => &cause);
@@ -63,13 +63,13 @@ pub(super) async fn question(
         }
         next.retain(|address| !asked.contains(address));
     }
-    if witnesses.is_empty() { Err(NodeError::Unwitnessed { causes: silent.join("; ") }) } else { Ok(witnesses) }
+    if surveys.is_empty() { Err(NodeError::NoSurvey { causes: silent.join("; ") }) } else { Ok(surveys) }
 }
 
 /// Asks whoever listens at an address, which may be a store's address or its status address.
-async fn ask(address: &str, security: &Security) -> Result<Witness, String> {
+async fn ask(address: &str, security: &Security) -> Result<StoreSurvey, String> {
     let refused = match testify(address, PATIENCE, security).await {
-        Ok(answer) => return witness(answer),
+        Ok(answer) => return survey(answer),
         Err(refused) => refused,
     };
     match earlier::ask(address, PATIENCE, security).await {
@@ -85,12 +85,12 @@ fn explain(refused: &Status) -> String {
     }
 }
 
-fn witness(answer: TestifyResponse) -> Result<Witness, String> {
+fn survey(answer: TestifyResponse) -> Result<StoreSurvey, String> {
     let store = answer.store.ok_or("its answer names no store")?;
     let state = u8::try_from(store.state).ok().and_then(StoreState::from_number);
     let state = state.ok_or_else(|| format!("its answer has the unknown state {}", store.state))?;
     let regions = answer.regions.into_iter().map(TryInto::try_into);
-    Ok(Witness {
+    Ok(StoreSurvey {
         cluster: answer.cluster_id.into(),
         description: store_description(store),
         instance: Some(answer.instance.into()),

@@ -21,7 +21,7 @@ use store::{StopProgress, Store, StoreHandle, Surroundings};
 use transport::{AddressResolver, Collaborators, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 use types::StoreId;
 
-use super::acquaintances::{Acquaintances, keep_acquainted};
+use super::address_cache::{AddressCache, refresh_addresses};
 use super::error::NodeError;
 use super::join::{Description, join, other_cluster};
 use super::listen::listen;
@@ -34,7 +34,7 @@ use super::reports::{
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
-use super::witness::StoreWitness;
+use super::witness::SurveyService;
 use super::{PD_PAUSE, check, engines, intent};
 use crate::config::{Config, ServerConfig};
 use crate::http::Guard;
@@ -150,14 +150,14 @@ async fn start(
     claim(&server.data_dir, NodeRole::Store, made.is_some())?;
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
-    let met = Arc::new(Acquaintances::open(&server.data_dir, logger));
+    let met = Arc::new(AddressCache::open(&server.data_dir, logger));
     let cluster = Cluster::new(server.endpoints(), PATIENCE).secured(security.clone());
     let page = page::routes(Arc::new(Watch::new(&cluster, {
         let met = Arc::clone(&met);
         move || met.to_ask()
     })));
     status.show(starting.clone(), page.clone());
-    let witness = StoreWitness::new(engines.clone(), description.store.clone(), Arc::clone(&met));
+    let witness = SurveyService::new(engines.clone(), description.store.clone(), Arc::clone(&met));
     // The placement driver may be waiting for this store's word.
     let alone = witness.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
     let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
@@ -257,7 +257,7 @@ async fn start(
     let orders = Orders::new(handle.clone(), splits, &report, metrics, logger.clone());
     runtime.spawn(RegionReports::new(handle.clone(), report, Arc::clone(&news), orders).run(pd.clone()));
     runtime.spawn(ask_for_members(handle.clone(), pd.clone(), Arc::clone(&news), logger.clone()));
-    runtime.spawn(keep_acquainted(met, pd.clone(), logger.clone()));
+    runtime.spawn(refresh_addresses(met, pd.clone(), logger.clone()));
     let checks = Duration::from_millis(config.raftstore.consistency_check_interval_ms);
     runtime.spawn(check_consistency(handle.clone(), checks, logger.clone()));
     let merges = Merges {

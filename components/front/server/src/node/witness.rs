@@ -18,22 +18,22 @@ use tokio::sync::{Semaphore, oneshot};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::acquaintances::Acquaintances;
+use super::address_cache::AddressCache;
 use super::runtime::NodeRuntime;
 
 /// Tells what a store knows.
 #[derive(Clone)]
-pub(super) struct StoreWitness {
+pub(super) struct SurveyService {
     engines: Engines,
     /// The store as it registers, but for its id.
     description: metapb::Store,
-    met: Arc<Acquaintances>,
+    met: Arc<AddressCache>,
     /// One look through the engines at a time.
     turn: Arc<Semaphore>,
 }
 
-impl StoreWitness {
-    pub(super) fn new(engines: Engines, description: metapb::Store, met: Arc<Acquaintances>) -> Self {
+impl SurveyService {
+    pub(super) fn new(engines: Engines, description: metapb::Store, met: Arc<AddressCache>) -> Self {
         Self { engines, description, met, turn: Arc::new(Semaphore::new(1)) }
     }
 
@@ -89,7 +89,7 @@ impl StoreWitness {
 }
 
 #[tonic::async_trait]
-impl Witness for StoreWitness {
+impl Witness for SurveyService {
     async fn testify(&self, _: Request<TestifyRequest>) -> Result<Response<TestifyResponse>, Status> {
         let turn = Arc::clone(&self.turn).acquire_owned().await;
         let engines = self.engines.clone();

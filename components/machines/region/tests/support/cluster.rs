@@ -216,7 +216,7 @@ impl Cluster {
                 self.say(|| format!("  {id} is {}", describe::role(&change)));
             }
             // These members have no stores that send beats. The tests of `store` show leases.
-            Effect::Permit(_) | Effect::Ask(..) => {}
+            Effect::ReadLease(_) | Effect::Ask(..) => {}
             Effect::Refuse(responder, error) => responder.respond(Err(error)),
             Effect::RefuseRead(responder, error) => responder.respond(Err(error)),
             Effect::Transferred(responder, result) => responder.respond(result),

@@ -73,12 +73,12 @@ impl Cluster {
     pub fn read(&self, header: RequestHeader, name: &str) -> Input {
         let (answers, name, state) = (self.answers.clone(), name.to_owned(), self.read_from.clone());
         let responder = Responder::new(move |granted: Result<ReadGrant, RequestError>| {
-            let read = |ReadGrant { extent, applied }: ReadGrant| {
+            let read = |ReadGrant { range_guard, applied }: ReadGrant| {
                 let state = state.lock().unwrap().clone().expect("whoever grants says where to read");
-                let (range, keys) = (extent.descriptor.range.clone(), keys(&*state, &extent.descriptor));
-                match extent.has_ended() {
+                let (range, keys) = (range_guard.descriptor.range.clone(), keys(&*state, &range_guard.descriptor));
+                match range_guard.has_ended() {
                     false => Answer::Read { applied: applied.0, range, keys },
-                    true => Answer::Error(RequestError::StaleCommand { region: extent.descriptor.id }),
+                    true => Answer::Error(RequestError::StaleCommand { region: range_guard.descriptor.id }),
                 }
             };
             answers.lock().unwrap().push((name, granted.map_or_else(Answer::Error, read)));

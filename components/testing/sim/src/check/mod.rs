@@ -7,7 +7,6 @@ pub mod births;
 pub mod committed;
 pub mod counters;
 pub mod election;
-pub mod extents;
 pub mod fences;
 pub mod ids;
 pub mod leases;
@@ -19,6 +18,7 @@ pub mod peers;
 pub mod promises;
 pub mod promotion;
 pub mod proposals;
+pub mod range_guards;
 pub mod regions;
 pub mod removal;
 pub mod replay;
@@ -105,7 +105,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
         Box::new(births::Births::default()),
         Box::new(fences::Fences::default()),
         Box::new(silence::Silence),
-        Box::new(extents::Extents),
+        Box::new(range_guards::RangeGuards),
         Box::new(supports::Supports::default()),
         Box::new(leases::Leases::default()),
         Box::new(removal::Removal::default()),

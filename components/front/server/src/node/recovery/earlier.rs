@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use client::http::{Method, request};
 use client::testify;
-use coordinator::{StoreDescription, Witness};
+use coordinator::{StoreDescription, StoreSurvey};
 use net::Security;
 use serde_json::Value;
 
 use super::super::store_node::PROTOCOL_VERSION;
-use super::witness;
+use super::survey;
 use crate::config::ServerConfig;
 use crate::http::region::read_descriptor;
 
 /// Asks the store whose status is told at `address`. `None` when no status is told there.
-pub(super) async fn ask(address: &str, patience: Duration, security: &Security) -> Option<Result<Witness, String>> {
+pub(super) async fn ask(address: &str, patience: Duration, security: &Security) -> Option<Result<StoreSurvey, String>> {
     let get = async |path| {
         let answer = request(address, Method::Get, path, None, patience, security).await.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok().filter(|_| answer.status == 200)
@@ -28,20 +28,20 @@ pub(super) async fn ask(address: &str, patience: Duration, security: &Security) 
     };
     // This release's stores know more than their status says.
     if let Ok(answer) = testify(server.advertised(), patience, security).await {
-        return Some(witness(answer));
+        return Some(survey(answer));
     }
     let read = read(id, address, &server, &status, &regions);
     Some(read.ok_or_else(|| "this release does not understand its status".to_owned()))
 }
 
-fn read(id: u64, address: &str, server: &ServerConfig, status: &Value, regions: &Value) -> Option<Witness> {
+fn read(id: u64, address: &str, server: &ServerConfig, status: &Value, regions: &Value) -> Option<StoreSurvey> {
     let regions =
         regions.as_array()?.iter().map(|view| read_descriptor(&view["region"])).collect::<Option<Vec<_>>>()?;
     let ids = regions.iter().flat_map(|region| {
         let peers = region.peers.iter().flat_map(|peer| [peer.id.0, peer.store_id.0]);
         peers.chain([region.id.0])
     });
-    Some(Witness {
+    Some(StoreSurvey {
         cluster: status["cluster_id"].as_u64()?.into(),
         largest_id: ids.fold(id, u64::max),
         description: StoreDescription {
@@ -53,6 +53,6 @@ fn read(id: u64, address: &str, server: &ServerConfig, status: &Value, regions: 
             ..StoreDescription::default()
         },
         regions,
-        ..Witness::default()
+        ..StoreSurvey::default()
     })
 }

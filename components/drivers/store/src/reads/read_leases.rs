@@ -46,19 +46,19 @@ pub(super) fn of_key(shared: &Arc<Shared>, key: &[u8]) -> Option<Arc<Leased>> {
         match by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back() {
             // After a merge, the ended permit would hide the permit of the merged region.
             Some((start, leased)) if !lasts(leased) => drop(by_start.remove(&start.clone())),
-            Some((_, leased)) if leased.permit.extent.descriptor.range.contains(key) => {
+            Some((_, leased)) if leased.read_lease.range_guard.descriptor.range.contains(key) => {
                 return Some(Arc::clone(leased));
             }
             _ => {}
         }
         let leased = shared.table.leased_at(key).filter(lasts)?;
-        by_start.insert(leased.permit.extent.descriptor.range.start.clone(), Arc::clone(&leased));
+        by_start.insert(leased.read_lease.range_guard.descriptor.range.start.clone(), Arc::clone(&leased));
         Some(leased)
     })
 }
 
 fn lasts(leased: &Arc<Leased>) -> bool {
-    !leased.permit.has_ended()
+    !leased.read_lease.has_ended()
 }
 
 fn find(shared: &Arc<Shared>, look: impl FnOnce(&mut Remembered) -> Option<Arc<Leased>>) -> Option<Arc<Leased>> {

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use lease::{PromiseNumber, Support};
 use raft::eraftpb::{Message, MessageType};
 use slog::info;
-use types::{Instant, LogIndex, Peer, PeerId, PeerRole, PlantedBug, RequestHeader, Term};
+use types::{Instant, LogIndex, Peer, PeerId, PeerRole, RequestHeader, Term, planted};
 
 use crate::effect::{Effect, ReadGrant};
-use crate::extent::Extent;
 use crate::machine::Region;
+use crate::range_guard::RangeGuard;
 use crate::requests::is_stale_term;
 
 /// Lets readers on any thread find out whether a peer leads, without a message. A permit never changes, it only ends (V2).
 #[derive(Debug)]
-pub struct Permit {
+pub struct ReadLease {
     /// The region. A reader checks the extent again after the read (V1).
-    pub extent: Extent,
+    pub range_guard: RangeGuard,
     /// The term of the leadership.
     pub term: Term,
     leader: PeerId,
@@ -27,31 +27,31 @@ pub struct Permit {
     ended: AtomicBool,
 }
 
-impl Permit {
+impl ReadLease {
     /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds every
     /// write that was acknowledged before the moment.
     pub fn holds(&self, at: Instant) -> bool {
         let counts = |place: usize, peer: &Peer| {
             peer.id == self.leader || self.supports[place].as_ref().is_some_and(|support| support.holds(at))
         };
-        is_quorum(&self.extent.descriptor.peers, counts) && !self.has_ended()
+        is_quorum(&self.range_guard.descriptor.peers, counts) && !self.has_ended()
     }
 
     /// Whether the machine would accept the header. The machine names the error in all other cases.
     pub fn admits(&self, header: &RequestHeader) -> bool {
-        header.epoch.version == self.extent.descriptor.epoch.version
+        header.epoch.version == self.range_guard.descriptor.epoch.version
             && header.peer_id.is_none_or(|peer| peer == self.leader)
             && !is_stale_term(header, self.term)
     }
 
     /// The grant for a read that began while the permit held.
     pub fn grant(&self) -> ReadGrant {
-        ReadGrant { extent: self.extent.clone(), applied: self.applied }
+        ReadGrant { range_guard: self.range_guard.clone(), applied: self.applied }
     }
 
     /// Whether the permit will never hold again.
     pub fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire) || self.extent.has_ended()
+        self.ended.load(Ordering::Acquire) || self.range_guard.has_ended()
     }
 }
 
@@ -79,7 +79,7 @@ struct Word {
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
     words: Vec<Word>,
-    permit: Option<Arc<Permit>>,
+    read_lease: Option<Arc<ReadLease>>,
     /// Whether a TimeoutNow has left. The message may arrive at any later time, so the rest of this term has no lease (P7).
     pub(crate) is_forfeited: bool,
 }
@@ -92,25 +92,25 @@ impl Lease {
 
     /// Whether the lease held at a moment.
     pub(crate) fn holds(&self, at: Instant) -> bool {
-        self.permit.as_ref().is_some_and(|permit| permit.holds(at))
+        self.read_lease.as_ref().is_some_and(|read_lease| read_lease.holds(at))
     }
 
     /// Whether a permit was issued and has not ended.
-    pub(crate) fn has_permit(&self) -> bool {
-        self.permit.as_ref().is_some_and(|permit| !permit.has_ended())
+    pub(crate) fn has_read_lease(&self) -> bool {
+        self.read_lease.as_ref().is_some_and(|read_lease| !read_lease.has_ended())
     }
 
     /// Ends the permit. The end of the round issues the next one, if the rules allow that.
-    pub(crate) fn end_permit(&mut self) {
-        if let Some(permit) = self.permit.take() {
-            permit.ended.store(true, Ordering::Release);
+    pub(crate) fn end_read_lease(&mut self) {
+        if let Some(read_lease) = self.read_lease.take() {
+            read_lease.ended.store(true, Ordering::Release);
         }
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.end_permit();
+        self.end_read_lease();
     }
 }
 
@@ -121,7 +121,7 @@ impl Region {
         if lease.words.iter().find(|word| word.member.id == member.id).map(|word| word.number) != number {
             lease.words.retain(|word| word.member.id != member.id);
             lease.words.extend(number.map(|number| Word { member, number, support: None }));
-            lease.end_permit();
+            lease.end_read_lease();
             self.review_words();
         }
     }
@@ -129,7 +129,7 @@ impl Region {
     /// Finds the support behind each word. A word may come before the echo with its number, and may outlive its promise.
     pub(crate) fn review_words(&mut self) {
         let (Some(leader), Some(neighbours)) = (self.role.leader_mut(), &self.neighbours) else { return };
-        let takes_any = self.config.planted.has(PlantedBug::OldWordCounts);
+        let takes_any = planted!("old-word-counts");
         let mut has_changed = false;
         leader.lease.words.retain(|word| self.descriptor.peer(word.member.id).is_some());
         for word in &mut leader.lease.words {
@@ -145,7 +145,7 @@ impl Region {
             (word.support, has_changed) = (support, true);
         }
         if has_changed {
-            leader.lease.end_permit();
+            leader.lease.end_read_lease();
         }
     }
 
@@ -158,37 +158,37 @@ impl Region {
     }
 
     /// Issues a permit, if the leader has none and may have one (V3).
-    pub(crate) fn issue_permit(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn issue_read_lease(&mut self, effects: &mut Vec<Effect>) {
         let Some(lease) = self.leader().map(|leader| &leader.lease) else { return };
-        if lease.has_permit() || lease.is_forfeited || !self.config.lease_reads || !self.has_words() {
+        if lease.has_read_lease() || lease.is_forfeited || !self.config.lease_reads || !self.has_words() {
             return;
         }
         // Before that, the state engine may lack writes that an earlier leader has acknowledged.
-        if !self.node.raft.apply_to_current_term() && !self.config.planted.has(PlantedBug::NewLeaderReadsEarly) {
+        if !self.node.raft.apply_to_current_term() && !planted!("new-leader-reads-early") {
             return;
         }
-        let Some(extent) = self.wholeness.extent(&self.descriptor) else { return };
-        let permit = Arc::new(Permit {
-            extent,
+        let Some(range_guard) = self.guard_state.range_guard(&self.descriptor) else { return };
+        let read_lease = Arc::new(ReadLease {
+            range_guard,
             term: self.standing.term,
             leader: self.peer.id,
             applied: self.node.store().apply_state().applied,
             supports: self.descriptor.peers.iter().map(|peer| lease.support_of(peer.id).cloned()).collect(),
             ended: AtomicBool::new(false),
         });
-        effects.push(Effect::Permit(Arc::clone(&permit)));
+        effects.push(Effect::ReadLease(Arc::clone(&read_lease)));
         if let Some(leader) = self.leader_mut() {
-            leader.lease.permit = Some(permit);
+            leader.lease.read_lease = Some(read_lease);
         }
     }
 
     /// A TimeoutNow is about to leave. Its receiver may win at once, by votes that no word prevents (P7).
     pub(crate) fn forfeit_lease(&mut self) {
-        if !self.config.planted.has(PlantedBug::LeaseAfterTimeoutNow)
+        if !planted!("lease-after-timeout-now")
             && let Some(leader) = self.leader_mut()
         {
             leader.lease.is_forfeited = true;
-            leader.lease.end_permit();
+            leader.lease.end_read_lease();
         }
     }
 

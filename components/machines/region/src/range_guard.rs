@@ -1,6 +1,6 @@
 //! Whether a peer's data are complete for its region's range.
 //!
-//! A reader takes an [`Extent`], reads the region's data, and *then* checks whether the extent has ended (V1). An
+//! A reader takes an [`RangeGuard`], reads the region's data, and *then* checks whether the extent has ended (V1). An
 //! extent ends *before* an event that makes it untrue (V2). So if the extent has not ended, the reader has seen the
 //! region's data, although apply, snapshots and removals continue during the read.
 
@@ -12,13 +12,13 @@ use types::{LogIndex, RegionDescriptor};
 /// Says that a peer's data are whole for its region's range. One object for all who read under it: it is ended, never
 /// changed.
 #[derive(Clone, Debug)]
-pub struct Extent {
+pub struct RangeGuard {
     /// The region.
     pub descriptor: Arc<RegionDescriptor>,
     ended: Arc<AtomicBool>,
 }
 
-impl Extent {
+impl RangeGuard {
     /// Whether anything may have happened that makes it untrue. To be asked behind the read that it is about.
     pub fn has_ended(&self) -> bool {
         // What was read before must not be read behind the flag.
@@ -29,7 +29,7 @@ impl Extent {
 
 /// Whether a peer's data may be read.
 #[derive(Debug)]
-pub(crate) enum Wholeness {
+pub(crate) enum GuardState {
     /// They are whole, until this says that they are not.
     Whole(Arc<AtomicBool>),
     /// A split at this index is on its way through apply: reads wait until it is adopted.
@@ -40,15 +40,15 @@ pub(crate) enum Wholeness {
     Over,
 }
 
-impl Wholeness {
+impl GuardState {
     pub(crate) fn new() -> Self {
         Self::Whole(Arc::default())
     }
 
     /// What readers hold on to from now on.
-    pub(crate) fn extent(&self, descriptor: &Arc<RegionDescriptor>) -> Option<Extent> {
+    pub(crate) fn range_guard(&self, descriptor: &Arc<RegionDescriptor>) -> Option<RangeGuard> {
         match self {
-            Self::Whole(ended) => Some(Extent { descriptor: Arc::clone(descriptor), ended: Arc::clone(ended) }),
+            Self::Whole(ended) => Some(RangeGuard { descriptor: Arc::clone(descriptor), ended: Arc::clone(ended) }),
             Self::Splitting(_) | Self::Frozen(_) | Self::Over => None,
         }
     }
@@ -112,35 +112,35 @@ mod tests {
 
     #[test]
     fn an_extent_ends_with_a_split_and_another_begins_behind_it() {
-        let (mut whole, region) = (Wholeness::new(), Arc::default());
-        let before = whole.extent(&region).unwrap();
+        let (mut whole, region) = (GuardState::new(), Arc::default());
+        let before = whole.range_guard(&region).unwrap();
         whole.split(LogIndex(7));
-        assert!(before.has_ended() && whole.may_return() && whole.extent(&region).is_none());
+        assert!(before.has_ended() && whole.may_return() && whole.range_guard(&region).is_none());
         whole.split(LogIndex(9));
         whole.applied(LogIndex(8));
         assert!(whole.may_return(), "the second one is on its way");
         whole.applied(LogIndex(9));
-        assert!(before.has_ended() && !whole.extent(&region).unwrap().has_ended());
+        assert!(before.has_ended() && !whole.range_guard(&region).unwrap().has_ended());
     }
 
     #[test]
     fn a_frozen_region_has_no_extent_until_its_thaw() {
-        let (mut whole, region) = (Wholeness::new(), Arc::default());
-        let before = whole.extent(&region).unwrap();
+        let (mut whole, region) = (GuardState::new(), Arc::default());
+        let before = whole.range_guard(&region).unwrap();
         whole.split(LogIndex(7));
         whole.freeze();
         whole.split(LogIndex(8));
         whole.applied(LogIndex(8));
-        assert!(before.has_ended() && whole.extent(&region).is_none(), "entries behind the freeze change nothing");
+        assert!(before.has_ended() && whole.range_guard(&region).is_none(), "entries behind the freeze change nothing");
         whole.thaw();
-        assert!(!whole.extent(&region).unwrap().has_ended());
+        assert!(!whole.range_guard(&region).unwrap().has_ended());
     }
 
     #[test]
     fn a_thaw_begins_no_extent_while_a_later_split_is_on_its_way() {
         // The split at 9 goes to apply before the freeze at 7 is adopted, or after that.
         for is_early in [true, false] {
-            let (mut whole, region) = (Wholeness::new(), Arc::default());
+            let (mut whole, region) = (GuardState::new(), Arc::default());
             whole.split(LogIndex(if is_early { 9 } else { 7 }));
             whole.freeze();
             whole.applied(LogIndex(7));
@@ -149,19 +149,19 @@ mod tests {
             }
             whole.thaw();
             whole.applied(LogIndex(8));
-            assert!(whole.extent(&region).is_none(), "{is_early}");
+            assert!(whole.range_guard(&region).is_none(), "{is_early}");
             whole.applied(LogIndex(9));
-            assert!(whole.extent(&region).is_some(), "{is_early}");
+            assert!(whole.range_guard(&region).is_some(), "{is_early}");
         }
     }
 
     #[test]
     fn what_is_given_up_does_not_come_back() {
-        let (mut whole, region) = (Wholeness::new(), Arc::default());
-        let extent = whole.extent(&region).unwrap();
+        let (mut whole, region) = (GuardState::new(), Arc::default());
+        let range_guard = whole.range_guard(&region).unwrap();
         whole.give_up();
         whole.split(LogIndex(7));
         whole.applied(LogIndex(7));
-        assert!(extent.has_ended() && whole.extent(&region).is_none() && !whole.may_return());
+        assert!(range_guard.has_ended() && whole.range_guard(&region).is_none() && !whole.may_return());
     }
 }

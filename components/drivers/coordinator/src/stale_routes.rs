@@ -16,7 +16,7 @@ use crate::routing::RegionInfo;
 
 /// What is left of a region that reported another range since, or made way for others.
 #[derive(Debug)]
-pub(crate) struct Remnant {
+pub(crate) struct StaleRoute {
     /// The last region of these keys, with the part of its range that no region claims.
     pub(crate) left: RegionInfo,
     /// The region as it was.
@@ -25,28 +25,28 @@ pub(crate) struct Remnant {
 
 /// Remnants by the first key that is left of them. They share no key with each other, nor with any region.
 #[derive(Debug)]
-pub(crate) struct Remnants {
-    kept: BTreeMap<Bytes, Remnant>,
+pub(crate) struct StaleRoutes {
+    kept: BTreeMap<Bytes, StaleRoute>,
     most: usize,
 }
 
-impl Default for Remnants {
+impl Default for StaleRoutes {
     fn default() -> Self {
-        Self::new(Capacities::DEFAULT.remnants)
+        Self::new(Capacities::DEFAULT.stale_routes)
     }
 }
 
-impl Remnants {
+impl StaleRoutes {
     pub(crate) fn new(most: usize) -> Self {
         Self { kept: BTreeMap::new(), most }
     }
 
     /// A region claims a range.
     pub(crate) fn claim(&mut self, range: &KeyRange) {
-        let starts: Vec<Bytes> = self.overlapping(range).map(|remnant| remnant.left.start().clone()).collect();
+        let starts: Vec<Bytes> = self.overlapping(range).map(|stale_route| stale_route.left.start().clone()).collect();
         for start in starts {
-            let remnant = self.kept.remove(&start).expect("it was just found");
-            self.keep(&remnant.whole, &remnant.left.descriptor.range, range);
+            let stale_route = self.kept.remove(&start).expect("it was just found");
+            self.keep(&stale_route.whole, &stale_route.left.descriptor.range, range);
         }
     }
 
@@ -58,29 +58,29 @@ impl Remnants {
             }
             let descriptor = Arc::new(RegionDescriptor { range, ..(*whole.descriptor).clone() });
             let left = RegionInfo { descriptor, ..whole.clone() };
-            self.kept.insert(left.start().clone(), Remnant { left, whole: whole.clone() });
+            self.kept.insert(left.start().clone(), StaleRoute { left, whole: whole.clone() });
         }
     }
 
     /// The one that holds a key.
-    pub(crate) fn at(&self, key: &[u8]) -> Option<&Remnant> {
-        let (_, remnant) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        Some(remnant).filter(|remnant| remnant.left.descriptor.range.contains(key))
+    pub(crate) fn at(&self, key: &[u8]) -> Option<&StaleRoute> {
+        let (_, stale_route) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
+        Some(stale_route).filter(|stale_route| stale_route.left.descriptor.range.contains(key))
     }
 
     /// The one that ends right before a key.
-    pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&Remnant> {
-        let (_, remnant) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
-        Some(remnant).filter(|remnant| remnant.left.descriptor.range.end == *key)
+    pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&StaleRoute> {
+        let (_, stale_route) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
+        Some(stale_route).filter(|stale_route| stale_route.left.descriptor.range.end == *key)
     }
 
     /// Those that share a key with a range, by their first keys.
-    pub(crate) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Remnant> {
+    pub(crate) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a StaleRoute> {
         let first = self.at(&range.start).map_or_else(|| range.start.clone(), |found| found.left.start().clone());
         let range = range.clone();
         let behind = self.kept.range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded));
         behind
-            .map(|(_, remnant)| remnant)
+            .map(|(_, stale_route)| stale_route)
             .take_while(move |found| !range.is_empty() && range.is_below_end(found.left.start()))
     }
 }
@@ -118,10 +118,10 @@ mod tests {
         RegionInfo::unheard(RegionDescriptor { id: 1.into(), range: range(text), ..RegionDescriptor::default() })
     }
 
-    fn show(remnants: &Remnants) -> String {
+    fn show(stale_routes: &StaleRoutes) -> String {
         let all = KeyRange::all();
-        let ranges = remnants.overlapping(&all).map(|remnant| {
-            let range = &remnant.left.descriptor.range;
+        let ranges = stale_routes.overlapping(&all).map(|stale_route| {
+            let range = &stale_route.left.descriptor.range;
             format!("{}-{}", range.start.escape_ascii(), range.end.escape_ascii())
         });
         ranges.collect::<Vec<_>>().join(" ")
@@ -144,35 +144,35 @@ mod tests {
             ("b-", "c-", "b-c"),
         ];
         for (had, claimed, left) in cases {
-            let mut remnants = Remnants::default();
+            let mut stale_routes = StaleRoutes::default();
             let whole = info(had);
-            remnants.keep(&whole, &whole.descriptor.range, &range(claimed));
-            assert_eq!(show(&remnants), left, "{had} without {claimed}");
+            stale_routes.keep(&whole, &whole.descriptor.range, &range(claimed));
+            assert_eq!(show(&stale_routes), left, "{had} without {claimed}");
         }
     }
 
     #[test]
     fn claims_cut_pieces_off_until_nothing_is_left() {
-        let mut remnants = Remnants::default();
-        remnants.keep(&info("b-f"), &range("b-f"), &range("c-d"));
-        remnants.claim(&range("bb-e"));
-        assert_eq!(show(&remnants), "b-bb e-f");
-        assert_eq!(remnants.at(b"ee").map(|found| found.whole.clone()), Some(info("b-f")));
-        assert_eq!((remnants.at(b"c").is_none(), remnants.at(b"f").is_none()), (true, true));
-        assert_eq!(remnants.ending_at(b"bb").map(|found| found.left.start().clone()), Some("b".into()));
-        assert!(remnants.ending_at(b"c").is_none() && remnants.ending_at(b"").is_none());
-        remnants.claim(&range("-"));
-        assert_eq!(show(&remnants), "");
+        let mut stale_routes = StaleRoutes::default();
+        stale_routes.keep(&info("b-f"), &range("b-f"), &range("c-d"));
+        stale_routes.claim(&range("bb-e"));
+        assert_eq!(show(&stale_routes), "b-bb e-f");
+        assert_eq!(stale_routes.at(b"ee").map(|found| found.whole.clone()), Some(info("b-f")));
+        assert_eq!((stale_routes.at(b"c").is_none(), stale_routes.at(b"f").is_none()), (true, true));
+        assert_eq!(stale_routes.ending_at(b"bb").map(|found| found.left.start().clone()), Some("b".into()));
+        assert!(stale_routes.ending_at(b"c").is_none() && stale_routes.ending_at(b"").is_none());
+        stale_routes.claim(&range("-"));
+        assert_eq!(show(&stale_routes), "");
     }
 
     #[test]
     fn there_is_a_bound() {
-        let mut remnants = Remnants::default();
-        for at in 0..Capacities::DEFAULT.remnants + 10 {
+        let mut stale_routes = StaleRoutes::default();
+        for at in 0..Capacities::DEFAULT.stale_routes + 10 {
             let had = KeyRange::new(format!("{at:08}"), format!("{at:08}x"));
             let whole = info("-");
-            remnants.keep(&whole, &had, &range("zz-"));
+            stale_routes.keep(&whole, &had, &range("zz-"));
         }
-        assert_eq!(remnants.kept.len(), Capacities::DEFAULT.remnants);
+        assert_eq!(stale_routes.kept.len(), Capacities::DEFAULT.stale_routes);
     }
 }

@@ -10,7 +10,7 @@ const NAME: &str = "extents";
 
 /// Watches what is read against what the engines of that store hold of the region at that moment.
 #[derive(Debug, Default)]
-pub struct Extents;
+pub struct RangeGuards;
 
 fn check(store: StoreId, read: &RegionDescriptor, ledger: &Ledger) -> Result<(), Violation> {
     let region = read.id;
@@ -22,7 +22,7 @@ fn check(store: StoreId, read: &RegionDescriptor, ledger: &Ledger) -> Result<(),
     ensure(NAME, !is_marked, || format!("region {region}: store {store} reads while a snapshot takes its place"))
 }
 
-impl Checker for Extents {
+impl Checker for RangeGuards {
     fn name(&self) -> &'static str {
         NAME
     }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_region_is_read_as_it_is() {
-        let mut script = Script::with(vec![Box::new(Extents)]).led();
+        let mut script = Script::with(vec![Box::new(RangeGuards)]).led();
         read(&mut script).fine();
         script.write_log(1, vec![LogOp::PutMarker(Box::new(marker(1, 6)))], Durability::Synced).fine();
         read(&mut script).violates(NAME, "while a snapshot takes its place");
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_region_that_is_gone_is_not_read() {
-        let mut script = Script::with(vec![Box::new(Extents)]).led();
+        let mut script = Script::with(vec![Box::new(RangeGuards)]).led();
         script.forget(1).fine();
         read(&mut script).violates(NAME, "has made None of it");
     }

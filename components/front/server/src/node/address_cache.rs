@@ -27,13 +27,13 @@ const VERSION: u8 = 1;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The stores that this one knows.
-pub(super) struct Acquaintances {
+pub(super) struct AddressCache {
     data_dir: PathBuf,
     stores: Mutex<BTreeMap<u64, metapb::Store>>,
     changed: Notify,
 }
 
-impl Acquaintances {
+impl AddressCache {
     /// Those of a data directory. Without the file, or with a damaged one, the store learns them anew.
     pub(super) fn open(data_dir: &Path, logger: &Logger) -> Self {
         let path = data_dir.join(NAME);
@@ -109,7 +109,7 @@ fn lasting(store: &metapb::Store) -> metapb::Store {
 }
 
 /// Asks for all stores now and then, and writes down what is new. Runs until it is dropped.
-pub(super) async fn keep_acquainted(met: Arc<Acquaintances>, pd: PdClient, logger: Logger) {
+pub(super) async fn refresh_addresses(met: Arc<AddressCache>, pd: PdClient, logger: Logger) {
     loop {
         match pd.get_all_stores().await {
             Ok(stores) => met.meet_all(&stores),
@@ -158,11 +158,11 @@ mod tests {
     #[test]
     fn a_restart_knows_the_stores_that_were_met() {
         let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
-        let met = Acquaintances::open(dir.path(), &logger);
+        let met = AddressCache::open(dir.path(), &logger);
         met.meet_all(&[store(1, "a:1"), store(2, "b:1")]);
         met.meet(&metapb::Store { peer_address: "b:2".to_owned(), ..store(2, "b:1") });
         met.write().unwrap();
-        let met = Acquaintances::open(dir.path(), &logger);
+        let met = AddressCache::open(dir.path(), &logger);
         let address = |store: u64| met.peer_address(store.into());
         assert_eq!((address(1), address(2), address(3)), (Some("a:1".to_owned()), Some("b:2".to_owned()), None));
         assert!(met.is_store("b:1") && !met.is_store("b:2") && !met.is_store(""));
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_damaged_file_is_as_good_as_none() {
         let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
-        let met = Acquaintances::open(dir.path(), &logger);
+        let met = AddressCache::open(dir.path(), &logger);
         met.meet(&store(1, "a:1"));
         met.write().unwrap();
         let mut bytes = std::fs::read(dir.path().join(NAME)).unwrap();
@@ -181,6 +181,6 @@ mod tests {
             bytes[place] ^= 1;
         }
         std::fs::write(dir.path().join(NAME), &bytes[1..]).unwrap();
-        assert!(Acquaintances::open(dir.path(), &logger).all().is_empty());
+        assert!(AddressCache::open(dir.path(), &logger).all().is_empty());
     }
 }

@@ -31,7 +31,7 @@ const MAX_SPLIT_REGIONS: u32 = 1024;
 const MAX_SPLIT_PEERS: usize = 64;
 
 /// Several changes that are written together. Memory goes on showing the state before it until the write has succeeded.
-pub(crate) struct Transaction<'a> {
+pub(crate) struct MetaUpdate<'a> {
     pub(crate) config: &'a CoordinatorConfig,
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.
@@ -46,7 +46,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) totals: Totals,
 }
 
-impl Transaction<'_> {
+impl MetaUpdate<'_> {
     /// Works a change out. What it wrote and what it answers stand or fall with the whole transaction.
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {

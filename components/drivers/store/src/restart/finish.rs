@@ -85,9 +85,9 @@ fn key(marker: &SnapshotMarker) -> SnapshotKey {
 fn reopen(engines: &Engines, marker: &SnapshotMarker) -> Result<Received, String> {
     let words = |error: snapshot::ReceiveError| error.to_string();
     let (state, files) = (Arc::clone(&engines.state), Arc::clone(&engines.files));
-    let mut recovery = Recovery::open(state, files, key(marker)).map_err(words)?;
+    let mut restart = Recovery::open(state, files, key(marker)).map_err(words)?;
     loop {
-        if let ReceiveStep::Received(received) = recovery.step(STEP_BYTES).map_err(words)? {
+        if let ReceiveStep::Received(received) = restart.step(STEP_BYTES).map_err(words)? {
             return Ok(received);
         }
     }

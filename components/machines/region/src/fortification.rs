@@ -9,7 +9,7 @@ use lease::{Denial, Neighbours, Promise, PromiseNumber, Question};
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 use types::limits::INITIAL_LOG_TERM;
-use types::{Peer, PlantedBug, StoreId, Term};
+use types::{Peer, StoreId, Term, planted};
 
 use crate::effect::Effect;
 use crate::machine::Region;
@@ -17,7 +17,7 @@ use crate::message::RegionMessage;
 
 /// A peer's word to its leader. The bond belongs to the peer: the driver hands it from one machine to the next (P6).
 #[derive(Clone, Debug)]
-pub struct Bond {
+pub struct Fortification {
     pub(crate) leader: Peer,
     term: Term,
     promise: Arc<Promise>,
@@ -26,21 +26,23 @@ pub struct Bond {
 impl Region {
     /// Lets the machine use its store's promises, and continue with the bond of the peer's previous machine. Without this
     /// call the peer gives no word and counts none.
-    pub fn join(&mut self, neighbours: Arc<Neighbours>, bond: Option<Bond>) {
+    pub fn join(&mut self, neighbours: Arc<Neighbours>, fortification: Option<Fortification>) {
         self.sleep.joined_at = Some(neighbours.age());
         self.neighbours = Some(neighbours);
-        self.bond = bond.filter(|_| !self.config.planted.has(PlantedBug::RebuildForgetsPromise));
+        self.fortification = fortification.filter(|_| !planted!("rebuild-forgets-promise"));
     }
 
     /// The peer's bond, for its next machine.
-    pub fn bond(&self) -> Option<Bond> {
-        self.bond.clone()
+    pub fn fortification(&self) -> Option<Fortification> {
+        self.fortification.clone()
     }
 
     /// Whether the peer is bound to the leader of its present term, and knows that leader.
-    pub(crate) fn follows_bond(&self) -> bool {
+    pub(crate) fn follows_fortified_leader(&self) -> bool {
         let raft = &self.node.raft;
-        self.bond.as_ref().is_some_and(|bond| (bond.leader.id.0, bond.term.0) == (raft.leader_id, raft.term))
+        self.fortification.as_ref().is_some_and(|fortification| {
+            (fortification.leader.id.0, fortification.term.0) == (raft.leader_id, raft.term)
+        })
     }
 
     /// For how many ticks a store has been silent, if the store is silent.
@@ -57,11 +59,12 @@ impl Region {
         let raft = &self.node.raft;
         if raft.state != StateRole::Follower {
             // Only the leader's TimeoutNow lets a bound peer campaign, and that leader has given up its lease (P7).
-            self.bond = None;
-        } else if raft.leader_id == from.id.0 && !self.follows_bond() {
+            self.fortification = None;
+        } else if raft.leader_id == from.id.0 && !self.follows_fortified_leader() {
             // An older bond may go: a later leader was elected, so the older lease is over.
             let term = Term(raft.term);
-            self.bond = self.promise_to(from.store_id).map(|promise| Bond { leader: from, term, promise });
+            self.fortification =
+                self.promise_to(from.store_id).map(|promise| Fortification { leader: from, term, promise });
         }
     }
 
@@ -70,27 +73,33 @@ impl Region {
         if !matches!(message.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse) {
             return None;
         }
-        if self.config.planted.has(PlantedBug::WordReadLate) {
+        if planted!("word-read-late") {
             return self.promise_to(to.store_id).map(|promise| promise.number);
         }
-        let bond = self.bond.as_ref().filter(|bond| (bond.leader.id, bond.term.0) == (to.id, message.term))?;
-        Some(bond.promise.number)
+        let fortification = self
+            .fortification
+            .as_ref()
+            .filter(|fortification| (fortification.leader.id, fortification.term.0) == (to.id, message.term))?;
+        Some(fortification.promise.number)
     }
 
     /// Whether a message would break the bond: a pre-vote that waited for the disk while the peer found its leader again.
-    pub(crate) fn breaks_bond(&self, message: &Message) -> bool {
+    pub(crate) fn breaks_fortification(&self, message: &Message) -> bool {
         let kind = message.get_msg_type();
         let is_pre_vote = matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse);
-        is_pre_vote && !message.reject && self.bond.is_some()
+        is_pre_vote && !message.reject && self.fortification.is_some()
     }
 
     /// Frees the peer if its promise has ended. If the leader's process has a new promise by now, the peer stays with its
     /// leader: a short stall must not cost an election in every region.
-    pub(crate) fn review_bond(&mut self, effects: &mut Vec<Effect>) {
-        let Some(bond) = self.bond.as_ref().filter(|bond| bond.promise.has_ended()) else { return };
-        match self.promise_to(bond.leader.store_id).filter(|promise| promise.to == bond.promise.to) {
+    pub(crate) fn review_fortification(&mut self, effects: &mut Vec<Effect>) {
+        let Some(fortification) = self.fortification.as_ref().filter(|fortification| fortification.promise.has_ended())
+        else {
+            return;
+        };
+        match self.promise_to(fortification.leader.store_id).filter(|promise| promise.to == fortification.promise.to) {
             Some(promise) => {
-                self.bond = Some(Bond { promise, ..*bond });
+                self.fortification = Some(Fortification { promise, ..*fortification });
                 self.doubt(false, effects);
             }
             None => self.lose_leader(effects),
@@ -99,9 +108,9 @@ impl Region {
 
     /// Ends the bond. The wait for the leader is over already, so the peer votes at once and campaigns soon.
     fn lose_leader(&mut self, effects: &mut Vec<Effect>) {
-        let Some(bond) = self.bond.take() else { return };
+        let Some(fortification) = self.fortification.take() else { return };
         let raft = &mut self.node.raft;
-        let wait = self.timeouts.after_loss(&self.descriptor, bond.leader.id, bond.term);
+        let wait = self.timeouts.after_loss(&self.descriptor, fortification.leader.id, fortification.term);
         raft.election_elapsed = self.timeouts.at(Term(raft.term)).saturating_sub(wait);
         raft.leader_id = raft::INVALID_ID;
         self.follow_standing(effects);
@@ -112,7 +121,7 @@ impl Region {
     pub(crate) fn may_have_forgotten_word(&self) -> bool {
         self.neighbours.as_ref().is_some_and(|neighbours| neighbours.is_young())
             && self.started_in.0 > INITIAL_LOG_TERM
-            && !self.config.planted.has(PlantedBug::RestartedVoterVotes)
+            && !planted!("restarted-voter-votes")
     }
 
     /// Decides whether raft may see a message, as far as the peer's word is concerned (P5).
@@ -122,17 +131,18 @@ impl Region {
             return true;
         }
         // In both cases the leader has given up its lease before.
-        let is_transfer =
-            request.context == raft::CAMPAIGN_TRANSFER || self.config.planted.has(PlantedBug::HigherTermFrees);
-        let frees = |bond: &Bond| request.term > bond.term.0 && (is_transfer || message.from.id == bond.leader.id);
-        if self.bond.as_ref().is_some_and(frees) {
+        let is_transfer = request.context == raft::CAMPAIGN_TRANSFER || planted!("higher-term-frees");
+        let frees = |fortification: &Fortification| {
+            request.term > fortification.term.0 && (is_transfer || message.from.id == fortification.leader.id)
+        };
+        if self.fortification.as_ref().is_some_and(frees) {
             self.lose_leader(effects);
         }
         if !is_transfer {
             self.on_leader_missed(message.from, effects);
         }
         // Raft refuses a request of an older term, and so tells the candidate of the newer term.
-        request.term < self.node.raft.term || self.bond.is_none() && !self.may_have_forgotten_word()
+        request.term < self.node.raft.term || self.fortification.is_none() && !self.may_have_forgotten_word()
     }
 
     /// Another peer has no leader. A leader shows itself, and a bound peer asks whether its leader is still there (Q3, Q4).
@@ -145,7 +155,7 @@ impl Region {
 
     /// Asks the leader's store whether the leader still leads, if the peer is bound (Q4).
     pub(crate) fn doubt(&self, wants_heartbeat: bool, effects: &mut Vec<Effect>) {
-        if let Some(Bond { leader, term, .. }) = self.bond {
+        if let Some(Fortification { leader, term, .. }) = self.fortification {
             let question = Question { region: self.descriptor.id, term, asker: self.peer.id, wants_heartbeat };
             effects.push(Effect::Ask(leader.store_id, question));
         }
@@ -153,7 +163,11 @@ impl Region {
 
     /// A store says that its peer leads no more, or that this peer is no member.
     pub(crate) fn on_denied(&mut self, by: StoreId, denial: Denial, effects: &mut Vec<Effect>) {
-        if self.bond.as_ref().is_none_or(|bond| (bond.leader.store_id, bond.term) != (by, denial.term)) {
+        if self
+            .fortification
+            .as_ref()
+            .is_none_or(|fortification| (fortification.leader.store_id, fortification.term) != (by, denial.term))
+        {
             return;
         }
         if denial.still_leads {

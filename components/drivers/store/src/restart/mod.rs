@@ -10,7 +10,7 @@ use engine::{
 };
 use region::Restored;
 use slog::Logger;
-use types::{End, Generation, LogIndex, Peer, PeerId, PlantedBug, PlantedBugs, RegionDescriptor, RegionId, Round};
+use types::{End, Generation, LogIndex, Peer, PeerId, RegionDescriptor, RegionId, Round, planted};
 
 use crate::error::StoreError;
 use crate::lifecycle::{Claim, Standing};
@@ -31,7 +31,7 @@ pub(crate) struct Recovered {
 }
 
 /// Reads and checks both engines, and finishes what a crash interrupted.
-pub(crate) fn recover(engines: &Engines, planted: PlantedBugs, logger: &Logger) -> Result<Recovered, StoreError> {
+pub(crate) fn recover(engines: &Engines, logger: &Logger) -> Result<Recovered, StoreError> {
     let ident = read_ident(engines)?;
     let finished = finish(engines, logger)?;
     let mut states: BTreeMap<RegionId, meta::RegionState> =
@@ -53,8 +53,8 @@ pub(crate) fn recover(engines: &Engines, planted: PlantedBugs, logger: &Logger) 
             continue;
         }
         let (claim, peer) = match states.remove(&log.region) {
-            Some(state) => go_on(engines, ident, &log, state, planted)?,
-            None => without_state(ident, &log, planted)?,
+            Some(state) => go_on(engines, ident, &log, state)?,
+            None => without_state(ident, &log)?,
         };
         claims.insert(log.region, claim);
         peers.extend(peer);
@@ -70,20 +70,15 @@ fn go_on(
     ident: StoreIdent,
     log: &RegionLog,
     state: meta::RegionState,
-    planted: PlantedBugs,
 ) -> Result<(Claim, Option<Restored>), StoreError> {
-    let restored = restore(engines, ident, log, state, planted)?;
+    let restored = restore(engines, ident, log, state)?;
     let (peer, range) = (restored.peer.id, restored.descriptor.range.clone());
     let next_peer = PeerId(peer.0 + 1).max(log.lifecycle.map_or(PeerId(0), |lifecycle| lifecycle.next_peer));
     Ok((Claim::new(Standing::Live, Some(peer), next_peer, Some(range)), Some(restored)))
 }
 
 /// A region that only L knows: gone, a newcomer, or a child that waits for its parent's replay (D8).
-fn without_state(
-    ident: StoreIdent,
-    log: &RegionLog,
-    planted: PlantedBugs,
-) -> Result<(Claim, Option<Restored>), StoreError> {
+fn without_state(ident: StoreIdent, log: &RegionLog) -> Result<(Claim, Option<Restored>), StoreError> {
     let Some(lifecycle) = log.lifecycle else {
         return Err(refuse(log.region, "the log engine has lost its lifecycle record".to_owned()));
     };
@@ -92,7 +87,7 @@ fn without_state(
         return Ok((Claim::new(Standing::Absent, None, next_peer, None), None));
     };
     match birth {
-        Birth::Split { .. } if log.bounds.is_none() && planted.has(PlantedBug::DormantAnswers) => {
+        Birth::Split { .. } if log.bounds.is_none() && planted!("dormant-answers") => {
             let claim = Claim::new(Standing::Newcomer, Some(peer), next_peer, None);
             Ok((claim, Some(newcomer(ident, log, peer, birth, Generation(1)))))
         }
@@ -161,14 +156,14 @@ pub(crate) fn restore_region(
     region: RegionId,
     generation: Generation,
 ) -> Result<Restored, StoreError> {
-    let Shared { engines, ident, config, .. } = shared;
+    let Shared { engines, ident, .. } = shared;
     if let Some(marker) = engines.log.markers()?.iter().find(|marker| marker.region() == region) {
         return fenced(engines, *ident, marker, generation);
     }
     let log = engines.log.region(region)?;
     let log = log.ok_or_else(|| refuse(region, "it is gone from the log engine".to_owned()))?;
     match meta::read_region(&*engines.state, region)? {
-        Some(state) => Ok(Restored { generation, ..restore(engines, *ident, &log, state, config.planted)? }),
+        Some(state) => Ok(Restored { generation, ..restore(engines, *ident, &log, state)? }),
         None => match log.lifecycle {
             Some(Lifecycle { peer: Some(peer), birth, .. }) if log.bounds.is_none() => {
                 Ok(newcomer(*ident, &log, peer, birth, generation))
@@ -197,7 +192,6 @@ fn restore(
     ident: StoreIdent,
     log: &RegionLog,
     state: meta::RegionState,
-    planted: PlantedBugs,
 ) -> Result<Restored, StoreError> {
     let meta::RegionState { descriptor, apply_state } = state;
     let region = descriptor.id;
@@ -207,7 +201,7 @@ fn restore(
     // A message may have made it before its split did, and have asked nothing of it that has a term (D11).
     let hard_state = if newborn && hard_state.term < HardState::BORN.term { HardState::BORN } else { hard_state };
     let last_index = log.bounds.map_or(apply_state.truncated, |(_, last)| last);
-    let applied = if planted.has(PlantedBug::CommitNotRaised) { LogIndex(0) } else { apply_state.applied };
+    let applied = if planted!("commit-not-raised") { LogIndex(0) } else { apply_state.applied };
     let hard_state = HardState { commit: hard_state.commit.max(log.commit_floor).max(applied), ..hard_state };
 
     let ensure = |holds: bool, cause: String| if holds { Ok(()) } else { Err(refuse(region, cause)) };
@@ -250,7 +244,7 @@ fn restore(
         gap: meta::read_gap(&*engines.state, region, &range_changes)?,
         range_changes,
         freeze: meta::read_freeze(&*engines.state, region)?,
-        may_have_voted: !fresh && !planted.has(PlantedBug::RestartedVoterVotes),
+        may_have_voted: !fresh && !planted!("restarted-voter-votes"),
         fenced: false,
     })
 }

@@ -1,0 +1,1 @@
+//! A store as a member of a cluster.

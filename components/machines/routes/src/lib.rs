@@ -1,0 +1,1 @@
+//! Which region has a key.

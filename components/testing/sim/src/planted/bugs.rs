@@ -1,0 +1,215 @@
+// The one list of planted bugs. `mod.rs` makes a `Hunt` of each entry, and `tests/planted.rs` makes a test.
+//
+// test's name: the name in `planted!`, the rule that the bug breaks, the profile [about a topic],
+//     what goes wrong,
+//     the checkers that may find the bug, each with a part of its message;
+
+bugs! {
+    answers_before_the_sync: "answer-before-fsync", "D1", Calm,
+        "What a round appends to the log is acknowledged before it is synced.",
+        &[NOT_DURABLE, ("promises", "")];
+    a_vote_that_is_not_persisted: "vote-not-persisted", "D1", Calm,
+        "A vote is promised, and the hard state that is written does not hold it.",
+        &[("promises", "does not know")];
+    a_lone_voter_that_sends_early: "lone-voter-sends-early", "D1", Calm,
+        "A lone voter's first appends as leader leave before its term and vote are durable.",
+        &[("promises", "knows only an older term")];
+    acknowledgements_out_of_order: "ack-out-of-order", "D1", Calm,
+        "The completion of one write releases what waits for later ones.",
+        &[NOT_DURABLE, ("promises", "is not on its disk")];
+    entries_applied_before_they_are_durable: "applied-before-durable", "D1", Calm,
+        "Entries count as durable as soon as they are handed to the log engine, and are applied.",
+        &[NOT_DURABLE];
+    one_column_family_flushed: "one-family-flushed", "D2", Crash,
+        "A flush writes the column family of the store's records, and none of the users' data.",
+        &[("ledger", "the state engine holds none of the")];
+    entries_applied_twice: "applied-twice", "D2", Crash,
+        "A round's data is one batch and its apply states another, so that a crash between them has it applied again.",
+        &[("replay", "does not hold what its log"), ("replay", "makes it RegionDescriptor")];
+    one_round_key_for_two_pollers: "round-key-shared", "D3", Calm,
+        "Two apply pollers count their rounds under one key.",
+        &[("watermark", "deletes its log"), ("opening", "is not durable after")];
+    a_log_deleted_early: "log-deleted-early", "D5", Calm,
+        "A compacted log is deleted before the flush watermark has passed the compaction.",
+        &[("watermark", "deletes its log")];
+    a_commit_index_that_is_not_raised: "commit-not-raised", "D8", Crash,
+        "A restart does not raise the commit index to what is applied.",
+        &[("opening", "are not in order")];
+    a_restarted_voter_that_votes: "restarted-voter-votes", "D8", Crash,
+        "A restarted voter votes at once, although it forgot whether it heard a leader a moment ago.",
+        &[("restart", "after it was opened")];
+    completions_of_an_older_generation: "older-generation-accepted", "D11", Disk,
+        "A region takes the completion of what an older RawNode of its own had begun.",
+        UNSETTLED;
+    a_takeover_that_forgets_a_vote: "takeover-forgets-vote", "D11", Disk,
+        "A split takes over what a message made, waits for none of its writes, and begins the child as if it had promised nothing.",
+        &[("promises", "goes back from")];
+    records_with_the_readys_hard_state: "ready-hard-state", "D1", Everything,
+        "A record with entries carries the ready's hard state, which a skipped ready has left empty.",
+        &[("promises", "goes back from")];
+    a_childs_record_that_comes_late: "child-record-late", "D7", Everything,
+        "The lifecycle record of a split's child is written behind its first hard state.",
+        &[("births", "its record is of None"), ("opening", "refuses to open")];
+    a_commit_floor_that_is_not_raised: "floor-not-raised", "D7", Everything,
+        "A split's child is recorded, and its parent's commit floor is not raised to the split.",
+        &[("births", "known to be committed only up to")];
+    a_dormant_child_that_answers: "dormant-answers", "D8", Crash,
+        "A child that waits for its parent's replay begins as an empty peer, and answers.",
+        &[("silence", "whose state it does not have"), ("opening", "not in order")];
+    a_snapshot_for_a_peer_that_replays: "snapshot-while-replaying", "D8", Calm about LeaveBehind,
+        "A peer takes a snapshot before it has replayed what was committed when it started.",
+        &[("removal", "takes a snapshot when")];
+    a_removal_without_a_fence: "removal-unfenced", "D9", Everything,
+        "A removed peer is forgotten and its range released before its end is durable.",
+        &[("fences", "can still bring its records back")];
+    removed_peers_that_are_never_told: "removed-never-told", "D9", Everything,
+        "A leader does not tell removed peers that the members can do without them.",
+        &[("settling", "")];
+    a_removed_peer_that_destroys_itself: "destroyed-at-apply", "D9", Network,
+        "A peer that applies its own removal destroys itself, whether the others can do without it or not.",
+        &[("removal", "no quorum of the others")];
+    a_leader_that_tells_removed_peers_early: "gc-too-early", "D9", Everything,
+        "A leader tells removed peers to go before anything is committed under the new configuration.",
+        &[("removal", "no quorum of the others")];
+    a_peer_that_goes_while_it_replays: "gc-while-replaying", "D9", Crash about RemoveFallen,
+        "A peer that is told to go goes before it has replayed what was committed when it started.",
+        &[("removal", "it started with")];
+    peers_that_may_come_back: "next-peer-forgotten", "D9", Everything,
+        "The end of a peer does not note which peer ids may come next.",
+        &[("peers", "would take it back")];
+    a_snapshot_without_its_first_fence: "snapshot-unfenced", "D10", Everything,
+        "A snapshot's marker is written without the fence before it.",
+        &[("fences", "marks a snapshot, it has"), ("replay", "does not hold what its log")];
+    a_snapshot_that_clears_the_new_range_alone: "snapshot-clears-new-range", "D10", Crash,
+        "A snapshot clears the new range only, and leaves what the old one had beside it.",
+        &[("fences", "as they are")];
+    a_marker_that_is_dropped_early: "marker-dropped-early", "D10", Everything,
+        "A snapshot's marker is dropped before what it brought is durable.",
+        &[("fences", "that a crash can still take")];
+    commits_that_are_told_early: "commit-told-early", "D17", Calm,
+        "A leader tells of a commit before the leader itself has applied the entry.",
+        &[("ahead", "its leader on store")];
+    writes_that_fill_full_disks: "growth-on-full-disk", "D18", Calm about SmallDisks,
+        "A leader takes writes that grow the data although the disks of most members are full.",
+        &[("opening", "on a sound disk")];
+    a_log_that_outgrows_its_data: "log-outgrows-data", "D18", Calm about LongAbsence,
+        "A leader keeps as much log for a member that is away as any log may have, however small the region.",
+        &[("absence", "keeps a log of")];
+    a_split_that_is_skipped: "split-skipped", "D10", Calm about Overtake,
+        "A peer takes a snapshot over a committed split that it has not applied, or goes with it, unless it replays.",
+        &[("splits", "drops its log with the split"), ("opening", "is not ready for that here")];
+    swaps_that_read_the_engine: "swap-reads-engine", "D12", Calm,
+        "A compare-and-swap reads the state engine and misses what its own round wrote.",
+        &[("replay", "does not hold what its log"), ("counters", "")];
+    a_bootstrap_without_a_fence: "bootstrap-unfenced", "D14", Crash,
+        "A bootstrap writes its record to the log engine before its state is durable.",
+        &[("watermark", "deletes its log"), ("opening", "refuses to open")];
+    a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
+        "A store listens to one whose disk was wiped and which goes by its old id.",
+        &[("peers", "it has met life")];
+    a_gap_that_is_taken_for_damage: "gap-taken-for-damage", "D15", Crash,
+        "A start takes the gap that a power cut left in an unsynced write for damage.",
+        &[("opening", "refuses to open a sound disk")];
+    a_gap_that_is_passed_over: "gap-passed-over", "D15", Crash,
+        "A start passes over the gap that a power cut left in the log, and takes the writes behind the gap.",
+        &[("ledger", "was never written")];
+    a_coordinator_that_loads_early: "coordinator-loads-early", "D16", Everything,
+        "A coordinator loads its state without a claim, before the first entry of its term is applied.",
+        &[("timestamps", "went back"), ("ids", "gave Some")];
+    ids_that_are_given_again: "ids-given-again", "D16", Crash,
+        "A new leadership gives ids again that its predecessor had reserved, and may have given.",
+        &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")];
+    timestamps_from_the_clock: "timestamps-from-clock", "D16", Everything,
+        "A new leadership takes its timestamps from the clock, and does not go on above the durable bound.",
+        &[("timestamps", "went back")];
+    a_region_frozen_in_a_hurry: "freeze-in-a-hurry", "D13", Everything about Merge,
+        "A region is frozen for a merge while members lack a part of its log.",
+        &[("merges", "lacks entry")];
+    a_neighbour_that_is_asked_too_early: "asked-too-early", "D13", Network about Merge,
+        "A region asks its neighbour to take the keys over when the freeze is proposed, and not when it is applied.",
+        &[("ledger", "is not frozen as the entry says")];
+    a_merge_under_any_epoch: "absorb-any-epoch", "D13", Calm about Merge,
+        "A region takes a neighbour's keys over although the region has changed since the neighbour was frozen for it.",
+        &[("replay", "its log up to"), ("ledger", ""), ("merges", "and serves again")];
+    a_source_that_is_not_drained: "source-not-drained", "D13", Calm about Merge,
+        "A store gives a region's keys to the neighbour before the store's own peer has applied the region's log.",
+        &[("opening", "its freeze is entry"), ("silence", "whose state it does not have")];
+    keys_that_go_with_a_merged_region: "merged-keys-cleared", "D13", Calm about Merge,
+        "What is left of a region that has ended in its neighbour is removed with the keys.",
+        &[("replay", "does not hold what its log")];
+    a_snapshot_that_leaves_merged_regions: "merged-end-apart", "D13", Network about Merge,
+        "A snapshot from behind a merge does not end the peers of the regions that the merge ended.",
+        &[("settling", "")];
+    a_full_list_that_never_declines: "full-list-never-declines", "D13", Calm about Merge,
+        "A region declines a frozen neighbour only if its list of ended regions goes back to the freeze.",
+        &[("settling", "is frozen")];
+    a_snapshot_before_the_births_of_a_source: "snapshot-before-births", "D11", Calm about MissMerges,
+        "A snapshot takes the keys of an ended region before the children of that region's last split have started.",
+        &[("fences", "marks a snapshot in keys of region")];
+    an_unlisted_source_that_stays: "unlisted-source-stays", "D13", Calm about MissMerges,
+        "A snapshot ends only the peers of the regions that its list names.",
+        &[("settling", "")];
+    a_child_whose_epoch_is_not_raised: "child-epoch-not-raised", "a child begins at its parent's new version", Everything,
+        "A split's child keeps its parent's version from before the split.",
+        &[("replay", "its log up to"), ("regions", "at one epoch")];
+    a_word_to_go_for_another_peer: "stale-gc-obeyed", "D9", Network,
+        "A peer obeys every word to go, also one that was meant for another peer of its store.",
+        &[("removal", "is a member of")];
+    a_joint_configuration_that_is_never_left: "joint-forever", "a joint configuration ends by itself", Everything,
+        "A leader does not leave a joint configuration.",
+        &[("settling", "has members")];
+    learners_promoted_too_early: "promoted-too-early", "a voter has caught up", Everything,
+        "A learner is made a voter before it has caught up.",
+        &[("promotion", "vote, its log ends at")];
+    reads_of_a_parent_that_is_split: "split-serves-parent", "V2", Calm,
+        "A region's data count as whole until its split is adopted, while apply has split them already.",
+        &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")];
+    reads_that_are_not_confirmed: "read-unconfirmed", "an old leader may not know of a newer one", Network,
+        "A leader serves reads without having its leadership confirmed.",
+        STALE_READ;
+    reads_before_what_they_must_see_is_applied: "read-before-applied", "a read sees what was acknowledged before", Disk,
+        "A confirmed read does not wait until what was committed is applied.",
+        STALE_READ;
+    promises_that_end_by_the_clock: "support-by-clock", "P1", Clock,
+        "A store ends its promises by its clock, and not by its ticks.",
+        &[BREAKS_FORTIFICATION];
+    a_lease_that_counts_from_the_answer: "lease-from-answer", "P3", Network,
+        "A support counts from the arrival of the echo.",
+        &[OUTLIVES];
+    an_old_word_that_counts: "old-word-counts", "P4", Network,
+        "A leader counts a member's word under a later promise.",
+        &[OUTLIVES];
+    a_word_that_is_read_late: "word-read-late", "P4", Everything,
+        "The number of a promise is read when a member's answer leaves.",
+        &[BREAKS_FORTIFICATION, OUTLIVES];
+    a_higher_term_that_frees_a_bound_peer: "higher-term-frees", "P5", Network,
+        "Any candidate of a higher term frees a bound peer.",
+        &[BREAKS_FORTIFICATION];
+    a_rebuild_that_forgets_its_promise: "rebuild-forgets-promise", "P6", Calm,
+        "A peer's next machine is not bound.",
+        &[BREAKS_FORTIFICATION];
+    a_lease_behind_a_transfer: "lease-after-timeout-now", "P7", Network,
+        "A leader keeps its lease when it hands over.",
+        &[OUTLIVES];
+    a_stuck_store_that_beats: "stuck-store-beats", "P8", Calm,
+        "A store sends beats while its log hangs.",
+        &[("sleep", "after Stall")];
+    a_deaf_store_that_beats: "deaf-store-beats", "P9", Calm,
+        "A store says that it hears a store which it does not hear.",
+        &[("sleep", "after ")];
+    a_read_without_a_check_behind_it: "clock-before-read", "V1", Calm,
+        "A reader makes all checks before the read, and none after it.",
+        &[("extents", "")];
+    a_new_leader_that_reads_early: "new-leader-reads-early", "V3", Disk,
+        "A lease begins before an entry of the leader's term is applied.",
+        &[("leases", "has applied only")];
+    an_index_that_is_told_late: "index-told-late", "V6", Clock,
+        "A follower's read waits only for entries whose apply has been reported.",
+        STALE_READ;
+    sleep_with_a_member_behind: "sleeps-with-member-behind", "Q2", Network,
+        "A leader falls asleep while a member lacks entries.",
+        &[("sleep", ""), ("settling", "")];
+    followers_that_ask_no_questions: "no-question", "Q4", Calm,
+        "Bound peers never ask whether their leader still leads.",
+        &[("sleep", ""), ("settling", "")];
+}

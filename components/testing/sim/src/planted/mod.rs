@@ -1,0 +1,163 @@
+//! Where each planted bug is hunted: the proof that the simulator finds what it is for.
+//!
+//! A new bug is a hook ([`types::planted!`]) where the code keeps the rule, and an entry in `bugs.rs`.
+//! `tests/hunts.txt` has the seed at which each hunt begins; `make hunts` writes the file.
+
+use std::ops::Range;
+
+use crate::profile::Profile;
+use crate::races::Topic;
+use crate::run::{Settings, run};
+
+/// Most seeds that a test tries.
+pub const SEEDS: u64 = 120;
+
+/// How many events each disturbance lasts.
+const STEPS: u64 = 60_000;
+
+/// How many regions there are: few, so that clients meet.
+const REGIONS: usize = 6;
+
+/// How a bug is hunted: seeds are tried until one fails.
+#[derive(Clone, Copy, Debug)]
+pub struct Hunt {
+    /// The bug's name, as its hook has it.
+    pub bug: &'static str,
+    /// The rule that the bug breaks: a rule of `docs/design`, or a page of the literature.
+    pub rule: &'static str,
+    /// What goes wrong, in one sentence.
+    pub what: &'static str,
+    /// The faults that bring it out.
+    pub profile: Profile,
+    /// What the runs are about, if chance hardly ever brings it out.
+    pub topic: Option<Topic>,
+    /// Which checkers may find it, each with a part of what it says. Any other failure is one of the wrong reason.
+    pub finders: &'static [(&'static str, &'static str)],
+}
+
+/// A bug was found.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// By which seed.
+    pub seed: u64,
+    /// By which checker.
+    pub checker: String,
+    /// What it said.
+    pub what: String,
+}
+
+/// A hunt failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Missed {
+    /// This build can hold no planted bug.
+    #[error("this build holds no planted bugs: build with the feature `planted`")]
+    NotBuiltIn,
+    /// No seed failed.
+    #[error("{bug} was not found by the seeds {seeds:?}")]
+    NotFound {
+        /// The bug.
+        bug: &'static str,
+        /// The seeds that were tried.
+        seeds: Range<u64>,
+    },
+    /// A seed failed, and not by what the bug breaks.
+    #[error("seed {seed} with {bug} fails by something else: {what}")]
+    WrongReason {
+        /// The bug.
+        bug: &'static str,
+        /// The seed.
+        seed: u64,
+        /// What failed.
+        what: String,
+    },
+    /// A seed fails without the bug as well.
+    #[error("seed {seed} of the hunt for {bug} fails without it as well: {what}")]
+    FailsAnyway {
+        /// The bug.
+        bug: &'static str,
+        /// The seed.
+        seed: u64,
+        /// What failed.
+        what: String,
+    },
+}
+
+impl Hunt {
+    /// The hunt for a bug.
+    pub fn of(bug: &str) -> Option<&'static Self> {
+        HUNTS.iter().find(|hunt| hunt.bug == bug)
+    }
+
+    /// The seed that a text like `tests/hunts.txt` has for this hunt.
+    pub fn seed_in(&self, lines: &str) -> Option<u64> {
+        lines.lines().find_map(|line| line.strip_prefix(self.bug)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    fn settings(&self, seed: u64, planted: Option<&'static str>) -> Settings {
+        Settings { steps: STEPS, regions: REGIONS, planted, topic: self.topic, ..Settings::new(seed, self.profile) }
+    }
+
+    /// Tries seeds until the bug is found, and the finding seed without it.
+    ///
+    /// # Errors
+    /// When it is not found, when something else is, or when a seed fails without the bug as well.
+    pub fn run(&self, seeds: Range<u64>) -> Result<Found, Missed> {
+        let bug = self.bug;
+        if !types::planted::IS_BUILT_IN {
+            return Err(Missed::NotBuiltIn);
+        }
+        for seed in seeds.clone() {
+            if let Err(failure) = run(&self.settings(seed, Some(bug))) {
+                if let Err(failure) = run(&self.settings(seed, None)) {
+                    return Err(Missed::FailsAnyway { bug, seed, what: failure.what });
+                }
+                let what = failure.what;
+                let finder = self.finders.iter().find(|(checker, part)| is_said_by(&what, checker, part));
+                let Some((checker, _)) = finder else { return Err(Missed::WrongReason { bug, seed, what }) };
+                return Ok(Found { seed, checker: (*checker).to_owned(), what });
+            }
+        }
+        Err(Missed::NotFound { bug, seeds })
+    }
+}
+
+/// Whether a checker said it, in these words.
+fn is_said_by(what: &str, checker: &str, part: &str) -> bool {
+    what.strip_prefix(checker).is_some_and(|rest| rest.starts_with(": ") && rest.contains(part))
+}
+
+/// What the ledger says of entries that are applied too early.
+const NOT_DURABLE: (&str, &str) = ("ledger", "not durable in the store's own log");
+
+/// What clients can see of a read that missed a write.
+const STALE_READ: &[(&str, &str)] = &[("linearizability", ""), ("counters", ""), ("scans", "")];
+
+/// What is said of a lease that outlives its leader, and of a broken word.
+const OUTLIVES: (&str, &str) = ("leases", "has a leader");
+const BREAKS_FORTIFICATION: (&str, &str) = ("supports", "its word of term");
+
+/// What becomes of a peer that takes another one's completions for its own: whatever it says, its disk does not know.
+const UNSETTLED: &[(&str, &str)] = &[
+    ("opening", "is out of range"),
+    ("ledger", "which no region of the store holds"),
+    ("promises", ""),
+    ("births", "its record is of"),
+];
+
+macro_rules! bugs {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)?, $what:literal, $finders:expr;)*) => {
+        /// Every hunt.
+        pub const HUNTS: &[Hunt] = &[$(Hunt {
+            bug: $bug,
+            rule: $rule,
+            what: $what,
+            profile: Profile::$profile,
+            topic: bugs!(@topic $($topic)?),
+            finders: $finders,
+        }),*];
+    };
+    (@topic) => { None };
+    (@topic $topic:ident) => { Some(Topic::$topic) };
+}
+
+include!("bugs.rs");
