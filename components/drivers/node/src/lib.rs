@@ -1,1 +1,22 @@
-//! A store as a member of a cluster.
+//! A store as a member of a cluster: what servers, embedding programs and the simulator all do with a store.
+//!
+//! - [`serve`] executes a request at the store that has its region.
+//! - [`members`] is static mode: a fixed set of stores that form a cluster without a coordinator.
+//! - [`route`] takes a program's operation to the leader of its region, and retries it.
+//! - [`StaticNode`] opens a member of a static cluster from these parts.
+//!
+//! This crate must never choose an engine, read a real clock, draw random numbers or start a thread. Its caller gives it the
+//! engines, a clock and a network, so the simulator runs the same code as production.
+//!
+//! Each module imports only modules that stand before it in the list.
+
+pub mod error;
+pub mod failure;
+pub mod members;
+pub mod route;
+pub mod serve;
+mod static_node;
+
+pub use error::Error;
+pub use failure::StoreFailure;
+pub use static_node::{Environment, StaticNode};

@@ -7,26 +7,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::Reserve;
 use engine_rocks::{LogEngineConfig, StateEngineConfig};
+use node::StoreFailure;
+use node::members::{MemberConfig, Network, OnFailure};
 use observe::Registry;
 use slog::Logger;
 use store::StoreConfig;
 use types::{ClusterId, StoreId};
 
-use crate::failure::StoreFailure;
-use crate::network::Network;
 use crate::settings::Settings;
 
 /// The configuration of one member of a static cluster. All members must be created with the same cluster id, members and split
 /// keys; otherwise they refuse each other with [`Error::Disagreement`](crate::Error::Disagreement).
 #[derive(Clone)]
 pub struct Config {
-    pub(crate) cluster: ClusterId,
-    pub(crate) store: StoreId,
-    pub(crate) members: Vec<StoreId>,
-    pub(crate) split_keys: Vec<Bytes>,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) first_start: bool,
-    pub(crate) joins: bool,
+    pub(crate) member: MemberConfig,
     pub(crate) timeout: Duration,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) store_config: StoreConfig,
@@ -41,20 +35,19 @@ pub struct Config {
     pub(crate) on_failure: Option<OnFailure>,
 }
 
-/// What a program is told by when its store stops by itself.
-pub(crate) type OnFailure = Arc<dyn Fn(&StoreFailure) + Send + Sync>;
-
 impl Config {
     /// Member `store` of a cluster of one region and one member, in `data_dir`.
     pub fn new(store: StoreId, data_dir: impl Into<PathBuf>, network: Arc<dyn Network>) -> Self {
         Self {
-            cluster: ClusterId(1),
-            store,
-            members: vec![store],
-            split_keys: Vec::new(),
-            data_dir: data_dir.into(),
-            first_start: false,
-            joins: false,
+            member: MemberConfig {
+                cluster: ClusterId(1),
+                store,
+                members: vec![store],
+                split_keys: Vec::new(),
+                data_dir: data_dir.into(),
+                first_start: false,
+                joins: false,
+            },
             timeout: Duration::from_secs(10),
             network,
             store_config: StoreConfig::default(),
@@ -72,21 +65,21 @@ impl Config {
     /// The cluster's id; members of different clusters refuse each other. 1 by default.
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
-        self.cluster = cluster;
+        self.member.cluster = cluster;
         self
     }
 
     /// All members, this one among them.
     #[must_use]
     pub fn members(mut self, members: impl IntoIterator<Item = StoreId>) -> Self {
-        self.members = members.into_iter().collect();
+        self.member.members = members.into_iter().collect();
         self
     }
 
     /// Where the key space is cut into regions: ascending, without the empty key. The keys count only when the store is created.
     #[must_use]
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
-        self.split_keys = keys.into_iter().map(Into::into).collect();
+        self.member.split_keys = keys.into_iter().map(Into::into).collect();
         self
     }
 
@@ -97,7 +90,7 @@ impl Config {
     /// was lost; the other members refuse that one, because it does not know its votes any more (D14).
     #[must_use]
     pub fn first_start(mut self, first: bool) -> Self {
-        self.first_start = first;
+        self.member.first_start = first;
         self
     }
 
@@ -108,7 +101,7 @@ impl Config {
     /// starts may say it again.
     #[must_use]
     pub fn joins(mut self, joins: bool) -> Self {
-        self.joins = joins;
+        self.member.joins = joins;
         self
     }
 

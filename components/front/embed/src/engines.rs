@@ -10,7 +10,7 @@ use snapshot::{DataDisk, Directory};
 use store::{Engines, StoreError};
 
 /// Opens the engines in the folders `log`, `state` and `snapshots` of a data directory, and makes them where there are none.
-/// Where the disk has no room for that, the reserve is given up first.
+/// Where the disk has no free space for that, the reserve is given up first.
 ///
 /// # Errors
 /// `Locked` when another process has them open; the engines' own otherwise.

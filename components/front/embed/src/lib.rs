@@ -1,4 +1,4 @@
-//! A replicated multi-region store as a library, with no placement driver.
+//! A replicated multi-region store as a library, with no coordinator.
 //!
 //! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a [`Store`] with
 //! the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts requests and forwards
@@ -18,40 +18,31 @@
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Reading order: [`config`] with [`settings`], [`store`], [`failure`], [`network`], [`member`], [`agreement`], [`sealed`],
-//! [`request`], [`ids`], `carrier`.
+//! Static mode itself is in the crate [`node`]. This crate adds RocksDB, the real clock and threads.
+//!
+//! Reading order: [`config`] with [`settings`], [`store`], [`network`].
 
-pub mod agreement;
-mod carrier;
 pub mod config;
 #[doc(hidden)]
 pub mod engines;
-pub mod error;
-pub mod failure;
-pub mod ids;
-pub mod member;
 pub mod network;
-pub mod operation;
 pub mod parts;
-mod pulse;
-mod reader;
-pub mod request;
-mod routing;
-pub mod sealed;
 pub mod settings;
-pub mod snapshot;
+mod snapshot_sender;
 pub mod store;
+mod timer_thread;
+
+/// Requests to one region as values, so that a [`Network`] can carry them to the store that leads the region.
+pub mod request {
+    pub use node::serve::request::{
+        MAX_SCAN_BYTES, Pair, RegionRequest, RegionResponder, RegionResponse, execute, get, scan,
+    };
+}
 
 pub use config::Config;
-pub use error::Error;
-pub use failure::StoreFailure;
-pub use ids::IdAllocator;
-pub use member::Member;
 pub use network::{LocalNetwork, Network};
-pub use operation::Operation;
-pub use pulse::Timers;
-pub use reader::Reader;
-pub use sealed::Sealed;
+pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
+pub use node::route::{Operation, Reader, Snapshot, Timers, operation, snapshot};
+pub use node::{Error, StoreFailure, error, failure};
 pub use settings::Settings;
-pub use snapshot::Snapshot;
 pub use store::{Attached, ScanOptions, Store, Swap, WriteBatch};

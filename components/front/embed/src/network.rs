@@ -3,55 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use node::members::Network;
+use node::members::member::introduce;
+use node::members::{Member, Sealed};
+use node::serve::request::{RegionRequest, RegionResponder, execute};
 use parking_lot::{Mutex, RwLock};
 use region::RegionMessage;
 use store::{ReadResponder, Shipment, Signal, StoreHandle};
 use types::{RequestError, RequestHeader, StoreId};
 
-use crate::carrier::Couriers;
-use crate::member::{Member, introduce};
-use crate::request::{RegionRequest, RegionResponder, execute};
-use crate::sealed::Sealed;
-
-/// Connects a store with the other members.
-///
-/// Everything that members send each other is [`Sealed`], and opens only where its sender was [introduced](introduce).
-pub trait Network: Send + Sync + 'static {
-    /// Takes a store in, when it has been opened, and introduces it. What others send to it is handed to it from now on,
-    /// unless it [is refused](Member::is_refused): then it is not taken in. May block.
-    fn join(&self, member: Member);
-
-    /// Lets a store go, before it stops. Another disk may have joined under its id meanwhile, and stays.
-    fn leave(&self, store: &StoreHandle);
-
-    /// Takes a raft message to a store. Must not block. False when it was dropped: raft sends again.
-    fn send(&self, to: StoreId, message: Sealed<RegionMessage>) -> bool;
-
-    /// Pushes out what was sent; called once a round.
-    fn flush(&self) {}
-
-    /// Takes a beat or its answer to [`StoreHandle::receive_signal`] of a store, at once. Must not block, and may lose the
-    /// signal. Returns whether the network carries signals to this store at all. Without signals each read asks a quorum, and
-    /// no region sleeps.
-    fn signal(&self, _: StoreId, _: Sealed<Signal>) -> bool {
-        false
-    }
-
-    /// Takes a snapshot to a store that the log cannot help any more. Must not block: it is driven elsewhere. One that is
-    /// dropped did not arrive; networks that drop all of them leave such members behind.
-    fn carry(&self, _: StoreId, _: Sealed<Shipment>) {}
-
-    /// Carries a request to another store and its answer back. The answer is `Undetermined` when the connection broke
-    /// behind a write, and `ServerIsBusy` when the store could not be reached at all.
-    fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder);
-
-    /// Reads a snapshot of a region that another store leads. Only networks within a process can; the others answer
-    /// `Invalid`.
-    fn snapshot(&self, to: StoreId, _: Sealed<RequestHeader>, responder: ReadResponder) {
-        let reason = format!("a snapshot can be taken only at the region's leader, which is on store {to}");
-        responder.respond(Err(RequestError::Invalid { reason }));
-    }
-}
+use crate::snapshot_sender::SnapshotSenders;
 
 /// Members in one process.
 #[derive(Clone, Default)]
@@ -62,9 +23,9 @@ pub struct LocalNetwork {
 #[derive(Default)]
 struct Inner {
     members: RwLock<BTreeMap<StoreId, Member>>,
-    /// Held while somebody comes or goes. Those who meet write to their disks, and nobody who sends may wait for that.
-    door: Mutex<()>,
-    couriers: Couriers,
+    /// Held while a member joins or leaves. Members that meet write to their disks, and a message must not wait for that.
+    changing: Mutex<()>,
+    senders: SnapshotSenders,
 }
 
 const UNREACHABLE: RequestError = RequestError::ServerIsBusy { reason: "the leader's store is not reachable" };
@@ -94,7 +55,7 @@ impl LocalNetwork {
 
 impl Network for LocalNetwork {
     fn join(&self, member: Member) {
-        let _door = self.inner.door.lock();
+        let _changing = self.inner.changing.lock();
         let mut there = self.inner.members.read().clone();
         let before = there.insert(member.id(), member.clone());
         introduce(&there.values().cloned().collect::<Vec<_>>());
@@ -102,16 +63,16 @@ impl Network for LocalNetwork {
         if let Some(before) = before.filter(|_| member.is_refused()) {
             there.insert(before.id(), before);
         }
-        // Dropped behind the lock: a store that nobody else holds takes its time to close.
+        // Dropped after the lock is released: the last handle of a store takes long to drop.
         let _before = std::mem::replace(&mut *self.inner.members.write(), there);
     }
 
     fn leave(&self, store: &StoreHandle) {
-        let _door = self.inner.door.lock();
+        let _changing = self.inner.changing.lock();
         let ident = store.ident();
         if self.store(ident.store).is_some_and(|there| there.ident() == ident) {
             let _left = self.inner.members.write().remove(&ident.store);
-            self.inner.couriers.dismiss(ident.store);
+            self.inner.senders.stop(ident.store);
         }
     }
 
@@ -127,7 +88,7 @@ impl Network for LocalNetwork {
     }
 
     fn carry(&self, to: StoreId, shipment: Sealed<Shipment>) {
-        self.inner.couriers.send(self, to, shipment);
+        self.inner.senders.send(self, to, shipment);
     }
 
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder) {

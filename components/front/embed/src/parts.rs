@@ -4,4 +4,7 @@
 //! Everything that a signature names has a path here. Unlike the rest, these crates promise nothing: names and fields change with every
 //! version.
 
-pub use {apply, bytes, engine, engine_rocks, lease, observe, proto, region, runtime, slog, snapshot, store, types};
+pub use {
+    apply, bytes, engine, engine_rocks, lease, node, observe, proto, region, routes, runtime, slog, snapshot, store,
+    types,
+};

@@ -1,16 +1,11 @@
 //! What members send each other, with the disk that it comes from (D14).
 
-use std::sync::Arc;
-
 use engine::StoreIdent;
-use region::RegionMessage;
-use store::{Outbox, Shipment, Signal, SnapshotCarrier, StoreHandle};
+use store::StoreHandle;
 use types::StoreId;
 
-use crate::network::Network;
-
-/// Something on its way from one member to another. It opens only at a store that has [met](crate::member::introduce) its
-/// sender, and with the same disk: a [`Network`] carries it and cannot forget to compare.
+/// Something on its way from one member to another. It opens only at a store that has [met](super::member::introduce) its
+/// sender, and with the same disk: a [`Network`](super::Network) carries it and cannot forget to compare.
 #[derive(Clone, Debug)]
 pub struct Sealed<T> {
     from: StoreIdent,
@@ -41,31 +36,5 @@ impl<T> Sealed<T> {
     /// all. Does not block.
     pub fn open(self, at: &StoreHandle) -> Option<T> {
         (at.instance_of(self.from.store) == Some(self.from.instance)).then_some(self.content)
-    }
-}
-
-/// Where a store's raft messages and snapshots leave it: sealed, into its network.
-pub(crate) struct Post {
-    pub(crate) network: Arc<dyn Network>,
-    pub(crate) from: StoreIdent,
-}
-
-impl Outbox for Post {
-    fn send(&self, message: RegionMessage) -> bool {
-        self.network.send(message.to.store_id, Sealed::new(self.from, message))
-    }
-
-    fn signal(&self, signal: Signal) -> bool {
-        self.network.signal(signal.to, Sealed::new(self.from, signal))
-    }
-
-    fn flush(&self) {
-        self.network.flush();
-    }
-}
-
-impl SnapshotCarrier for Post {
-    fn carry(&self, shipment: Shipment) {
-        self.network.carry(shipment.to, Sealed::new(self.from, shipment));
     }
 }

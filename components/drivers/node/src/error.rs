@@ -1,7 +1,7 @@
 //! Why an operation of an embedded store failed.
 
-use ::store::StoreError;
 use engine::EngineError;
+use store::StoreError;
 use types::{ErrorCode, RequestError, StoreId};
 
 use crate::failure::StoreFailure;
@@ -19,7 +19,7 @@ pub enum Error {
     )]
     NotBootstrapped(String),
     /// Another member has met this one with another disk, or its cluster began long before this disk was made: what the store
-    /// has promised is lost with its old disk, and nobody listens to it any more (D14).
+    /// has promised is lost with its old disk, and the other members ignore it (D14).
     #[error(
         "store {store} is refused by store {known_by}: its disk is not the one that voted under this id; if there still is \
          that disk, put it back, else leave store {store} out for good: the others go on while they are a majority"
@@ -27,7 +27,7 @@ pub enum Error {
     OtherDisk {
         /// The store that is refused.
         store: u64,
-        /// A member that knows better.
+        /// A member that knows the other disk.
         known_by: u64,
     },
     /// The store and another member were created with different cluster ids, members or split keys. Together they would lose
@@ -78,7 +78,7 @@ pub enum Error {
     /// The write may have happened, or may still happen.
     #[error("outcome unknown: {0}; read before writing again")]
     Undetermined(String),
-    /// Nobody served the request in time; it had no effect.
+    /// No leader served the request in time; it had no effect.
     #[error("not served in time, without effect: {last}; check that a majority of the members runs")]
     TimedOut {
         /// The last refusal.
@@ -103,5 +103,11 @@ impl Error {
             Self::DiskFull { .. } => ErrorCode("RY-EMBED-007"),
             Self::Disagreement { .. } => ErrorCode("RY-EMBED-008"),
         }
+    }
+}
+
+impl From<&Error> for StoreFailure {
+    fn from(error: &Error) -> Self {
+        Self::new(error.code(), error)
     }
 }

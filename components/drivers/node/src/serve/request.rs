@@ -5,8 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
 use proto::log::Command;
-use store::{Found, Query, ReadAnswer, ReadRequest, Scan, StoreHandle};
-use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId};
+use store::{Found, Query, ReadAnswer, ReadRequest, RegionView, Scan, StoreHandle};
+use types::{
+    ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
+};
 
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
@@ -82,6 +84,11 @@ pub const MAX_SCAN_BYTES: usize = 4 << 20;
 
 /// Whom to tell.
 pub type RegionResponder = Responder<Result<RegionResponse, RequestError>>;
+
+/// The header of a request for a peer of a region, as this store sees the region.
+pub(crate) fn header(view: &RegionView, leader: Peer) -> RequestHeader {
+    RequestHeader { region_id: view.descriptor.id, peer_id: Some(leader.id), term: None, epoch: view.descriptor.epoch }
+}
 
 /// Carries out a request at the store that leads the region; answers like [`StoreHandle::write`] and
 /// [`StoreHandle::query`].

@@ -8,14 +8,12 @@ use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use store::{Query, ReadAnswer, ReadRequest, ReadResponder, RegionView, StoreHandle, StoreState};
-use types::{Instant, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder};
+use types::{Instant, KeyRange, Peer, RegionDescriptor, RequestError, Responder};
 
+use super::timers::{RESOLUTION, Timers};
 use crate::error::Error;
-use crate::member::Standing;
-use crate::network::Network;
-use crate::pulse::{BEAT, Pulse};
-use crate::request::{Reading, RegionRequest, RegionResponse, execute_with};
-use crate::sealed::Sealed;
+use crate::members::{MemberStatus, Network, Sealed};
+use crate::serve::request::{Reading, RegionRequest, RegionResponse, execute_with, header};
 
 /// How long a request waits before it is tried again.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -28,8 +26,8 @@ const FULL_DISK_PATIENCE: Duration = Duration::from_secs(3);
 pub(crate) struct Routing {
     pub(crate) store: StoreHandle,
     pub(crate) network: Arc<dyn Network>,
-    pub(crate) standing: Standing,
-    pub(crate) pulse: Pulse,
+    pub(crate) status: MemberStatus,
+    pub(crate) timers: Timers,
     pub(crate) timeout: Duration,
     /// Whether this store's own replica serves the requests, which must be reads then.
     pub(crate) replica_read: bool,
@@ -65,7 +63,7 @@ enum Miss {
 
 impl Routing {
     pub(crate) fn deadline(&self) -> Instant {
-        self.pulse.now() + self.timeout
+        self.timers.now() + self.timeout
     }
 
     /// The region of a place, as this store knows it. In static mode every member has every region; while one is split, a
@@ -94,7 +92,7 @@ impl Routing {
         let ask = |view: &RegionView, leader: Peer, responder| {
             let (header, request) = (header(view, leader), build(&view.descriptor)?);
             if leader.store_id == self.store.ident().store {
-                let within = Some(deadline.since(self.pulse.now()));
+                let within = Some(deadline.since(self.timers.now()));
                 execute_with(
                     &self.store,
                     header,
@@ -139,10 +137,10 @@ impl Routing {
         leader_can_serve: bool,
         ask: impl Fn(&RegionView, Peer, Responder<Result<T, RequestError>>) -> Result<(), Error>,
     ) -> Result<(Arc<RegionDescriptor>, T), Error> {
-        let full_until = deadline.min(self.pulse.now() + FULL_DISK_PATIENCE);
+        let full_until = deadline.min(self.timers.now() + FULL_DISK_PATIENCE);
         let mut asks_replica = self.replica_read;
         loop {
-            if let Some(refusal) = self.standing.refusal() {
+            if let Some(refusal) = self.status.refusal() {
                 return Err(refusal);
             }
             let view = self.find(place);
@@ -171,18 +169,18 @@ impl Routing {
                 self.store.miss_leader(region);
             }
             if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) {
-                return Err(self.standing.failure().map_or(Error::Refused(refusal), Error::Stopped));
+                return Err(self.status.failure().map_or(Error::Refused(refusal), Error::Stopped));
             }
             if let RequestError::DiskFull { stores, .. } = &refusal
-                && self.pulse.now() + PAUSE >= full_until
+                && self.timers.now() + PAUSE >= full_until
             {
                 return Err(Error::DiskFull { stores: stores.clone() });
             }
-            if self.pulse.now() + PAUSE >= deadline {
-                return Err(Error::TimedOut { last: self.standing.wait().unwrap_or_else(|| refusal.to_string()) });
+            if self.timers.now() + PAUSE >= deadline {
+                return Err(Error::TimedOut { last: self.status.wait().unwrap_or_else(|| refusal.to_string()) });
             }
             // An error here means that the store is gone; the next try says so.
-            let _ = self.pulse.sleep_until(self.pulse.now() + PAUSE).await;
+            let _ = self.timers.sleep_until(self.timers.now() + PAUSE).await;
         }
     }
 
@@ -193,7 +191,7 @@ impl Routing {
         unknown: Unknown,
     ) -> Result<T, Miss> {
         let lost = "the answer did not come in time".to_owned();
-        match select(receiver, self.pulse.sleep_until(deadline + BEAT)).await {
+        match select(receiver, self.timers.sleep_until(deadline + RESOLUTION)).await {
             Either::Left((Ok(Ok(answer)), _)) => Ok(answer),
             Either::Left((Ok(Err(RequestError::Undetermined { reason })), _)) if unknown == Unknown::Tell => {
                 Err(Miss::Over(Error::Undetermined(reason.to_owned())))
@@ -209,6 +207,6 @@ impl Routing {
     }
 }
 
-pub(crate) fn header(view: &RegionView, leader: Peer) -> RequestHeader {
-    RequestHeader { region_id: view.descriptor.id, peer_id: Some(leader.id), term: None, epoch: view.descriptor.epoch }
+pub(super) fn unexpected(response: &RegionResponse) -> Error {
+    Error::Undetermined(format!("the leader's store gave an answer of another kind: {response:?}"))
 }

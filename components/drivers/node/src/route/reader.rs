@@ -7,16 +7,35 @@ use std::task::Poll;
 use bytes::Bytes;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, successor};
 
-use crate::operation::Operation;
-use crate::request::{Pair, RegionRequest, RegionResponse};
-use crate::routing::{Place, Routing, Unknown};
-use crate::snapshot::Snapshot;
-use crate::store::{ScanOptions, unexpected};
+use super::operation::Operation;
+use super::routing::{Place, Routing, Unknown, unexpected};
+use super::snapshot::Snapshot;
+use crate::serve::request::{Pair, RegionRequest, RegionResponse};
 
 /// Most pairs that one piece of a scan brings back.
 const SCAN_PIECE: usize = 1024;
 
-/// The reads of a [`Store`](crate::Store). [`Store::replica`](crate::Store::replica) gives those that the member's own
+/// How an embedded store's scan goes.
+#[derive(Clone, Copy, Debug)]
+pub struct ScanOptions {
+    /// Where to look; `default` unless said otherwise.
+    pub family: ColumnFamily,
+    /// The most pairs to return.
+    pub limit: usize,
+    /// From the last key to the first.
+    pub reverse: bool,
+    /// Leave the values out.
+    pub key_only: bool,
+}
+
+impl Default for ScanOptions {
+    /// The first 1,024 pairs, forwards.
+    fn default() -> Self {
+        Self { family: ColumnFamily::Default, limit: 1024, reverse: false, key_only: false }
+    }
+}
+
+/// The reads of an embedded store. `Store::replica` gives those that the member's own
 /// replicas serve.
 pub struct Reader {
     routing: Arc<Routing>,

@@ -3,11 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use store::{StoreError, StoreObserver};
 use types::ErrorCode;
-
-use crate::error::Error;
-use crate::member::Standing;
 
 /// Why a store has stopped by itself: its disk failed, it met damaged data, or the other members refuse its disk or its first
 /// layout. Written out, it is one sentence that says what to do.
@@ -35,20 +31,3 @@ impl fmt::Display for StoreFailure {
 }
 
 impl std::error::Error for StoreFailure {}
-
-impl From<&Error> for StoreFailure {
-    fn from(error: &Error) -> Self {
-        Self::new(error.code(), error)
-    }
-}
-
-/// Told by an embedded store that it has failed.
-pub(crate) struct Watch(pub(crate) Standing);
-
-impl StoreObserver for Watch {
-    fn region_changed(&self, _: &store::RegionView) {}
-
-    fn store_failed(&self, error: &StoreError) {
-        self.0.fail(StoreFailure::new(error.code(), error));
-    }
-}

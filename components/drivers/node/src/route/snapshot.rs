@@ -4,9 +4,9 @@ use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
 use types::{ColumnFamily, KeyRange, RegionDescriptor};
 
+use super::reader::ScanOptions;
 use crate::error::Error;
-use crate::request::{self, Pair};
-use crate::store::ScanOptions;
+use crate::serve::request::{self, Pair};
 
 /// What one region held at one moment between the call that took the snapshot and its return. Holds on to the data
 /// for as long as it lives.

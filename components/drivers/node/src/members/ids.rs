@@ -1,10 +1,10 @@
-//! Ids for new regions and peers, in clusters without a placement driver: a counter that all members share.
+//! Ids for new regions and peers, in clusters without a coordinator: a counter that all members share.
 //!
 //! The counter is a key in the first region of the key space: the [reserved key](types::reserved), which users can
 //! neither read nor write. A member takes a block of ids with a compare-and-swap through that region's log. If several
 //! members expect the same value, exactly one succeeds, also when leaders change, members stop and messages are lost. The value
 //! only grows, so each block is given once. A member needs to remember nothing (D16): it only keeps a guess of the
-//! counter's value, and the unused ids of its own block. If a member does not know whether it got a block, no one uses
+//! counter's value, and the unused ids of its own block. If a member does not know whether it got a block, no member uses
 //! the block, because there are enough ids.
 //!
 //! Ids from blocks are unique, but not in order. That is enough for the peers of a new region. A later peer of a region
@@ -25,10 +25,9 @@ use store::{SplitIds, SplitIdsAnswer, StoreHandle, WeakStoreHandle};
 use types::reserved::RESERVED_KEY;
 use types::{CommandOutput, Instant, NewRegionIds, PeerId, RegionDescriptor, RequestError, Responder};
 
-use crate::network::Network;
-use crate::request::{RegionRequest, RegionResponder, RegionResponse, execute};
-use crate::routing::header;
-use crate::sealed::Sealed;
+use super::network::Network;
+use super::sealed::Sealed;
+use crate::serve::request::{RegionRequest, RegionResponder, RegionResponse, execute, header};
 
 /// Ids that are taken at once, so that a store that splits much asks seldom.
 const BLOCK_IDS: u64 = 256;
@@ -37,7 +36,7 @@ const BLOCK_IDS: u64 = 256;
 const MAX_WAITING: usize = 256;
 
 /// How long an answer is waited for before the next request makes another try. One that comes later is taken, too.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Most compare-and-swaps for one block: each fails only because another member has just taken one.
 const MAX_SWAPS: u32 = 16;
@@ -45,7 +44,7 @@ const MAX_SWAPS: u32 = 16;
 /// Hands out ids from the counter that the members of a static cluster share. Never blocks and starts no thread: answers
 /// come on the store's.
 ///
-/// It does not try again by itself when the counter's region has no leader or cannot be reached: whoever asked does.
+/// It does not try again by itself when the counter's region has no leader or cannot be reached: the caller does.
 #[derive(Clone)]
 pub struct IdAllocator {
     shared: Arc<Shared>,
@@ -79,7 +78,7 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Try(u64);
 
-/// Ids that somebody waits for.
+/// A request for ids that waits.
 struct Wanted {
     regions: usize,
     peers: usize,
@@ -98,7 +97,7 @@ impl Wanted {
 impl State {
     /// Begins a try, unless one is under way whose answer may still come.
     fn begin(&mut self, now: Instant) -> Option<Try> {
-        if self.asking.is_some_and(|(_, since)| now.since(since) < PATIENCE) {
+        if self.asking.is_some_and(|(_, since)| now.since(since) < TRY_TIMEOUT) {
             return None;
         }
         self.tries += 1;
@@ -202,7 +201,7 @@ fn above(region: &RegionDescriptor) -> u64 {
 }
 
 impl Shared {
-    /// Gives ids to whoever can be given some, and takes a block for the next one.
+    /// Answers the requests for which there are ids, and takes a block for the next request.
     fn serve(self: &Arc<Self>) {
         let mut given = Vec::new();
         let missing = {
@@ -300,7 +299,7 @@ impl Shared {
         }
     }
 
-    /// Tells everyone who waits that there are no ids now, unless a later try is under way.
+    /// Tells all waiting requests that there are no ids now, unless a later try is under way.
     fn give_up(&self, number: Try, reason: &str) {
         debug!(self.logger, "no ids could be taken"; "reason" => reason);
         let waiting = {

@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
+use node::members::Sealed;
 use parking_lot::Mutex;
 use region::RegionMessage;
 use runtime::spawn::{Spawner, ThreadSpawner};
@@ -13,7 +14,6 @@ use store::{Shipment, StoreHandle};
 use types::{Instant, StoreId};
 
 use crate::network::LocalNetwork;
-use crate::sealed::Sealed;
 
 /// Most snapshots of one member that wait for the one before them; more are dropped, and raft asks again.
 const MAX_WAITING: usize = 64;
@@ -27,49 +27,49 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// Carry the members' snapshots to each other: each one's own, one after another, on a thread that is started with the first
 /// and ends when the member leaves.
 #[derive(Default)]
-pub(crate) struct Couriers(Mutex<BTreeMap<StoreId, Sender<Errand>>>);
+pub(crate) struct SnapshotSenders(Mutex<BTreeMap<StoreId, Sender<Job>>>);
 
 /// A snapshot and the store that it is for.
-type Errand = (StoreId, Sealed<Shipment>);
+type Job = (StoreId, Sealed<Shipment>);
 
-impl Couriers {
+impl SnapshotSenders {
     /// Has a snapshot carried. It is dropped when too many wait, and when its sender has left.
     pub(crate) fn send(&self, network: &LocalNetwork, to: StoreId, shipment: Sealed<Shipment>) {
         let from = shipment.from();
-        let mut couriers = self.0.lock();
+        let mut senders = self.0.lock();
         if network.store(from).is_none() {
             return;
         }
-        let courier = match couriers.entry(from) {
-            Entry::Occupied(courier) => courier.into_mut(),
-            Entry::Vacant(place) => {
+        let sender = match senders.entry(from) {
+            Entry::Occupied(sender) => sender.into_mut(),
+            Entry::Vacant(entry) => {
                 let (queue, waiting) = bounded(MAX_WAITING);
-                let courier = Courier { network: network.clone(), from };
-                // Nobody waits for the thread: it would wait for itself when it holds the last handle of its store.
-                let started = ThreadSpawner.spawn(&format!("carrier-{from}"), Box::new(move || courier.run(&waiting)));
+                let sender = SnapshotSender { network: network.clone(), from };
+                // The thread is not joined: it would wait for itself when it holds the last handle of its store.
+                let started = ThreadSpawner.spawn(&format!("carrier-{from}"), Box::new(move || sender.run(&waiting)));
                 if started.is_err() {
                     return;
                 }
-                place.insert(queue)
+                entry.insert(queue)
             }
         };
         // Raft asks again for one that did not arrive.
-        let _ = courier.try_send((to, shipment));
+        let _ = sender.try_send((to, shipment));
     }
 
-    /// Ends a member's courier.
-    pub(crate) fn dismiss(&self, from: StoreId) {
+    /// Ends a member's sender.
+    pub(crate) fn stop(&self, from: StoreId) {
         self.0.lock().remove(&from);
     }
 }
 
 /// Takes snapshots to their receivers.
-struct Courier {
+struct SnapshotSender {
     network: LocalNetwork,
     from: StoreId,
 }
 
-/// Why a snapshot did not arrive. Raft asks for another one; nobody reads more than that.
+/// Why a snapshot did not arrive. Raft asks for another one, so the reason is not kept.
 struct Failed;
 
 impl From<SendError> for Failed {
@@ -78,8 +78,8 @@ impl From<SendError> for Failed {
     }
 }
 
-impl Courier {
-    fn run(&self, waiting: &Receiver<Errand>) {
+impl SnapshotSender {
+    fn run(&self, waiting: &Receiver<Job>) {
         for (to, shipment) in waiting {
             let Some((_, shipment)) = self.network.open(to, shipment) else { continue };
             let (message, mut delivery, outcome) = shipment.into_parts();

@@ -8,7 +8,7 @@
 //!   each disk that has voted is known to all others.
 //! - **A cluster that has begun takes in no new disk,** not even under an id that nobody has met. The members of a cluster
 //!   from the time when they did not remember each other, 0.1.0, cannot tell such a disk from a lost one.
-//! - **Who joins later says so,** and comes under an id that no region has ever named. It, too, takes part only when all others remember
+//! - **A member that joins later says so,** and comes under an id that no region has ever named. It, too, takes part only when all others remember
 //!   its disk.
 //!
 //! Before a new member remembers another one, the two [compare](Member::compare) what they were created with.
@@ -21,17 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{RegionLog, StoreIdent};
-use parking_lot::{Mutex, RwLock};
-use runtime::spawn::{Spawner, ThreadSpawner};
+use parking_lot::Mutex;
 use slog::{Logger, error, warn};
 use store::{StoreError, StoreHandle};
 use types::limits::INITIAL_LOG_TERM;
 use types::{ClusterId, InstanceId, StoreId};
 
-use crate::agreement::{Difference, Setup};
-use crate::config::OnFailure;
-use crate::error::Error;
-use crate::failure::StoreFailure;
+use super::agreement::{Difference, Setup};
+use super::status::{MemberStatus, State};
 
 /// Most differences to other members that one member logs.
 const MAX_LOGGED: usize = 256;
@@ -44,13 +41,13 @@ struct Inner {
     store: StoreHandle,
     /// The other members that its configuration names, which may be fewer than there are when the store is not new.
     named: BTreeSet<StoreId>,
-    /// Whether it had promised anything to anybody when it was opened.
-    has_promised: bool,
+    /// Whether it had voted in any region when it was opened.
+    had_voted: bool,
     joins: bool,
     setup: Setup,
     /// The differences that are in the log. Members meet again and again.
     logged: Mutex<BTreeSet<String>>,
-    standing: Standing,
+    status: MemberStatus,
     logger: Logger,
 }
 
@@ -129,17 +126,17 @@ impl Member {
         named: &[StoreId],
         joins: bool,
         election_timeout: Duration,
-        standing: Standing,
+        status: MemberStatus,
         logger: Logger,
     ) -> Result<Self, StoreError> {
         let own = store.ident().store;
         let named = named.iter().copied().filter(|other| *other != own).collect();
         let has_voted =
             |log: &RegionLog| log.state.as_ref().is_some_and(|state| state.hard_state.term.0 > INITIAL_LOG_TERM);
-        let has_promised = store.engines().log.regions()?.iter().any(has_voted);
+        let had_voted = store.engines().log.regions()?.iter().any(has_voted);
         let setup = Setup::of(store.regions().iter().map(|view| &*view.descriptor), election_timeout);
         let logged = Mutex::default();
-        Ok(Self(Arc::new(Inner { store, named, has_promised, joins, setup, logged, standing, logger })))
+        Ok(Self(Arc::new(Inner { store, named, had_voted, joins, setup, logged, status, logger })))
     }
 
     /// The store.
@@ -155,12 +152,12 @@ impl Member {
     /// Whether it is out of its cluster for good: another member knows that the disk which voted under this id was another one,
     /// or disagrees with it.
     pub fn is_refused(&self) -> bool {
-        self.0.standing.refusal().is_some()
+        self.0.status.refusal().is_some()
     }
 
     /// Whether it takes part in its cluster: all other members remember its disk.
     pub fn has_begun(&self) -> bool {
-        self.0.has_promised || self.0.store.instance_of(self.id()).is_some()
+        self.0.had_voted || self.0.store.instance_of(self.id()).is_some()
     }
 
     /// Whether it may exchange raft messages: it has begun, and is not refused.
@@ -199,7 +196,7 @@ impl Member {
             if !own.knows(other) && !card.knows(own.ident.store) {
                 continue;
             }
-            self.warn_of_doubts(&own, other, setup.as_ref());
+            self.warn_of_risks(&own, other, setup.as_ref());
             let difference = match setup {
                 _ if card.ident.cluster != own.ident.cluster => {
                     Some(Difference::Cluster([own.ident.cluster, card.ident.cluster]))
@@ -210,14 +207,14 @@ impl Member {
             let Some(disagreement) = difference.map(|difference| self.disagree(other, &difference)) else { continue };
             if own.waits_to_begin() {
                 if !card.takes_for_successor(&own) {
-                    self.0.standing.set(disagreement);
+                    self.0.status.set(disagreement);
                 }
             } else if own.hosts.contains(&other) && own.is_with(card) && !card.is_new() && !own.refuses(card) {
                 against.push(disagreement);
             }
         }
         if against.len() * 2 > own.hosts.len() {
-            self.0.standing.set(against.swap_remove(0));
+            self.0.status.set(against.swap_remove(0));
         }
     }
 
@@ -227,7 +224,7 @@ impl Member {
         if own.knows(other) && cluster != own.ident.cluster {
             let disagreement = self.disagree(other, &Difference::Cluster([own.ident.cluster, cluster]));
             if own.waits_to_begin() {
-                self.0.standing.set(disagreement);
+                self.0.status.set(disagreement);
             }
         }
     }
@@ -235,15 +232,15 @@ impl Member {
     /// Logs a difference, and gives the state of a member that is refused for it.
     fn disagree(&self, other: StoreId, difference: &Difference) -> State {
         let state = State::Disagrees { store: self.id(), other, difference: difference.describe([self.id(), other]) };
-        if let Some(error) = state.refusal().filter(|error| self.is_news(error.to_string())) {
+        if let Some(error) = state.refusal().filter(|error| self.is_new_line(error.to_string())) {
             error!(self.0.logger, "{error}"; "code" => error.code().0);
         }
         state
     }
 
     /// Logs what is no reason to refuse the other member.
-    fn warn_of_doubts(&self, own: &Card, other: StoreId, setup: Option<&Setup>) {
-        let doubt = match (self.0.setup.election_timeout, setup.map(|setup| setup.election_timeout)) {
+    fn warn_of_risks(&self, own: &Card, other: StoreId, setup: Option<&Setup>) {
+        let warning = match (self.0.setup.election_timeout, setup.map(|setup| setup.election_timeout)) {
             (_, None) if own.waits_to_begin() && !own.joins => format!(
                 "store {other} runs an earlier release, which does not tell its split keys: see that they are the same"
             ),
@@ -253,12 +250,12 @@ impl Member {
             ),
             _ => return,
         };
-        if self.is_news(doubt.clone()) {
-            warn!(self.0.logger, "{doubt}"; "store_id" => self.id().0);
+        if self.is_new_line(warning.clone()) {
+            warn!(self.0.logger, "{warning}"; "store_id" => self.id().0);
         }
     }
 
-    fn is_news(&self, line: String) -> bool {
+    fn is_new_line(&self, line: String) -> bool {
         let mut logged = self.0.logged.lock();
         logged.len() < MAX_LOGGED && logged.insert(line)
     }
@@ -293,19 +290,19 @@ impl Member {
         let missing: Vec<_> =
             own.others().filter(|other| accepted.iter().all(|card| card.ident.store != *other)).collect();
         if !own.has_begun && !missing.is_empty() {
-            self.0.standing.set(State::Waits { missing });
+            self.0.status.set(State::Waits { missing });
             return false;
         }
         self.remember(&accepted.iter().map(|card| card.ident).collect::<Vec<_>>());
-        let forgetful = accepted.iter().filter(|card| !card.remembers(&own)).map(|card| card.ident.store);
-        let forgetful: Vec<_> = forgetful.collect();
-        if !own.has_begun && !forgetful.is_empty() {
-            self.0.standing.set(State::Waits { missing: forgetful });
+        let unaware = accepted.iter().filter(|card| !card.remembers(&own)).map(|card| card.ident.store);
+        let unaware: Vec<_> = unaware.collect();
+        if !own.has_begun && !unaware.is_empty() {
+            self.0.status.set(State::Waits { missing: unaware });
             return false;
         }
         // Its own disk among those that it remembers says, also behind a restart, that it has begun.
         self.remember(&[own.ident]);
-        self.0.standing.set(State::Met);
+        self.0.status.set(State::Met);
         missing.is_empty()
     }
 
@@ -321,26 +318,26 @@ impl Member {
     fn refuse(&self, by: StoreId) {
         warn!(self.0.logger, "this member is refused: its disk is not the one that voted";
             "store_id" => self.id().0, "by_store" => by.0);
-        self.0.standing.set(State::Refused { store: self.id(), by });
+        self.0.status.set(State::Refused { store: self.id(), by });
     }
 
     /// Says that a network does not take it, and why. Every operation at the member ends with that reason then.
     pub fn turn_away(&self, reason: impl Into<String>) {
-        self.0.standing.set(State::TurnedAway(reason.into()));
+        self.0.status.set(State::TurnedAway(reason.into()));
     }
 }
 
-/// Has all members that are on a network meet, whenever one has come. A member that another one [refuses](Member::is_refused)
+/// Has all members that are on a network meet, each time that one has come. A member that another one [refuses](Member::is_refused)
 /// is told so, and does not belong on the network any more.
 ///
-/// Blocks on the log engines of those who meet for the first time: not to be called where messages come through.
+/// Blocks on the log engines of members that meet for the first time: not to be called where messages come through.
 pub fn introduce(members: &[Member]) {
     let cards: Vec<Card> = members.iter().map(Member::card).collect();
     let setups = members.iter().map(|member| Some(member.setup().clone()));
     let told: Vec<_> = cards.iter().cloned().zip(setups).collect();
     members.iter().for_each(|member| member.compare(&told));
     let mut present: BTreeMap<StoreId, (&Member, &Card)> = BTreeMap::new();
-    // All are judged before anybody is told or remembered: what is remembered here is no reason to refuse.
+    // All are judged before any member is told or remembered: what is remembered here is no reason to refuse.
     for (member, card) in members.iter().zip(&cards) {
         match cards.iter().find(|other| other.refuses(card)) {
             _ if member.is_refused() => {}
@@ -351,125 +348,12 @@ pub fn introduce(members: &[Member]) {
     let is_ready = |(member, card): &&(&Member, &Card)| {
         let missing: Vec<_> = card.others().filter(|other| !present.contains_key(other)).collect();
         let waits = card.is_new() && !missing.is_empty();
-        member.0.standing.set(if waits { State::Waits { missing } } else { State::Met });
+        member.0.status.set(if waits { State::Waits { missing } } else { State::Met });
         !waits
     };
     let ready: Vec<_> = present.values().filter(is_ready).collect();
     for (member, card) in &ready {
         let met = ready.iter().filter(|(_, other)| card.is_with(other)).map(|(_, other)| other.ident);
         member.remember(&met.collect::<Vec<_>>());
-    }
-}
-
-/// How a store stands with the other members, and whether it has stopped, for those who wait for its answers. Clones are the same.
-#[derive(Clone, Default)]
-pub(crate) struct Standing(Arc<RwLock<Inside>>);
-
-#[derive(Default)]
-struct Inside {
-    state: State,
-    /// Why the store itself has stopped.
-    failure: Option<StoreFailure>,
-    /// The program's callback for a failure of the store.
-    tell: Option<OnFailure>,
-}
-
-#[derive(Default)]
-enum State {
-    /// It has met those who are there.
-    #[default]
-    Met,
-    /// It takes part when these have come, and remember its disk.
-    Waits { missing: Vec<StoreId> },
-    /// Another member knows the disk that voted, and it was not this one.
-    Refused { store: StoreId, by: StoreId },
-    /// It was created with other settings than another member.
-    Disagrees { store: StoreId, other: StoreId, difference: String },
-    /// Its network does not take it.
-    TurnedAway(String),
-}
-
-impl Standing {
-    fn set(&self, state: State) {
-        self.change(|inside| {
-            // For good: every operation is told so until the store is closed.
-            if matches!(inside.state, State::Met | State::Waits { .. }) {
-                inside.state = state;
-            }
-        });
-    }
-
-    /// Notes that the store itself has stopped.
-    pub(crate) fn fail(&self, failure: StoreFailure) {
-        self.change(|inside| inside.failure = Some(failure));
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Inside)) {
-        let mut inside = self.0.write();
-        change(&mut inside);
-        let Some(failure) = inside.failure() else { return };
-        let Some(tell) = inside.tell.take() else { return };
-        drop(inside);
-        // On a thread of its own: the caller holds locks of the network or steps regions, and the program may open and close stores.
-        let (told, cause) = (Arc::clone(&tell), failure.clone());
-        if ThreadSpawner.spawn("failure", Box::new(move || told(&cause))).is_err() {
-            tell(&failure);
-        }
-    }
-
-    /// Has the program told from now on.
-    ///
-    /// # Errors
-    /// When there is something to tell already.
-    pub(crate) fn watch(&self, tell: Option<OnFailure>) -> Result<(), Error> {
-        let mut inside = self.0.write();
-        if let Some(refusal) = inside.state.refusal() {
-            return Err(refusal);
-        }
-        if let Some(failure) = inside.failure.clone() {
-            return Err(Error::Stopped(failure));
-        }
-        inside.tell = tell;
-        Ok(())
-    }
-
-    /// Why nothing that is asked of the store will ever be answered.
-    pub(crate) fn refusal(&self) -> Option<Error> {
-        self.0.read().state.refusal()
-    }
-
-    /// Why the store has stopped, or will never be answered.
-    pub(crate) fn failure(&self) -> Option<StoreFailure> {
-        self.0.read().failure()
-    }
-
-    /// What the store waits for before it can serve anybody.
-    pub(crate) fn wait(&self) -> Option<String> {
-        match &self.0.read().state {
-            State::Waits { missing } => {
-                let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
-                Some(format!("a new cluster begins when all of its members are there; missing: {}", missing.join(", ")))
-            }
-            _ => None,
-        }
-    }
-}
-
-impl Inside {
-    fn failure(&self) -> Option<StoreFailure> {
-        self.failure.clone().or_else(|| self.state.refusal().as_ref().map(StoreFailure::from))
-    }
-}
-
-impl State {
-    fn refusal(&self) -> Option<Error> {
-        match self {
-            Self::Refused { store, by } => Some(Error::OtherDisk { store: store.0, known_by: by.0 }),
-            Self::Disagrees { store, other, difference } => {
-                Some(Error::Disagreement { store: store.0, other: other.0, difference: difference.clone() })
-            }
-            Self::TurnedAway(reason) => Some(Error::Config(reason.clone())),
-            Self::Met | Self::Waits { .. } => None,
-        }
     }
 }

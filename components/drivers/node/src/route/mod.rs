@@ -1,0 +1,17 @@
+//! The operations of a program at a member of a static cluster. Each goes to the leader of its region, here or on another member.
+//!
+//! Invariant: an operation is tried again only if the last try had no effect, or if a second effect is harmless.
+
+pub mod operation;
+mod reader;
+mod routing;
+pub mod snapshot;
+mod timers;
+mod writer;
+
+pub use operation::Operation;
+pub use reader::{Reader, ScanOptions};
+pub(crate) use routing::Routing;
+pub use snapshot::Snapshot;
+pub use timers::{RESOLUTION, Timers};
+pub use writer::{Swap, WriteBatch, Writer};

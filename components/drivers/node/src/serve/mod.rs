@@ -1,0 +1,3 @@
+//! Executing a request at the store that has its region.
+
+pub mod request;

@@ -1,0 +1,181 @@
+//! Opening a member of a static cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use observe::StoreMetrics;
+use region::Inconsistency;
+use runtime::clock::Clock;
+use slog::{Logger, o};
+use store::{Engines, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, Surroundings};
+use types::{InstanceId, Peer, RegionDescriptor, RegionId};
+
+use crate::error::Error;
+use crate::failure::StoreFailure;
+use crate::members::{IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox};
+use crate::route::{Reader, Routing, Timers, Writer};
+
+/// What a member gets from the program that opens it.
+pub struct Environment {
+    /// The engines, which may be empty.
+    pub engines: Engines,
+    /// A random number: the instance id of the store, if it is created now (D14).
+    pub instance: InstanceId,
+    /// How the member reaches the other members.
+    pub network: Arc<dyn Network>,
+    /// The store's clock.
+    pub clock: Arc<dyn Clock>,
+    /// Timers that go by `clock`.
+    pub timers: Timers,
+    /// How long an operation may take, retries included.
+    pub timeout: Duration,
+    /// Where the store counts.
+    pub metrics: Arc<StoreMetrics>,
+    /// Where the member logs.
+    pub logger: Logger,
+    /// Sees the events of the store.
+    pub observer: Option<Arc<dyn StoreObserver>>,
+    /// Called when the member stops by itself after [`StaticNode::open`] has returned.
+    pub on_failure: Option<OnFailure>,
+}
+
+/// A member of a static cluster with its operations. It does not drive its store.
+pub struct StaticNode {
+    routing: Routing,
+    reader: Reader,
+    replica: Reader,
+    writer: Writer,
+}
+
+impl StaticNode {
+    /// Opens a member, creates its store first if `config` allows that, and joins the network. `drive` starts the store, on
+    /// threads or stepped; its result is returned beside the node.
+    ///
+    /// # Errors
+    /// A wrong configuration, engines of another member, damaged data, or a refusal by the other members.
+    pub fn open<D>(
+        config: &MemberConfig,
+        store_config: StoreConfig,
+        environment: Environment,
+        drive: impl FnOnce(Store) -> Result<D, StoreError>,
+    ) -> Result<(Self, D), Error> {
+        let Environment { engines, instance, network, clock, timers, timeout, metrics, logger, observer, on_failure } =
+            environment;
+        let mut regions = config.first_regions()?;
+        let ident = config.identify(&engines, &regions, instance, &logger)?;
+
+        let status = MemberStatus::default();
+        let outbox = Arc::new(SealingOutbox { network: Arc::clone(&network), from: ident });
+        let around = Surroundings {
+            outbox: outbox.clone(),
+            carrier: outbox,
+            observer: Arc::new(Observer { status: status.clone(), next: observer }),
+            clock: Arc::clone(&clock),
+            metrics,
+            logger: logger.new(o!("component" => "store")),
+        };
+        let election_timeout = store_config.tick * store_config.region.election_ticks;
+        let store = Store::open(store_config, engines, around)?;
+        let handle = store.handle();
+        regions.extend(last_region(&handle)?);
+        let ids = IdAllocator::new(handle.downgrade(), Arc::clone(&network), &regions, clock, logger.clone());
+        handle.attach_split_ids(Arc::new(ids));
+        let driver = drive(store)?;
+
+        network.join(Member::new(
+            handle.clone(),
+            &config.members,
+            config.joins,
+            election_timeout,
+            status.clone(),
+            logger,
+        )?);
+        // After the join, so that a refusal at the first meeting is the result of this call.
+        if let Err(refusal) = status.watch(on_failure) {
+            network.leave(&handle);
+            return Err(refusal);
+        }
+        Ok((Self::new(Routing { store: handle, network, status, timers, timeout, replica_read: false }), driver))
+    }
+
+    /// The operations of a store that is open already. The node does not join the network.
+    pub fn attach(store: StoreHandle, network: Arc<dyn Network>, timers: Timers, timeout: Duration) -> Self {
+        Self::new(Routing { store, network, status: MemberStatus::default(), timers, timeout, replica_read: false })
+    }
+
+    fn new(routing: Routing) -> Self {
+        let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
+        Self { reader, replica, writer: Writer::new(&routing), routing }
+    }
+
+    /// The store.
+    pub fn store(&self) -> &StoreHandle {
+        &self.routing.store
+    }
+
+    /// Reads that the leaders serve.
+    pub fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// Reads that this member's own replicas serve.
+    pub fn replica(&self) -> &Reader {
+        &self.replica
+    }
+
+    /// Writes, splits and changes of members.
+    pub fn writer(&self) -> &Writer {
+        &self.writer
+    }
+
+    /// Why the store has stopped by itself, or why the other members refuse it.
+    pub fn failure(&self) -> Option<StoreFailure> {
+        self.routing.status.failure()
+    }
+
+    /// Leaves the network. May be repeated.
+    pub fn leave(&self) {
+        self.routing.network.leave(&self.routing.store);
+    }
+}
+
+/// Notes the failure of a store in its member's status, and passes all events on.
+struct Observer {
+    status: MemberStatus,
+    next: Option<Arc<dyn StoreObserver>>,
+}
+
+impl StoreObserver for Observer {
+    fn region_changed(&self, view: &RegionView) {
+        self.next.iter().for_each(|next| next.region_changed(view));
+    }
+
+    fn region_gone(&self, region: RegionId) {
+        self.next.iter().for_each(|next| next.region_gone(region));
+    }
+
+    fn leader_missing(&self, region: RegionId) {
+        self.next.iter().for_each(|next| next.leader_missing(region));
+    }
+
+    fn replicas_differ(&self, found: &Inconsistency) {
+        self.next.iter().for_each(|next| next.replicas_differ(found));
+    }
+
+    fn store_failed(&self, error: &StoreError) {
+        self.status.fail(StoreFailure::new(error.code(), error));
+        self.next.iter().for_each(|next| next.store_failed(error));
+    }
+}
+
+/// The region with the highest id that this store has ever had, with the ids that its peers have in a first layout.
+///
+/// The counter of ids must begin above the first layout. The configuration may name fewer split keys by now, and the last of the
+/// first regions may have ended in a merge. But the log engine keeps a record of every region (D7).
+fn last_region(store: &StoreHandle) -> Result<Option<RegionDescriptor>, Error> {
+    let last = store.engines().log.regions()?.iter().map(|log| log.region).max();
+    Ok(last.map(|id| {
+        let peers = store.hosts().into_iter().zip(id.0 + 1..).map(|(host, peer)| Peer::voter(peer.into(), host));
+        RegionDescriptor { id, peers: peers.collect(), ..RegionDescriptor::default() }
+    }))
+}

@@ -1,0 +1,54 @@
+//! The thread that wakes the operations of a store when their waits are over.
+
+use std::sync::Arc;
+
+use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
+use node::route::{RESOLUTION, Timers};
+use runtime::clock::Clock;
+use runtime::spawn::{Joinable, Spawner};
+use store::StoreError;
+use types::StoreId;
+
+/// Drives [`Timers`]. When it is dropped, the thread ends and all waits are cancelled.
+pub(crate) struct TimerThread {
+    timers: Timers,
+    stop: Option<Sender<()>>,
+    thread: Option<Box<dyn Joinable>>,
+}
+
+impl TimerThread {
+    pub(crate) fn start(spawner: &dyn Spawner, store: StoreId, clock: Arc<dyn Clock>) -> Result<Self, StoreError> {
+        let (notify, notified) = bounded(1);
+        let (stop, stopped) = bounded::<()>(0);
+        let timers = Timers::notifying(clock, notify);
+        let driven = timers.clone();
+        let work = move || run(&driven, &stopped, &notified);
+        let thread = spawner.spawn(&format!("timer-{store}"), Box::new(work)).map_err(StoreError::Thread)?;
+        Ok(Self { timers, stop: Some(stop), thread: Some(thread) })
+    }
+
+    pub(crate) fn timers(&self) -> Timers {
+        self.timers.clone()
+    }
+}
+
+fn run(timers: &Timers, stopped: &Receiver<()>, notified: &Receiver<()>) {
+    loop {
+        let tick = if timers.next().is_none() { never() } else { after(RESOLUTION) };
+        select! {
+            recv(stopped) -> _ => return,
+            recv(notified) -> _ => {}
+            recv(tick) -> _ => timers.beat(),
+        }
+    }
+}
+
+impl Drop for TimerThread {
+    fn drop(&mut self) {
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            thread.join();
+        }
+        self.timers.close();
+    }
+}
