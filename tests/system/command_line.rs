@@ -179,7 +179,7 @@ fn a_log_that_is_rotated_goes_on_in_a_new_file() {
     // Nothing listens at port 1: the store waits for its coordinator.
     let own = ["server", "--data-dir", data.path().to_str().unwrap(), "--pd-endpoints", "127.0.0.1:1"];
     let store = Program::start(&[&own[..], &any].concat(), "");
-    wait_for(&log, "waiting for the placement driver");
+    wait_for(&log, "waiting for the coordinator");
     std::fs::rename(&log, &old).unwrap();
     store.signal(libc::SIGHUP);
     wait_for(&log, "log file opened anew");

@@ -20,7 +20,7 @@ const MARK: &str = "child: ";
 const DONE: &str = "done";
 
 /// Crates that have fail points.
-const CRATES: [&str; 4] = ["io/engine_rocks", "front/embed", "drivers/store", "front/server"];
+const CRATES: [&str; 5] = ["io/engine_rocks", "front/embed", "drivers/store", "drivers/node", "front/server"];
 
 /// All fail points that there are, by name.
 pub fn all_points() -> BTreeSet<String> {

@@ -1,5 +1,6 @@
 //! A store as a member of a cluster: what servers, embedding programs and the simulator all do with a store.
 //!
+//! - [`agent`] joins a cluster that has a coordinator, reports to the coordinator, and carries out its operator steps.
 //! - [`serve`] executes a request at the store that has its region.
 //! - [`members`] is static mode: a fixed set of stores that form a cluster without a coordinator.
 //! - [`route`] takes a program's operation to the leader of its region, and retries it.
@@ -10,6 +11,7 @@
 //!
 //! Each module imports only modules that stand before it in the list.
 
+pub mod agent;
 pub mod error;
 pub mod failure;
 pub mod members;

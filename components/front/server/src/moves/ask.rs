@@ -12,7 +12,7 @@ use types::{RegionId, RequestError, Responder};
 pub async fn ask<T: Send + 'static>(send: impl FnOnce(Responder<Result<T, RequestError>>)) -> Result<T, RequestError> {
     let (sender, receiver) = oneshot::channel();
     send(Responder::new(move |answer| {
-        // Whoever asked may have gone.
+        // The caller may have gone.
         let _ = sender.send(answer);
     }));
     receiver.await.expect("a responder answers, when it is dropped at the latest")
@@ -24,7 +24,7 @@ pub async fn inspect(store: &StoreHandle, region: RegionId) -> Option<RegionStat
     store.inspect(
         region,
         Responder::new(move |status| {
-            // Whoever asked may have gone.
+            // The caller may have gone.
             let _ = sender.send(status);
         }),
     );

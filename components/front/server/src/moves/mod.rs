@@ -1,17 +1,11 @@
-//! What is asked of regions beside reads and writes, by people, clients and the placement driver: that they are split, get
-//! other members, or are led elsewhere.
+//! Requests of people and clients beside reads and writes, as futures: that a region splits, or gets other members or another leader.
 //!
-//! Nothing here decides whether that is a good idea. The region does, under its epoch; so what is asked twice or too late
-//! does no harm.
-//!
-//! Reading order: [`ask()`], `split`, `requested`, `pd`.
+//! Nothing here decides whether a request is a good idea. The region decides, under its epoch. So a request that comes twice or too
+//! late does no harm.
 
 mod ask;
-mod pd;
-mod requested;
 mod split;
 
 pub use ask::{ask, inspect};
-pub use pd::PdSplits;
-pub use requested::SplitRequests;
+pub use node::agent::SplitRequests;
 pub use split::Splits;

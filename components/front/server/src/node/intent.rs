@@ -1,10 +1,10 @@
-//! Who a store will be, written down before anyone else learns of it.
+//! The files of a store that joins: its future ident, written before the coordinator learns of it.
 //!
 //! A fresh store is given its id by the coordinator, registers, and is handed its first regions. A crash in between must
 //! not make it another store: the layout was made for this id and this instance (D14). The file is only read until the
 //! log engine holds the ident.
 //!
-//! Beside it stands, for a while, the region that the store would give a cluster that has none: see `founding`.
+//! A second file has the region that the store offers to a cluster without regions. [`node::agent::Join`] says when both are written.
 
 use std::fs;
 use std::io;
@@ -44,7 +44,7 @@ pub enum IntentError {
     },
 }
 
-/// Who the store in this directory set out to be, if it began to join.
+/// The future ident of the store in this directory, if it began to join.
 ///
 /// # Errors
 /// See [`IntentError`].
@@ -52,7 +52,7 @@ pub fn read(data_dir: &Path) -> Result<Option<StoreIdent>, IntentError> {
     read_record(data_dir.join(NAME), StoreIdent::decode)
 }
 
-/// Writes down who the store will be; durable when it returns, whole or not at all.
+/// Writes the store's future ident; durable when it returns, whole or not at all.
 ///
 /// # Errors
 /// See [`IntentError`].
@@ -60,7 +60,7 @@ pub fn write(data_dir: &Path, ident: StoreIdent) -> Result<(), IntentError> {
     write_record(data_dir, NAME, &ident.encode())
 }
 
-/// Forgets it, once the store is made and everybody knows.
+/// Deletes both files, after the coordinator has confirmed the bootstrap.
 ///
 /// # Errors
 /// See [`IntentError`].

@@ -1,45 +1,41 @@
 //! A store that serves: engines, peers, transport, gRPC and status, in one runtime.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use client::{PdClient, PdConfig, PdError};
-use engine::StoreIdent;
+use client::PdConfig;
 use mesh::{Carrier, Incoming, LocalStore, TransportOutbox};
 use net::{Bounds, Port, grpc};
+use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
 use overview::watch::PATIENCE;
 use overview::{Cluster, Watch};
-use proto::coordinator::Merges;
 use proto::metapb;
-use runtime::clock::{Clock, MonotonicClock, entropy_seed};
+use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
-use slog::{Logger, info, o, warn};
-use store::{StopProgress, Store, StoreHandle, Surroundings};
+use slog::{Logger, info, o};
+use store::{StopProgress, Store, StoreConfig, StoreHandle, Surroundings};
+use tokio::sync::Notify;
 use transport::{AddressResolver, Collaborators, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 use types::StoreId;
 
 use super::address_cache::{AddressCache, refresh_addresses};
+use super::agent::drive;
 use super::error::NodeError;
-use super::join::{Description, join, other_cluster};
+use super::join::join;
 use super::listen::listen;
 use super::observer::NodeObserver;
 use super::peers::PdResolver;
-use super::registration::{register, register_later};
-use super::reports::{
-    Orders, RegionReports, ReportConfig, StoreReports, ask_for_members, check_consistency, unix_seconds,
-};
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
 use super::witness::SurveyService;
-use super::{PD_PAUSE, check, engines, intent};
-use crate::config::{Config, ServerConfig};
+use super::{check, engines, unix_seconds};
+use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
-use crate::moves::{PdSplits, Splits};
+use crate::moves::Splits;
 use crate::status::{Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
@@ -157,23 +153,14 @@ async fn start(
         move || met.to_ask()
     })));
     status.show(starting.clone(), page.clone());
-    let witness = SurveyService::new(engines.clone(), description.store.clone(), Arc::clone(&met));
+    let witness = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&met));
     // The placement driver may be waiting for this store's word.
     let alone = witness.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
     let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
     starting.wait_for("the store looks for the placement driver");
     let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
-    let Membership { pd, ident, is_registered } = match made {
-        // One that was made and is not confirmed joins to the end.
-        Some(ident) if intent::read(&server.data_dir)?.is_none() => {
-            rejoin(&server.data_dir, pd_config, ident, &description, logger).await?
-        }
-        _ => {
-            let pd = connect(pd_config, logger).await?;
-            let ident = join(&server.data_dir, &engines, &pd, &description, &starting, logger).await?;
-            Membership { pd, ident, is_registered: true }
-        }
-    };
+    let (pd, Membership { ident, unregistered }) =
+        join(&server.data_dir, &engines, pd_config, description, &starting, logger).await?;
     drop(alone);
 
     // The store adds its id to its own lines.
@@ -192,16 +179,18 @@ async fn start(
     let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let carrier = Carrier { transport: Arc::clone(&transport), clock: Arc::clone(&clock), logger: logger.clone() };
     let incoming = Arc::new(Incoming { store: Arc::clone(&local), clock: Arc::clone(&clock) });
-    let (observer, news, failed) = NodeObserver::new(logger.clone());
-    if !is_registered {
-        runtime.spawn(register_later(pd.clone(), description.of(ident), logger.clone()));
-    }
+    let news = Arc::new(Notify::new());
+    let inbox = Inbox::new({
+        let news = Arc::clone(&news);
+        move || news.notify_one()
+    });
+    let (observer, failed) = NodeObserver::new(inbox.clone(), logger.clone());
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
     let around = Surroundings {
         outbox: Arc::new(TransportOutbox(Arc::clone(&transport))),
         carrier: Arc::new(carrier),
         observer: Arc::new(observer),
-        clock,
+        clock: Arc::clone(&clock),
         metrics: store_metrics.clone(),
         logger: store_logger,
     };
@@ -209,7 +198,7 @@ async fn start(
     let mut store_config = config.store_config(entropy_seed());
     // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for TiKV's
     // placement driver.
-    if is_registered && !pd.is_coordinator().await.unwrap_or(true) {
+    if unregistered.is_none() && !pd.is_coordinator().await.unwrap_or(true) {
         store_config.region.joint_ticks = JOINT_PATIENCE.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
     if store_config.region.lease_reads
@@ -218,7 +207,7 @@ async fn start(
         slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
             set raftstore.lease-reads = false"; "sign" => sign);
     }
-    let split_sizes = store_config.split;
+    let agent_config = agent_config(&config.raftstore, &store_config, started);
     let store = Store::open(store_config, engines.clone(), around)?;
     let handle = store.handle();
     local.set(&handle);
@@ -226,13 +215,19 @@ async fn start(
     let readiness = Readiness::new(handle.clone());
     let running = store.start(&ThreadSpawner)?;
 
-    let weak = handle.downgrade();
-    let pd_splits = Arc::new(PdSplits::new(pd.clone(), runtime.handle().clone(), weak, split_sizes, logger.clone()));
-    handle.attach_split_ids(pd_splits.clone());
-    let splits = Splits::new(handle.clone(), pd_splits.requests(), logger.clone());
+    let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
+    let around = node::agent::Surroundings {
+        store: handle.clone(),
+        inbox,
+        wall_clock: Arc::new(SystemWallClock),
+        store_metrics,
+        server_metrics: Arc::clone(&metrics),
+        logger: logger.clone(),
+    };
+    let agent = Agent::new(clock.now(), agent_config, around, unregistered);
+    let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone());
 
-    let metrics = Arc::new(ServerMetrics::new(registry, ident.store));
-    let kv = TikvService::new(handle.clone(), splits.clone(), kv_config(server), Arc::clone(&metrics));
+    let kv = TikvService::new(handle.clone(), splits.clone(), kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let met = Arc::clone(&met);
         move |address| met.is_store(address)
@@ -248,54 +243,28 @@ async fn start(
     let port = transport.serve(port, incoming);
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
     process::register(registry);
-    let (differing, version) = (news.differing.clone(), env!("CARGO_PKG_VERSION"));
+    let version = env!("CARGO_PKG_VERSION");
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
-    let operations = StoreOperations::new(handle.clone(), splits.clone(), logger.clone()).routes();
+    let operations = StoreOperations::new(handle, splits, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
     status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
-    let report = ReportConfig::from(&config.raftstore);
-    let orders = Orders::new(handle.clone(), splits, &report, metrics, logger.clone());
-    runtime.spawn(RegionReports::new(handle.clone(), report, Arc::clone(&news), orders).run(pd.clone()));
-    runtime.spawn(ask_for_members(handle.clone(), pd.clone(), Arc::clone(&news), logger.clone()));
     runtime.spawn(refresh_addresses(met, pd.clone(), logger.clone()));
-    let checks = Duration::from_millis(config.raftstore.consistency_check_interval_ms);
-    runtime.spawn(check_consistency(handle.clone(), checks, logger.clone()));
-    let merges = Merges {
-        max_region_bytes: split_sizes.max_region_bytes,
-        max_region_keys: split_sizes.max_region_keys,
-        busy_requests_per_second: split_sizes.busy_requests_per_second,
-        busy_bytes_per_second: split_sizes.busy_bytes_per_second,
-    };
-    let metrics = store_metrics;
-    let reports =
-        StoreReports { store: handle, config: report, news, merges, started, metrics, logger: logger.clone() };
-    runtime.spawn(reports.run(pd));
+    runtime.spawn(drive(agent, news, pd, clock));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok(Started { running, address: main.advertised, status_address: side.advertised, failed, logger })
 }
 
-/// A store in its cluster.
-struct Membership {
-    pd: PdClient,
-    ident: StoreIdent,
-    /// Whether the placement driver knows that the store is back.
-    is_registered: bool,
-}
-
-/// Brings back a store that was made before. It waits for no placement driver.
-async fn rejoin(
-    data_dir: &Path,
-    config: PdConfig,
-    ident: StoreIdent,
-    description: &Description,
-    logger: &Logger,
-) -> Result<Membership, NodeError> {
-    let pd = PdClient::of_cluster(config, ident.cluster, logger.clone());
-    let is_registered = register(&pd, &description.of(ident)).await.map_err(|error| match error {
-        PdError::OtherCluster { found, .. } => other_cluster(data_dir, ident, found.into()),
-        other => other.into(),
-    })?;
-    Ok(Membership { pd, ident, is_registered })
+fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {
+    AgentConfig {
+        region_interval: Duration::from_millis(config.pd_heartbeat_interval_ms),
+        store_interval: Duration::from_millis(config.pd_store_heartbeat_interval_ms),
+        max_peer_down: Duration::from_millis(config.max_peer_down_ms),
+        consistency_interval: Duration::from_millis(config.consistency_check_interval_ms),
+        tick: store.tick,
+        election_ticks: store.region.election_ticks,
+        split: store.split,
+        started_unix_s,
+    }
 }
 
 fn kv_config(server: &ServerConfig) -> KvConfig {
@@ -306,25 +275,12 @@ fn kv_config(server: &ServerConfig) -> KvConfig {
     }
 }
 
-/// Finds the placement driver, however long that takes: a cluster's first stores may be started before it.
-async fn connect(config: PdConfig, logger: &Logger) -> Result<PdClient, NodeError> {
-    loop {
-        match PdClient::connect(config.clone(), logger.clone()).await {
-            Ok(pd) => return Ok(pd),
-            Err(error) if error.is_retryable() => {
-                warn!(logger, "waiting for the placement driver"; "reason" => %error);
-                tokio::time::sleep(PD_PAUSE).await;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
-
-fn describe(config: &Config, address: &str, status_address: &str, started: u64) -> Description {
+/// The store as the coordinator shall know it, without the id.
+fn describe(config: &Config, address: &str, status_address: &str, started: u64) -> metapb::Store {
     let labels = config.server.labels.iter();
     let labels = labels.map(|(key, value)| metapb::StoreLabel { key: key.clone(), value: value.clone() }).collect();
     let deploy_path = std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default();
-    let store = metapb::Store {
+    metapb::Store {
         address: address.to_owned(),
         status_address: status_address.to_owned(),
         version: PROTOCOL_VERSION.to_owned(),
@@ -332,6 +288,5 @@ fn describe(config: &Config, address: &str, status_address: &str, started: u64) 
         deploy_path,
         labels,
         ..metapb::Store::default()
-    };
-    Description { store }
+    }
 }

@@ -62,7 +62,7 @@ use tonic::codegen::Service;
 use types::RegionId;
 
 pub use config::shown;
-pub use differing::Differing;
+pub use node::agent::Differing;
 pub use operations::StoreOperations;
 pub use readiness::Readiness;
 pub use source::{RegionAnswer, StatusSource};

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use store::{StoreHandle, StoreState, Trouble};
 use types::{RegionId, StoreId};
 
-use super::differing::Differing;
 use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
 use super::source::{RegionAnswer, StatusSource};
+use super::{Differing, differing};
 use crate::moves::inspect;
 
 /// Tells the status of a store.
@@ -108,7 +108,7 @@ impl StatusSource for StoreStatus {
             "disk_full": self.store.disk().is_full,
             super::LEADERLESS: super::first_ids(&leaderless),
             "regions_without_leader_count": leaderless.len(),
-            "differing_regions": self.differing.to_json(),
+            "differing_regions": differing::to_json(&self.differing),
         })
     }
 

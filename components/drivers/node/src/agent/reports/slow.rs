@@ -1,12 +1,12 @@
-//! How slow the store is, from 1 for well to 100, as TiKV's placement driver takes it: at 100 it sends leaders elsewhere.
+//! How slow the store is, from 1 for healthy to 100. At 100, pd-server moves the store's leaders away.
 //!
-//! What is measured is what every write waits for: the writes to the log engine, their fsync included. A store whose disk is
+//! The score follows the writes to the log engine with their fsync, because every write waits for them. A store whose disk is
 //! idle is not known to be slow. A disk that hangs completes no write, so an unfinished round counts too.
 
 use std::time::Duration;
 
-use prometheus::Histogram;
-use prometheus::core::Metric;
+use observe::prometheus::Histogram;
+use observe::prometheus::core::Metric;
 
 /// A write that takes longer than this is slow, about: the histogram's next bound counts.
 const SLOW_SECONDS: f64 = 0.25;
@@ -17,11 +17,11 @@ const HANG: Duration = Duration::from_secs(1);
 /// The share of slow writes at which the score doubles with each interval.
 const DOUBLING_SHARE: f64 = 0.1;
 
-/// How long it takes a store that was as slow as can be to be well again.
+/// How long it takes a store that was as slow as can be to be healthy again.
 const RECOVERY: Duration = Duration::from_secs(300);
 
 /// The lowest score.
-const WELL: f64 = 1.0;
+const HEALTHY: f64 = 1.0;
 
 /// The highest.
 const SLOWEST: f64 = 100.0;
@@ -35,7 +35,7 @@ pub(super) struct SlowScore {
 
 impl Default for SlowScore {
     fn default() -> Self {
-        Self { score: WELL, seen: Writes::default() }
+        Self { score: HEALTHY, seen: Writes::default() }
     }
 }
 
@@ -73,9 +73,9 @@ impl SlowScore {
         self.score = if share > 0.0 {
             self.score * (1.0 + (share / DOUBLING_SHARE).min(1.0))
         } else {
-            self.score - (SLOWEST - WELL) * interval.as_secs_f64() / RECOVERY.as_secs_f64()
+            self.score - (SLOWEST - HEALTHY) * interval.as_secs_f64() / RECOVERY.as_secs_f64()
         };
-        self.score = self.score.clamp(WELL, SLOWEST);
+        self.score = self.score.clamp(HEALTHY, SLOWEST);
     }
 }
 

@@ -1,20 +1,20 @@
-//! How the members of a region do, as its leader sees it.
+//! The health of a region's members, as its leader sees it.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::pdpb::PeerStats;
 use region::{MemberStatus, RegionStatus};
-use types::{Peer, PeerId, RegionId, Term};
+use types::{Instant, Peer, PeerId, RegionId, Term};
 
-use super::ReportConfig;
+use crate::agent::config::AgentConfig;
 
 /// Members that need attention.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Health {
-    /// Those that have been silent for long, and for how long.
+    /// The members that have been silent for long, and for how long.
     pub(super) down: Vec<PeerStats>,
-    /// Those that the log cannot bring forward: they need a snapshot, or are about to get their first.
+    /// The members that the log cannot bring forward: they need a snapshot, or are about to get their first.
     pub(super) pending: Vec<Peer>,
 }
 
@@ -35,8 +35,8 @@ impl Health {
 pub(super) struct Silence(BTreeMap<(RegionId, PeerId), (Term, Instant)>);
 
 impl Silence {
-    /// How the members of a region do that is led here.
-    pub(super) fn health(&mut self, status: &RegionStatus, config: &ReportConfig, now: Instant) -> Health {
+    /// The health of a region that is led here.
+    pub(super) fn health(&mut self, status: &RegionStatus, config: &AgentConfig, now: Instant) -> Health {
         let mut health = Health::default();
         for member in &status.members {
             let silent = self.silent_for(status, member, config.tick, now);
@@ -62,7 +62,7 @@ impl Silence {
         if *term != status.term {
             (*term, *since) = (status.term, now);
         }
-        now.duration_since(*since)
+        now.since(*since)
     }
 
     /// Forgets a region that is no longer led here.
@@ -77,17 +77,23 @@ impl Silence {
 mod tests {
     use engine::ApplyState;
     use region::Role;
+    use store::SplitConfig;
     use types::{KeyRange, LogIndex, RegionDescriptor, RegionEpoch};
 
     use super::*;
 
-    const CONFIG: ReportConfig = ReportConfig {
-        region_interval: Duration::from_secs(60),
-        store_interval: Duration::from_secs(10),
-        max_peer_down: Duration::from_secs(10),
-        tick: Duration::from_secs(1),
-        election_timeout: Duration::from_secs(10),
-    };
+    fn config() -> AgentConfig {
+        AgentConfig {
+            region_interval: Duration::from_secs(60),
+            store_interval: Duration::from_secs(10),
+            max_peer_down: Duration::from_secs(10),
+            consistency_interval: Duration::ZERO,
+            tick: Duration::from_secs(1),
+            election_ticks: 9,
+            split: SplitConfig::default(),
+            started_unix_s: 0,
+        }
+    }
 
     fn status(term: u64, silent: Option<u32>, matched: u64) -> RegionStatus {
         let peers = [11, 12].map(|id: u64| Peer::voter(id.into(), (id - 10).into()));
@@ -125,27 +131,27 @@ mod tests {
 
     #[test]
     fn who_is_behind_the_log_is_pending() {
-        let (mut silence, now) = (Silence::default(), Instant::now());
-        let health = silence.health(&status(6, Some(0), 8), &CONFIG, now);
+        let (mut silence, now) = (Silence::default(), Instant::ORIGIN);
+        let health = silence.health(&status(6, Some(0), 8), &config(), now);
         assert!(health.is_fine(), "the log begins behind what it has: {health:?}");
-        let health = silence.health(&status(6, Some(0), 7), &CONFIG, now);
+        let health = silence.health(&status(6, Some(0), 7), &config(), now);
         assert_eq!(health.pending, [Peer::voter(12.into(), 2.into())]);
-        assert!(silence.health(&status(6, None, 0), &CONFIG, now).is_alike(&health));
+        assert!(silence.health(&status(6, None, 0), &config(), now).is_alike(&health));
     }
 
     #[test]
     fn who_is_silent_for_long_is_down() {
-        let (mut silence, now) = (Silence::default(), Instant::now());
-        assert!(silence.health(&status(6, Some(9), 20), &CONFIG, now).is_fine());
-        assert_eq!(silence.health(&status(6, Some(12), 20), &CONFIG, now).down, down(12));
+        let (mut silence, now) = (Silence::default(), Instant::ORIGIN);
+        assert!(silence.health(&status(6, Some(9), 20), &config(), now).is_fine());
+        assert_eq!(silence.health(&status(6, Some(12), 20), &config(), now).down, down(12));
     }
 
     #[test]
     fn who_never_answered_is_down_in_the_end() {
-        let (mut silence, begun) = (Silence::default(), Instant::now());
+        let (mut silence, begun) = (Silence::default(), Instant::ORIGIN);
         let mut at = |term, silent, seconds| {
             let now = begun + Duration::from_secs(seconds);
-            silence.health(&status(term, silent, 20), &CONFIG, now).down
+            silence.health(&status(term, silent, 20), &config(), now).down
         };
         assert_eq!(at(6, None, 0), []);
         assert_eq!(at(6, None, 11), down(11));

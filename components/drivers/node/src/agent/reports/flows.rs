@@ -7,8 +7,8 @@ use proto::pdpb::{QueryStats, TimeInterval};
 use store::{RegionFlow, Served, StoreHandle};
 use types::RegionId;
 
-/// The time between two reports. The placement driver divides by its length without looking: it ends behind its start even
-/// where no second has passed, or the clock was put back.
+/// The time between two reports. pd-server divides by its length without a check. So it ends after its start, even
+/// if no second has passed, or the clock was put back.
 pub(super) fn interval(since: u64, now: u64) -> TimeInterval {
     TimeInterval { start_timestamp: since, end_timestamp: now.max(since + 1) }
 }
@@ -32,7 +32,7 @@ impl Traffic {
     }
 }
 
-/// Requests as the placement driver tells them apart.
+/// Requests by the kinds of pdpb.
 pub(super) fn queries(served: &Served) -> QueryStats {
     QueryStats {
         get: served.gets,
@@ -44,21 +44,21 @@ pub(super) fn queries(served: &Served) -> QueryStats {
     }
 }
 
-/// What was told of each region's traffic, and when, in seconds since the Unix epoch.
+/// Each region's traffic at its last report, and the time of that report, in seconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub(super) struct RegionFlows(BTreeMap<RegionId, (u64, Traffic)>);
 
 impl RegionFlows {
-    /// What passed since the last time, which is taken note of; nothing while that is too short ago. The first time there is
-    /// nothing to compare with.
+    /// The traffic since the last report, for a new report. It is empty if the interval is too short, and for a region's first
+    /// report.
     pub(super) fn take(&mut self, region: RegionId, traffic: Traffic, now: u64) -> (Traffic, TimeInterval) {
-        let (since, told) = self.0.entry(region).or_insert((now, traffic));
+        let (since, reported) = self.0.entry(region).or_insert((now, traffic));
         let interval = interval(*since, now);
         if now.saturating_sub(*since) < RegionLoad::MIN_SECONDS {
             return (Traffic::default(), interval);
         }
-        let passed = traffic.since(*told);
-        (*since, *told) = (now, traffic);
+        let passed = traffic.since(*reported);
+        (*since, *reported) = (now, traffic);
         (passed, interval)
     }
 
@@ -85,7 +85,7 @@ mod tests {
             assert_eq!(queries(&passed.served).put, passed.flow.written_keys);
             (passed.flow.written_keys, interval.start_timestamp, interval.end_timestamp)
         };
-        assert_eq!(take(100, 50), (0, 50, 51), "what passed before is nobody's");
+        assert_eq!(take(100, 50), (0, 50, 51), "earlier traffic is not reported");
         assert_eq!(take(110, 52), (0, 50, 52));
         assert_eq!(take(120, 53), (20, 50, 53));
         assert_eq!(take(125, 60), (5, 53, 60));

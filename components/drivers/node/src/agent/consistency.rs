@@ -1,0 +1,62 @@
+//! Consistency checks on a timer.
+
+use std::time::Duration;
+
+use region::Role;
+use slog::debug;
+use types::{Instant, RegionId};
+
+use super::contract::Surroundings;
+use super::timer::Timer;
+
+/// Has the replicas of one region compared in each interval. The regions that the store leads take turns.
+pub(super) struct ConsistencyChecks {
+    /// `None` if the checks are off.
+    timer: Option<Timer>,
+    last: RegionId,
+}
+
+impl ConsistencyChecks {
+    pub(super) fn new(now: Instant, interval: Duration) -> Self {
+        Self { timer: (!interval.is_zero()).then(|| Timer::new(now, interval)), last: RegionId(0) }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.timer.as_ref().map(Timer::deadline)
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, around: &Surroundings) {
+        if !self.timer.as_mut().is_some_and(|timer| timer.fire(now)) {
+            return;
+        }
+        let led = around.store.regions().into_iter().filter(|view| view.role == Role::Leader);
+        if let Some(region) = next(self.last, led.map(|view| view.descriptor.id)) {
+            debug!(around.logger, "a region's replicas are compared"; "region_id" => region.0);
+            around.store.check_consistency(region);
+            self.last = region;
+        }
+    }
+}
+
+/// The region behind `last` in the order of their ids, or the first one again.
+fn next(last: RegionId, regions: impl Iterator<Item = RegionId>) -> Option<RegionId> {
+    regions.min_by_key(|region| (*region <= last, *region))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_region_gets_its_turn() {
+        let mut last = RegionId(0);
+        let turns: Vec<u64> = (0..5)
+            .filter_map(|_| {
+                last = next(last, [7, 2, 5].map(RegionId).into_iter())?;
+                Some(last.0)
+            })
+            .collect();
+        assert_eq!(turns, [2, 5, 7, 2, 5]);
+        assert_eq!(next(last, std::iter::empty()), None);
+    }
+}

@@ -1,0 +1,60 @@
+//! Tells the coordinator of the start of a store that is a member already. Reads and writes need no coordinator, so a store that
+//! finds none serves, and registers later.
+
+use std::time::Duration;
+
+use proto::metapb;
+use slog::{Logger, error, info, warn};
+use types::Instant;
+
+use crate::agent::call::{Call, CallErrorKind, Caller, Outcome};
+use crate::agent::contract::Output;
+
+/// How long one attempt waits for the coordinator. A start makes one attempt.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time between two attempts.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// One attempt.
+pub(super) fn call(store: metapb::Store) -> Call {
+    Call::PutStore { store: Box::new(store), timeout: Some(TIMEOUT) }
+}
+
+/// Tries to register a running store until the coordinator takes it. The store serves meanwhile, also when it is refused: the
+/// refusal may come from another cluster.
+pub(in crate::agent) struct Registration {
+    store: metapb::Store,
+    /// `None` during an attempt, and after the last one.
+    next_attempt: Option<Instant>,
+    last_refusal: String,
+}
+
+impl Registration {
+    pub(in crate::agent) fn new(now: Instant, unregistered: Option<metapb::Store>, logger: &Logger) -> Self {
+        if unregistered.is_some() {
+            warn!(logger, "the store serves without a coordinator, and looks for it");
+        }
+        let next_attempt = unregistered.is_some().then_some(now);
+        Self { store: unregistered.unwrap_or_default(), next_attempt, last_refusal: String::new() }
+    }
+
+    pub(in crate::agent) fn deadline(&self) -> Option<Instant> {
+        self.next_attempt
+    }
+
+    pub(in crate::agent) fn advance(&mut self, now: Instant, out: &mut Vec<Output>) {
+        if self.next_attempt.take_if(|at| *at <= now).is_some() {
+            out.push(Output::call(Caller::Registration, call(self.store.clone())));
+        }
+    }
+
+    pub(in crate::agent) fn answered(&mut self, now: Instant, outcome: Outcome, logger: &Logger) {
+        let Err(error) = outcome else { return info!(logger, "the coordinator knows that the store is back") };
+        self.next_attempt = Some(now + PAUSE);
+        if error.kind != CallErrorKind::Unreachable && error.to_string() != self.last_refusal {
+            self.last_refusal = error.to_string();
+            error!(logger, "the coordinator does not take the store, which serves all the same"; "reason" => %error);
+        }
+    }
+}

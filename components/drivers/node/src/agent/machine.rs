@@ -1,0 +1,118 @@
+//! The agent of a running store: it gives each input to the part that waits for it.
+
+use std::sync::Arc;
+
+use proto::metapb;
+use types::Instant;
+
+use super::call::{CallId, Caller, Outcome};
+use super::config::AgentConfig;
+use super::consistency::ConsistencyChecks;
+use super::contract::{Input, Output, Surroundings};
+use super::inbox::{Event, News};
+use super::join::Registration;
+use super::operators::Operators;
+use super::orphans::Orphans;
+use super::reports::{RegionReports, StoreReports};
+use super::splits::{IdCalls, SplitRequests};
+
+/// Reports a running store to the coordinator, and carries out the coordinator's operator steps.
+///
+/// The driver calls [`step`](Self::step) with each input, at the [`deadline`](Self::deadline), and after the inbox has woken it.
+pub struct Agent {
+    around: Surroundings,
+    registration: Registration,
+    store_reports: StoreReports,
+    region_reports: RegionReports,
+    operators: Operators,
+    id_calls: IdCalls,
+    orphans: Orphans,
+    consistency: ConsistencyChecks,
+}
+
+impl Agent {
+    /// The agent of a store. From now on the store gets the ids for its splits through the agent.
+    ///
+    /// `unregistered` describes a store whose start has not reached the coordinator. The agent then registers the store.
+    pub fn new(now: Instant, config: AgentConfig, around: Surroundings, unregistered: Option<metapb::Store>) -> Self {
+        around.store.attach_split_ids(Arc::new(around.inbox.clone()));
+        let requests = SplitRequests::default();
+        Self {
+            registration: Registration::new(now, unregistered, &around.logger),
+            store_reports: StoreReports::new(now, config, &around.store),
+            region_reports: RegionReports::new(now, config),
+            operators: Operators::new(config.election_timeout(), requests.clone()),
+            id_calls: IdCalls::new(config.split, requests),
+            orphans: Orphans::default(),
+            consistency: ConsistencyChecks::new(now, config.consistency_interval),
+            around,
+        }
+    }
+
+    /// The list for each [`RequestedSplit`](super::RequestedSplit) of this store.
+    pub fn split_requests(&self) -> SplitRequests {
+        self.id_calls.requests().clone()
+    }
+
+    /// When the agent needs its next step if nothing else happens.
+    pub fn deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.registration.deadline(),
+            self.store_reports.deadline(),
+            self.region_reports.deadline(),
+            self.operators.deadline(),
+            self.consistency.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Takes an input and the news of the inbox, and begins all work that is due. Appends the driver's part to `out`.
+    pub fn step(&mut self, now: Instant, input: Input, out: &mut Vec<Output>) {
+        match input {
+            Input::Wake => {}
+            Input::StreamOpened => self.region_reports.report_all(&self.around.store),
+            Input::OperatorStep(message) => self.operators.begin(&self.around, &message, out),
+            Input::Answer(id, outcome) => self.take_answer(now, id, outcome, out),
+        }
+        let News { changed, orphans, events } = self.around.inbox.take();
+        for event in events {
+            self.take_event(now, event, out);
+        }
+        // After the answers and events: a part that they have freed begins its next work in this step.
+        let around = &self.around;
+        self.registration.advance(now, out);
+        self.store_reports.advance(now, around, out);
+        self.operators.advance(now, around, &changed);
+        self.region_reports.advance(now, around, changed);
+        self.orphans.advance(orphans, out);
+        self.consistency.advance(now, around);
+    }
+
+    fn take_answer(&mut self, now: Instant, CallId(caller): CallId, outcome: Outcome, out: &mut Vec<Output>) {
+        let around = &self.around;
+        match caller {
+            Caller::Registration => self.registration.answered(now, outcome, &around.logger),
+            Caller::StoreReports => self.store_reports.answered(around, outcome, out),
+            Caller::Orphans(region) => self.orphans.answered(around, region, outcome),
+            Caller::Operators(region) => self.operators.answered(around, region, outcome, out),
+            Caller::SplitIds(number) => self.id_calls.answered(around, number, outcome),
+        }
+    }
+
+    fn take_event(&mut self, now: Instant, event: Event, out: &mut Vec<Output>) {
+        let around = &self.around;
+        match event {
+            Event::Inspected(statuses) => self.region_reports.inspected(now, around, statuses, out),
+            Event::Measured(sizes) => self.region_reports.measured(now, around, sizes, out),
+            Event::Remembered => self.store_reports.remembered(),
+            Event::Operator(region, progress) => self.operators.go_on(now, around, region, progress, out),
+            Event::IdsWanted(request) => self.id_calls.ask(around, request, out),
+        }
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.around.inbox.close();
+    }
+}

@@ -1,0 +1,38 @@
+//! A store's side of the conversation with the coordinator: it joins the cluster, reports the store and the regions that it leads,
+//! carries out operator steps, and gets the ids for splits.
+//!
+//! There are two machines. [`Join`] runs before the store opens, and [`Agent`] beside the running store. Both speak pdpb, so the
+//! coordinator may be ours or TiKV's pd-server. Their driver carries the calls: `server` over gRPC, the simulator over its network.
+//!
+//! Invariants:
+//! - The machines start no thread, read no monotonic clock, and never wait. A wait is a [deadline](Agent::deadline), and work that
+//!   needs the disk is a [`Job`].
+//! - The store's threads only post to the [`Inbox`]. They never wait for the agent or the coordinator.
+//! - An operator step is for one epoch and one leader. So a step that comes late or twice does no harm.
+//! - The heartbeats of a region leave in the order in which the region had these states.
+//! - A store's id and instance are durable before the coordinator hears of them (D14).
+//!
+//! Reading order: `machine` with `contract` and `call`, `inbox`, `reports`, `operators`, `splits`, `orphans`, `consistency`, `join`.
+
+mod call;
+mod config;
+mod consistency;
+mod contract;
+mod differing;
+mod inbox;
+mod join;
+mod machine;
+mod operators;
+mod orphans;
+mod reports;
+mod splits;
+mod timer;
+
+pub use call::{Answer, Call, CallError, CallErrorKind, CallId, Outcome};
+pub use config::AgentConfig;
+pub use contract::{Input, Job, Output, Surroundings};
+pub use differing::Differing;
+pub use inbox::Inbox;
+pub use join::{Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
+pub use machine::Agent;
+pub use splits::{RequestedSplit, SplitRequests};

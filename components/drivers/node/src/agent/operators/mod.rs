@@ -1,0 +1,324 @@
+//! Carries out the coordinator's operator steps: transfers of leadership, changes of members, splits and merges.
+//!
+//! The agent does not judge whether a step is a good idea. The region decides, under its epoch. The coordinator repeats a step until
+//! a heartbeat shows its effect, so a region runs one step at a time, and a failed step is not tried again here.
+
+mod decode;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use observe::metrics::server::OrderOutcome;
+use proto::pdpb::{RegionHeartbeatResponse, SplitReason};
+use region::{MemberStatus, RegionStatus, Role};
+use slog::{debug, info, warn};
+use store::StoreHandle;
+use types::request::Unanswered;
+use types::{Instant, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, RequestError, Responder, StoreId};
+
+use self::decode::{Step, decode};
+use super::call::{Call, Caller, Outcome};
+use super::contract::{Output, Surroundings};
+use super::inbox::Event;
+use super::splits::{RequestedSplit, SplitRequests};
+
+/// How long a neighbour may take to decide about a merge before the step counts as failed. The region waits on.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An answer of the store to a step, with the data that the step needs to go on.
+pub(super) enum Progress {
+    /// A transfer to one of these stores has the region's status.
+    Inspected(Vec<StoreId>, Option<Box<RegionStatus>>),
+    /// A split has searched for the middle of the region.
+    Middle(Result<Bytes, String>),
+    /// One command of a split has ended.
+    Split(Box<RequestedSplit>, Result<Vec<RegionDescriptor>, RequestError>),
+    /// The region is frozen for a merge into this neighbour, or has refused.
+    Frozen(RegionId, Result<(), RequestError>),
+    /// A transfer or a change of members has ended.
+    Done(Result<(), RequestError>),
+}
+
+/// What a step waits for until a deadline.
+#[derive(Clone, Copy)]
+enum Wait {
+    /// The peer on this store can take part in elections.
+    Candidate(StoreId),
+    /// This neighbour takes the keys of the frozen region, or declines.
+    Merge(RegionId),
+}
+
+/// A merge that the region has refused, and whose operator the agent cancels.
+struct Cancellation {
+    refusal: RequestError,
+    /// Whether the coordinator has taken note that it must not plan the merge again.
+    is_held_off: bool,
+}
+
+/// The steps that are under way.
+pub(super) struct Operators {
+    election_timeout: Duration,
+    split_requests: SplitRequests,
+    /// Each region with a step, as it was when the step began.
+    running: BTreeMap<RegionId, Arc<RegionDescriptor>>,
+    waits: BTreeMap<RegionId, (Instant, Wait)>,
+    cancellations: BTreeMap<RegionId, Cancellation>,
+}
+
+impl Operators {
+    pub(super) fn new(election_timeout: Duration, split_requests: SplitRequests) -> Self {
+        let (running, waits, cancellations) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self { election_timeout, split_requests, running, waits, cancellations }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.waits.values().map(|(deadline, _)| *deadline).min()
+    }
+
+    /// Begins a step, unless it is stale, the region has a step already, or this build cannot do it.
+    pub(super) fn begin(&mut self, around: &Surroundings, message: &RegionHeartbeatResponse, out: &mut Vec<Output>) {
+        let (region, logger, counts) = (RegionId(message.region_id), &around.logger, &around.server_metrics.orders);
+        if let Some(error) = message.header.as_ref().and_then(|header| header.error.as_ref()) {
+            // The coordinator knows the region better, from its newer leader: nothing is lost.
+            debug!(logger, "a region's heartbeat was refused"; "region_id" => region.0, "reason" => &error.message);
+        }
+        if region.0 == 0 {
+            return;
+        }
+        let step = match decode(message) {
+            Ok(Some(step)) => step,
+            Ok(None) => return,
+            Err(reason) => {
+                counts[OrderOutcome::Declined].inc();
+                return info!(logger, "an operator step is declined"; "region_id" => region.0, "reason" => reason);
+            }
+        };
+        let Some(descriptor) = addressed(&around.store, message) else {
+            counts[OrderOutcome::Stale].inc();
+            return info!(logger, "an operator step is stale"; "region_id" => region.0);
+        };
+        if self.running.contains_key(&region) {
+            counts[OrderOutcome::Busy].inc();
+            return debug!(logger, "an operator step of the region is under way already"; "region_id" => region.0);
+        }
+        info!(logger, "an operator step begins"; "region_id" => region.0, "step" => ?step);
+        self.running.insert(region, Arc::clone(&descriptor));
+        let (store, epoch) = (&around.store, descriptor.epoch);
+        match step {
+            Step::TransferLeader(to) => {
+                let inspected = |status: Option<RegionStatus>| Progress::Inspected(to, status.map(Box::new));
+                store.inspect(region, responder(around, region, inspected));
+            }
+            Step::ChangeMembers(changes) => {
+                let done = responder(around, region, |changed: Result<_, _>| Progress::Done(changed.map(drop)));
+                store.change_members(region, epoch, changes, done);
+            }
+            Step::Split(keys) if keys.is_empty() => out.push(find_middle(around, descriptor)),
+            Step::Split(keys) => self.split(around, region, keys),
+            Step::Merge(into) => {
+                let frozen = move |frozen: Result<_, _>| Progress::Frozen(into, frozen.map(drop));
+                store.merge(region, epoch, into, responder(around, region, frozen));
+            }
+        }
+    }
+
+    /// The store has answered a step.
+    pub(super) fn go_on(
+        &mut self,
+        now: Instant,
+        around: &Surroundings,
+        region: RegionId,
+        progress: Progress,
+        out: &mut Vec<Output>,
+    ) {
+        match progress {
+            Progress::Inspected(_, None) => self.end(around, region, Err("the region is gone".to_owned())),
+            Progress::Inspected(to, Some(status)) => match next_leader(&to, &status.members) {
+                None => self.end(around, region, Err("the step names no peer".to_owned())),
+                // A peer that began with a snapshot takes part in elections one timeout later. Before that it would not answer,
+                // and writes would wait for the transfer.
+                Some(to) if is_incoming(to, &status.members) => {
+                    self.waits.insert(region, (now + self.election_timeout, Wait::Candidate(to)));
+                }
+                Some(to) => transfer(around, region, to),
+            },
+            Progress::Middle(Ok(key)) => self.split(around, region, vec![key]),
+            Progress::Middle(Err(reason)) => self.end(around, region, Err(reason)),
+            Progress::Split(mut split, Ok(regions)) => match split.applied(regions, &around.logger) {
+                Some(_) => self.end(around, region, Ok(())),
+                None => propose_split(around, split),
+            },
+            // The step lasts until the region is gone, because the coordinator repeats it as long as the region reports.
+            Progress::Frozen(into, Ok(())) => {
+                self.waits.insert(region, (now + MERGE_TIMEOUT, Wait::Merge(into)));
+                self.check_wait(now, around, region);
+            }
+            // The refusal will not change soon, and pdpb has no message for it: pd-server would wait for half an hour.
+            Progress::Frozen(_, Err(refusal @ RequestError::Invalid { .. })) => {
+                self.cancellations.insert(region, Cancellation { refusal, is_held_off: false });
+                // First a request for no ids: the coordinator then plans no merge of the region for `split-merge-interval`.
+                // Otherwise the next operator would follow the cancelled one at once.
+                let descriptor = (*self.running[&region]).clone();
+                let call = Call::AskSplit { region: descriptor, count: 0, reason: SplitReason::Admin };
+                out.push(Output::call(Caller::Operators(region), call));
+            }
+            Progress::Done(Ok(())) => self.end(around, region, Ok(())),
+            Progress::Done(Err(error)) | Progress::Split(_, Err(error)) | Progress::Frozen(_, Err(error)) => {
+                self.end(around, region, Err(error.to_string()));
+            }
+        }
+    }
+
+    /// The coordinator has answered a call that cancels a merge.
+    pub(super) fn answered(
+        &mut self,
+        around: &Surroundings,
+        region: RegionId,
+        outcome: Outcome,
+        out: &mut Vec<Output>,
+    ) {
+        let cancellation = self.cancellations.get_mut(&region).expect("only a cancellation makes calls");
+        let result = match outcome {
+            Ok(_) if !cancellation.is_held_off => {
+                cancellation.is_held_off = true;
+                return out.push(Output::call(Caller::Operators(region), Call::CancelOperator(region)));
+            }
+            Ok(_) => "its operator is cancelled".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let reason = format!("{}; {result}", cancellation.refusal);
+        self.end(around, region, Err(reason));
+    }
+
+    /// Goes on with the steps whose deadlines have come, or whose regions have changed.
+    pub(super) fn advance(&mut self, now: Instant, around: &Surroundings, changed: &BTreeSet<RegionId>) {
+        let due = self.waits.iter().filter(|(region, (deadline, _))| *deadline <= now || changed.contains(region));
+        for region in due.map(|(region, _)| *region).collect::<Vec<_>>() {
+            self.check_wait(now, around, region);
+        }
+    }
+
+    fn check_wait(&mut self, now: Instant, around: &Surroundings, region: RegionId) {
+        match self.waits[&region] {
+            (deadline, Wait::Candidate(_)) if now < deadline => {}
+            (_, Wait::Candidate(to)) => {
+                self.waits.remove(&region);
+                transfer(around, region, to);
+            }
+            (deadline, Wait::Merge(into)) => {
+                // The store shows a frozen region with its old epoch until the neighbour has decided.
+                let result = match around.store.region(region) {
+                    None => Ok(()),
+                    Some(view) if view.descriptor.epoch != self.running[&region].epoch => {
+                        Err(format!("region {into} has changed in another way"))
+                    }
+                    Some(_) if now < deadline => return,
+                    Some(_) => Err(format!("region {into} has not decided for {} s", MERGE_TIMEOUT.as_secs())),
+                };
+                self.end(around, region, result);
+            }
+        }
+    }
+
+    fn split(&mut self, around: &Surroundings, region: RegionId, keys: Vec<Bytes>) {
+        match RequestedSplit::new(&self.running[&region], keys, &self.split_requests) {
+            Ok(split) => propose_split(around, Box::new(split)),
+            Err(error) => self.end(around, region, Err(error.to_string())),
+        }
+    }
+
+    fn end(&mut self, around: &Surroundings, region: RegionId, result: Result<(), String>) {
+        assert!(self.running.remove(&region).is_some(), "an operator step of region {region} ends twice");
+        self.waits.remove(&region);
+        self.cancellations.remove(&region);
+        let outcome = match result {
+            Ok(()) => {
+                info!(around.logger, "an operator step is carried out"; "region_id" => region.0);
+                OrderOutcome::CarriedOut
+            }
+            Err(reason) => {
+                warn!(around.logger, "an operator step is not carried out"; "region_id" => region.0, "reason" => reason);
+                OrderOutcome::Failed
+            }
+        };
+        around.server_metrics.orders[outcome].inc();
+    }
+}
+
+/// The region, if it is led here by the peer and at the epoch that the step is for.
+fn addressed(store: &StoreHandle, message: &RegionHeartbeatResponse) -> Option<Arc<RegionDescriptor>> {
+    let view = store.region(RegionId(message.region_id))?;
+    let epoch = message.region_epoch.map(RegionEpoch::from)?;
+    let peer = message.target_peer.as_ref().map(|peer| PeerId(peer.id))?;
+    let is_current = view.role == Role::Leader && view.peer.id == peer && view.descriptor.epoch == epoch;
+    is_current.then_some(view.descriptor)
+}
+
+/// A responder that lets the step of a region go on.
+fn responder<T: Unanswered>(
+    around: &Surroundings,
+    region: RegionId,
+    progress: impl FnOnce(T) -> Progress + Send + 'static,
+) -> Responder<T> {
+    around.inbox.responder(move |answer| Event::Operator(region, progress(answer)))
+}
+
+/// The first of the named stores that has an active voter. A new leader has heard no member yet, so a silent voter comes next. If
+/// no named store has a voter, the region says why the first one cannot lead.
+fn next_leader(named: &[StoreId], members: &[MemberStatus]) -> Option<StoreId> {
+    let first_voter = |must_be_active: bool| {
+        let is_fit = |member: &&MemberStatus| member.peer.role.votes_afterwards() && (member.active || !must_be_active);
+        named.iter().find(|store| members.iter().filter(is_fit).any(|member| member.peer.store_id == **store))
+    };
+    first_voter(true).or_else(|| first_voter(false)).or(named.first()).copied()
+}
+
+fn is_incoming(store: StoreId, members: &[MemberStatus]) -> bool {
+    members.iter().any(|member| member.peer.store_id == store && member.peer.role == PeerRole::IncomingVoter)
+}
+
+fn transfer(around: &Surroundings, region: RegionId, to: StoreId) {
+    around.store.transfer_leader(region, to, responder(around, region, Progress::Done));
+}
+
+fn propose_split(around: &Surroundings, mut split: Box<RequestedSplit>) {
+    let (region, epoch, keys) = split.next_command();
+    around.store.split_at(region, epoch, keys, responder(around, region, |result| Progress::Split(split, result)));
+}
+
+/// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
+fn find_middle(around: &Surroundings, region: Arc<RegionDescriptor>) -> Output {
+    let state = Arc::clone(&around.store.engines().state);
+    let done = responder(around, region.id, |found: Option<Result<Bytes, String>>| {
+        Progress::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
+    });
+    Output::job(move || {
+        let found = engine::split::middle_key(&*state, &region.range).map_err(|error| error.to_string());
+        let too_small = || "the region has too little data for a middle".to_owned();
+        done.respond(Some(found.and_then(|key| key.ok_or_else(too_small))));
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{LogIndex, Peer};
+
+    use super::*;
+
+    #[test]
+    fn an_active_voter_leads_before_a_silent_one_and_a_learner_last() {
+        let member = |store: u64, role, active| MemberStatus {
+            peer: Peer { id: PeerId(store + 10), store_id: StoreId(store), role },
+            matched: LogIndex(9),
+            active,
+            silent_ticks: None,
+        };
+        let members =
+            [member(1, PeerRole::Learner, true), member(2, PeerRole::Voter, false), member(3, PeerRole::Voter, true)];
+        let next = |named: &[u64]| next_leader(&named.iter().copied().map(StoreId).collect::<Vec<_>>(), &members);
+        assert_eq!([next(&[1, 2, 3]), next(&[1, 2]), next(&[1, 4])], [3, 2, 1].map(|store| Some(StoreId(store))));
+        assert_eq!(next(&[]), None);
+    }
+}

@@ -1,0 +1,353 @@
+//! The store's own heartbeat. The next heartbeat waits until the answer to the last one is dealt with.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use engine::Told;
+use observe::metrics::SnapshotPhase;
+use observe::metrics::store::StoreSize;
+use proto::coordinator::Merges;
+use proto::metapb::NodeState;
+use proto::pdpb::{ErrorType, PeerStat, StoreHeartbeatResponse, StoreStats};
+use slog::{Logger, debug, error, info, warn};
+use snapshot::{Direction, TransferStatus};
+use store::{DiskStatus, Served, StoreHandle, StoreState};
+use types::{Instant, RegionId};
+
+use super::flows::{Traffic, interval, queries};
+use super::recovery;
+use super::slow::SlowScore;
+use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
+use crate::agent::config::AgentConfig;
+use crate::agent::contract::{Output, Surroundings};
+use crate::agent::inbox::Event;
+use crate::agent::timer::Timer;
+
+/// Most regions whose flows are reported one by one: those with the largest flows.
+const MAX_PEER_STATS: usize = 1000;
+
+/// The rounds of a recovery that are refused after one heartbeat: one gathers reports, and one ends the recovery.
+const RECOVERY_ROUNDS: u32 = 2;
+
+/// Tells the coordinator the store's figures, and keeps the coordinator's answer on disk.
+pub(in crate::agent) struct StoreReports {
+    config: AgentConfig,
+    timer: Timer,
+    stage: Stage,
+    /// The traffic as of the last heartbeat that arrived.
+    reported: TrafficAt,
+    /// Only the regions that have had traffic since then.
+    latest: TrafficAt,
+    slow: SlowScore,
+    /// The store's state in the last answer.
+    state: Option<NodeState>,
+    has_left: bool,
+}
+
+/// What the last heartbeat waits for.
+enum Stage {
+    Idle,
+    /// The answer.
+    Sent(Box<StoreStats>),
+    /// The answer to the refusal of a recovery. `told` is written afterwards.
+    Refusing {
+        stats: Box<StoreStats>,
+        round: u32,
+        told: Option<Told>,
+    },
+    /// The write of the answer. The store allows only one such write at a time.
+    Remembering,
+}
+
+/// The traffic of regions at a moment.
+struct TrafficAt {
+    unix_s: u64,
+    regions: BTreeMap<RegionId, Traffic>,
+}
+
+impl StoreReports {
+    pub(in crate::agent) fn new(now: Instant, config: AgentConfig, store: &StoreHandle) -> Self {
+        Self {
+            config,
+            timer: Timer::new(now, config.store_interval),
+            stage: Stage::Idle,
+            reported: TrafficAt { unix_s: config.started_unix_s, regions: new_traffic(store).collect() },
+            latest: TrafficAt { unix_s: config.started_unix_s, regions: BTreeMap::new() },
+            slow: SlowScore::default(),
+            state: None,
+            has_left: false,
+        }
+    }
+
+    pub(in crate::agent) fn deadline(&self) -> Option<Instant> {
+        matches!(self.stage, Stage::Idle).then(|| self.timer.deadline())
+    }
+
+    /// Sends a heartbeat, if one is due.
+    pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
+        if !matches!(self.stage, Stage::Idle) || !self.timer.fire(now) {
+            return;
+        }
+        let (store, metrics) = (&around.store, &around.store_metrics);
+        self.latest.unix_s = around.unix_seconds();
+        self.latest.regions.extend(new_traffic(store));
+        let slow_score = self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
+        let stats = Box::new(StoreStats { slow_score, ..self.stats(around) });
+        metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
+        metrics.size[StoreSize::Available].set(stats.available as i64);
+        metrics.size[StoreSize::Used].set(stats.used_size as i64);
+        self.stage = Stage::Sent(stats.clone());
+        out.push(Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats, recovery: None }));
+    }
+
+    pub(in crate::agent) fn answered(&mut self, around: &Surroundings, outcome: Outcome, out: &mut Vec<Output>) {
+        let logger = &around.logger;
+        let outcome = outcome.map(|answer| match answer {
+            Answer::StoreHeartbeat(answer) => answer,
+            other => other.unexpected(),
+        });
+        self.stage = match (std::mem::replace(&mut self.stage, Stage::Idle), outcome) {
+            (Stage::Sent(stats), Ok(answer)) => {
+                self.delivered(&around.store);
+                self.log_answer(&answer, logger);
+                let told = told(&around.store, &answer);
+                match &answer.recovery_plan {
+                    Some(plan) => {
+                        error!(logger, "the coordinator wants to recover regions by force, which this build refuses: regions \
+                            that lost most of their voters have no leader until those stores are back"; "step" => plan.step);
+                        out.push(refuse_recovery(&stats, plan.step));
+                        Stage::Refusing { stats, round: 1, told }
+                    }
+                    None => remember(around, told, out),
+                }
+            }
+            // For good: a store that has left never comes back under its id.
+            (Stage::Sent(_), Err(error))
+                if error.kind == CallErrorKind::Refused(ErrorType::StoreTombstone) && !self.has_left =>
+            {
+                self.has_left = true;
+                warn!(logger, "this store has left the cluster and holds nothing of it: it may be stopped for good");
+                remember(around, Some(Told { state: types::StoreState::Tombstone, ..Told::default() }), out)
+            }
+            (Stage::Sent(_), Err(error)) => {
+                debug!(logger, "store heartbeat not delivered"; "reason" => %error);
+                Stage::Idle
+            }
+            (Stage::Refusing { stats, round, told }, Ok(answer)) => match &answer.recovery_plan {
+                Some(plan) if round < RECOVERY_ROUNDS => {
+                    out.push(refuse_recovery(&stats, plan.step));
+                    Stage::Refusing { stats, round: round + 1, told }
+                }
+                _ => remember(around, told, out),
+            },
+            (Stage::Refusing { told, .. }, Err(error)) => {
+                warn!(logger, "the refusal is not delivered"; "reason" => %error);
+                remember(around, told, out)
+            }
+            (Stage::Idle | Stage::Remembering, _) => unreachable!("a call has one outcome"),
+        };
+    }
+
+    pub(in crate::agent) fn remembered(&mut self) {
+        assert!(matches!(self.stage, Stage::Remembering), "no answer of the coordinator was being written");
+        self.stage = Stage::Idle;
+    }
+
+    /// The next heartbeat reports only the traffic after this one.
+    fn delivered(&mut self, store: &StoreHandle) {
+        self.reported.unix_s = self.latest.unix_s;
+        self.reported.regions.extend(std::mem::take(&mut self.latest.regions));
+        if self.reported.regions.len() > 2 * store.counts().regions {
+            self.reported.regions.retain(|region, _| store.region(*region).is_some());
+        }
+    }
+
+    fn stats(&self, around: &Surroundings) -> StoreStats {
+        let (store, split) = (&around.store, &self.config.split);
+        let engines = store.engines();
+        // The reserved space is not for data: a full disk has nothing left, and gets no replica.
+        let DiskStatus { capacity, available, .. } = store.disk();
+        let state = store.state();
+        let since = |(region, traffic): (&RegionId, &Traffic)| {
+            // The counts begin at zero again when a region has left the store and has come back.
+            let is_earlier = |earlier: &Traffic| earlier.since(*traffic) == Traffic::default();
+            (*region, traffic.since(self.reported.regions.get(region).copied().filter(is_earlier).unwrap_or_default()))
+        };
+        let passed: Vec<(RegionId, Traffic)> = self.latest.regions.iter().map(since).collect();
+        let sum = |part: fn(&Traffic) -> u64| passed.iter().map(|(_, traffic)| part(traffic)).sum();
+        let served = Served {
+            gets: sum(|traffic| traffic.served.gets),
+            scans: sum(|traffic| traffic.served.scans),
+            puts: sum(|traffic| traffic.served.puts),
+            deletes: sum(|traffic| traffic.served.deletes),
+            range_deletes: sum(|traffic| traffic.served.range_deletes),
+        };
+        let snapshots = Snapshots::count(&store.snapshots());
+        StoreStats {
+            store_id: store.ident().store.0,
+            capacity,
+            available,
+            used_size: engines.log.statistics().disk_bytes + engines.state.statistics().disk_bytes,
+            // A leaving store is gone when this is zero, so removed peers count until they are deleted.
+            region_count: store.counts().peers as u32,
+            sending_snap_count: snapshots.sending,
+            receiving_snap_count: snapshots.receiving,
+            applying_snap_count: snapshots.applying,
+            start_time: self.config.started_unix_s as u32,
+            // The store replays its logs: new work would wait for that.
+            is_busy: state == StoreState::Starting,
+            is_apply_busy: state == StoreState::Starting,
+            is_stopping: state == StoreState::Stopping,
+            bytes_written: sum(|traffic| traffic.flow.written_bytes),
+            keys_written: sum(|traffic| traffic.flow.written_keys),
+            bytes_read: sum(|traffic| traffic.flow.read_bytes),
+            keys_read: sum(|traffic| traffic.flow.read_keys),
+            query_stats: Some(queries(&served)),
+            peer_stats: busiest(passed),
+            damaged_regions_id: around.inbox.differing().findings().iter().map(|found| found.descriptor.id.0).collect(),
+            interval: Some(interval(self.reported.unix_s, self.latest.unix_s)),
+            known_bounds: store.told().ok().map(|told| told.unwrap_or_default().bounds.into()),
+            merges: Some(Merges {
+                max_region_bytes: split.max_region_bytes,
+                max_region_keys: split.max_region_keys,
+                busy_requests_per_second: split.busy_requests_per_second,
+                busy_bytes_per_second: split.busy_bytes_per_second,
+            }),
+            ..StoreStats::default()
+        }
+    }
+
+    /// The answer's view of the store is for people. Operator steps come on the stream of region heartbeats.
+    fn log_answer(&mut self, answer: &StoreHeartbeatResponse, logger: &Logger) {
+        let state = answer.state();
+        if self.state.replace(state).is_some_and(|last| last != state) {
+            info!(logger, "the coordinator has changed the state of this store"; "state" => state.as_str_name());
+        }
+        if answer.awaken_regions.is_some() || answer.control_grpc.is_some() {
+            debug!(logger, "the coordinator asks for what this build does not do";
+                "awaken_regions" => answer.awaken_regions.is_some(), "control_grpc" => answer.control_grpc.is_some());
+        }
+    }
+}
+
+/// The whole traffic of each region that was used since the last call.
+fn new_traffic(store: &StoreHandle) -> impl Iterator<Item = (RegionId, Traffic)> {
+    store.take_used_regions().into_iter().map(|region| (region, Traffic::of(store, region)))
+}
+
+/// The part of an answer that the store keeps, for a new coordinator that is made from the stores.
+fn told(store: &StoreHandle, answer: &StoreHeartbeatResponse) -> Option<Told> {
+    let state = life_state(answer.state());
+    match answer.bounds {
+        Some(bounds) => Some(Told { bounds: bounds.into(), state }),
+        // pd-server gives no bounds. Its answer counts only if it has taken a removed store back.
+        None => store.is_removed().then_some(Told { state, ..Told::default() }),
+    }
+}
+
+fn remember(around: &Surroundings, told: Option<Told>, out: &mut Vec<Output>) -> Stage {
+    let Some(told) = told else { return Stage::Idle };
+    let (store, done) = (around.store.clone(), around.inbox.responder(|_: Option<()>| Event::Remembered));
+    // A store that cannot write fails by itself, and says why.
+    out.push(Output::job(move || done.respond(store.remember_told(told).ok())));
+    Stage::Remembering
+}
+
+/// Ends a recovery of regions without a majority: pd-server would wait for it, and schedule nothing meanwhile.
+fn refuse_recovery(stats: &StoreStats, step: u64) -> Output {
+    let recovery = Some(recovery::refusal(stats.store_id.into(), step));
+    Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats: Box::new(stats.clone()), recovery })
+}
+
+/// A state of pdpb as our own.
+fn life_state(state: NodeState) -> types::StoreState {
+    match state {
+        NodeState::Preparing | NodeState::Serving => types::StoreState::Up,
+        NodeState::Removing => types::StoreState::Offline,
+        NodeState::Removed => types::StoreState::Tombstone,
+    }
+}
+
+/// The regions through which most passed.
+fn busiest(mut passed: Vec<(RegionId, Traffic)>) -> Vec<PeerStat> {
+    passed
+        .retain(|(_, Traffic { flow, served })| flow.read_keys + flow.written_keys > 0 || *served != Served::default());
+    passed.sort_by_key(|(region, Traffic { flow, .. })| (Reverse(flow.read_bytes + flow.written_bytes), *region));
+    let stat = |(region, Traffic { flow, served }): (RegionId, Traffic)| PeerStat {
+        region_id: region.0,
+        query_stats: Some(queries(&served)),
+        read_keys: flow.read_keys,
+        read_bytes: flow.read_bytes,
+        written_keys: flow.written_keys,
+        written_bytes: flow.written_bytes,
+        ..PeerStat::default()
+    };
+    passed.into_iter().take(MAX_PEER_STATS).map(stat).collect()
+}
+
+/// Snapshots in flight.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Snapshots {
+    sending: u32,
+    receiving: u32,
+    applying: u32,
+}
+
+impl Snapshots {
+    fn count(snapshots: &[TransferStatus]) -> Self {
+        let mut counts = Self::default();
+        for snapshot in snapshots {
+            let count = match (snapshot.direction, snapshot.phase) {
+                (Direction::Outgoing, _) => &mut counts.sending,
+                (Direction::Incoming, SnapshotPhase::Install) => &mut counts.applying,
+                (Direction::Incoming, _) => &mut counts.receiving,
+            };
+            *count += 1;
+        }
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store::RegionFlow;
+
+    use super::*;
+
+    #[test]
+    fn the_busiest_regions_come_first_and_idle_ones_not_at_all() {
+        let flow = |written_bytes, written_keys| {
+            let flow = RegionFlow { written_bytes, written_keys, ..RegionFlow::default() };
+            Traffic { flow, served: Served::default() }
+        };
+        let mut passed: Vec<_> = (1..=1100).map(|region| (RegionId(region), flow(region, 1))).collect();
+        passed.push((RegionId(2000), flow(5000, 0)));
+        let stats = busiest(passed);
+        assert_eq!(stats.len(), MAX_PEER_STATS);
+        assert_eq!((stats[0].region_id, stats[0].written_bytes), (1100, 1100));
+        assert_eq!(stats[999].region_id, 101);
+    }
+
+    #[test]
+    fn snapshots_are_counted_by_what_is_done_with_them() {
+        let transfer = |direction, phase| TransferStatus {
+            direction,
+            region: RegionId(1),
+            peer_store: 2.into(),
+            phase,
+            bytes_done: 0,
+            bytes_total: 0,
+            since: Instant::ORIGIN,
+            cancelled: None,
+        };
+        let snapshots = [
+            transfer(Direction::Outgoing, SnapshotPhase::Build),
+            transfer(Direction::Outgoing, SnapshotPhase::Send),
+            transfer(Direction::Incoming, SnapshotPhase::Receive),
+            transfer(Direction::Incoming, SnapshotPhase::Verify),
+            transfer(Direction::Incoming, SnapshotPhase::Verify),
+            transfer(Direction::Incoming, SnapshotPhase::Install),
+        ];
+        assert_eq!(Snapshots::count(&snapshots), Snapshots { sending: 2, receiving: 3, applying: 1 });
+    }
+}
