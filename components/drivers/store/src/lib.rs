@@ -25,72 +25,56 @@
 //! - A peer is in the table of regions only while it is a member that serves.
 //! - One bound holds for the entries and commands that wait for either engine (`unwritten`).
 //!
-//! Reading order: [`handle`], [`mod@bootstrap`], `restart`, [`drive`], `raft_poller`, `log_writer`, `apply_poller`,
-//! [`reads`], `rebuild`, `lifecycle`, [`carrier`] with `snapshots`, `upkeep` with `room`, [`split`], [`threads`],
-//! `ticks`, `beats` with `watchdog`, `vitals` with `trouble`, [`mod@survey`], `catch_up`.
+//! Reading order: [`handle`], [`mod@bootstrap`], `restart`, [`drive`], `pollers` with `peer`, [`reads`], `lifecycle`, `snapshots`,
+//! `upkeep` with `disk`, [`split`], `liveness`.
 
 #[macro_use(fail_point)]
 extern crate engine;
 
-mod apply_poller;
-mod beats;
 pub mod bootstrap;
-pub mod carrier;
-mod catch_up;
 pub mod config;
-mod deferred;
+mod disk;
 pub mod drive;
+mod env;
 pub mod error;
 pub mod handle;
-mod hashes;
-mod instances;
-pub mod layout;
 mod lifecycle;
-mod log_writer;
-mod metrics;
-mod panic;
-mod peers;
-mod raft_poller;
+mod liveness;
+mod peer;
+mod pollers;
 pub mod reads;
-mod rebuild;
-mod replace;
+mod regions;
 mod restart;
-mod room;
-mod served;
 mod shared;
 mod snapshots;
 pub mod split;
-pub mod survey;
-mod table;
-pub mod threads;
-mod ticks;
-mod totals;
-mod trouble;
-mod unwritten;
 mod upkeep;
-mod vitals;
-mod watchdog;
+
+pub use bootstrap::layout;
+pub use drive::threads;
+pub use env::carrier;
+pub use restart::survey;
 
 pub use bootstrap::{bootstrap, bootstrap_holding, bootstrapped};
-pub use carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
-pub use catch_up::{Backlog, CatchUp};
 pub use config::StoreConfig;
+pub use disk::usage::{DiskStatus, make_room};
+pub use drive::threads::{RunningStore, StopProgress};
 pub use drive::{Bystanders, Stepper, Store};
+pub use env::carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
 pub use error::StoreError;
+pub use handle::catch_up::{Backlog, CatchUp};
+pub use handle::vitals::Vitals;
 pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
 pub use lease::Signal;
+pub use peer::rest::RebuildResponder;
 pub use reads::ReadConfig;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
-pub use rebuild::RebuildResponder;
-pub use room::{DiskStatus, make_room};
-pub use served::Served;
+pub use regions::served::Served;
+pub use regions::trouble::Trouble;
+pub use restart::survey::{Survey, survey};
 pub use shared::{Engines, Surroundings};
 pub use snapshots::SnapshotConfig;
 pub use split::config::SplitConfig;
 pub use split::flow::RegionFlow;
 pub use split::ids::{SplitIds, SplitIdsAnswer};
 pub use split::size::RegionSize;
-pub use survey::{Survey, survey};
-pub use threads::{RunningStore, StopProgress};
-pub use trouble::Trouble;
-pub use vitals::Vitals;

@@ -15,8 +15,8 @@ use types::{LogIndex, PeerId, RegionDescriptor, RegionId, planted};
 use super::claims::How;
 use super::{Task, early};
 use crate::error::StoreError;
-use crate::peers::NewPeer;
-use crate::raft_poller::RaftMessage;
+use crate::lifecycle::start::NewPeer;
+use crate::pollers::raft::RaftMessage;
 use crate::restart::restore_region;
 use crate::shared::Shared;
 

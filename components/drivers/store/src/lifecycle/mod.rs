@@ -20,6 +20,7 @@ pub(crate) mod newcomers;
 pub(crate) mod removal;
 pub(crate) mod replacement;
 pub(crate) mod sources;
+pub(crate) mod start;
 mod steps;
 mod worker;
 

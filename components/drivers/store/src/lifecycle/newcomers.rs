@@ -9,8 +9,8 @@ use types::{EndedRegion, KeyRange, PeerId};
 
 use super::early;
 use crate::error::StoreError;
-use crate::peers::NewPeer;
-use crate::raft_poller::RaftMessage;
+use crate::lifecycle::start::NewPeer;
+use crate::pollers::raft::RaftMessage;
 use crate::shared::Shared;
 
 /// Makes each peer that holds a sender's keys on this store ask whether it is still a member. Its own region may have

@@ -19,7 +19,7 @@ use super::sources::{self, Sources, record_end};
 use super::worker::{Step, Tools};
 use super::{install, removal};
 use crate::error::StoreError;
-use crate::raft_poller::RaftMessage;
+use crate::pollers::raft::RaftMessage;
 use crate::shared::Shared;
 
 enum Stage {

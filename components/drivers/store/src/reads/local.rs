@@ -13,7 +13,7 @@ use types::{ColumnFamily, Instant, KeyRange, RegionId, RequestHeader, Term, succ
 use super::query::Query;
 use super::read_leases;
 use crate::handle::StoreHandle;
-use crate::served::RequestKind;
+use crate::regions::served::RequestKind;
 use crate::split::flow::Counters;
 
 /// All that a reader needs of a region, behind one look into the table.

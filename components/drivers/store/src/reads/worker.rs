@@ -18,9 +18,9 @@ use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::walk::Slice;
 use super::{Quick, Reads};
+use crate::env::metrics;
 use crate::handle::StoreHandle;
-use crate::metrics;
-use crate::served::RequestKind;
+use crate::regions::served::RequestKind;
 use crate::shared::Shared;
 use crate::split::flow::Counters;
 

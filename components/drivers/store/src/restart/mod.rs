@@ -1,6 +1,7 @@
 //! Compares the two engines at a restart (D8): which peers continue, from which state, or why the store must not start.
 
 mod finish;
+pub mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,7 @@
 //! regions that need them.
 
 mod discards;
+pub(crate) mod hashes;
 pub(crate) mod incoming;
 pub(crate) mod outgoing;
 mod worker;

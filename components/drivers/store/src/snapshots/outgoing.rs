@@ -11,7 +11,7 @@ use snapshot::{BuiltSnapshot, CancelReason, Delivery, Direction, RateLimiter, Sn
 use types::{Generation, PeerId, RegionId, Responder, StoreId};
 
 use super::{Discards, SnapshotConfig};
-use crate::carrier::Shipment;
+use crate::env::carrier::Shipment;
 use crate::shared::Shared;
 
 /// Where a snapshot for a member stands.

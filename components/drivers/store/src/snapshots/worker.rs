@@ -8,8 +8,8 @@ use slog::{info, warn};
 use snapshot::{BuildStep, Builder, Direction, SnapshotSource, Transfer};
 
 use crate::error::StoreError;
-use crate::hashes::HashOrder;
 use crate::shared::Shared;
+use crate::snapshots::hashes::HashOrder;
 
 /// Why a store builds no snapshot although it leads the region.
 const NO_ROOM: &str = "this store's disk has no room for it";

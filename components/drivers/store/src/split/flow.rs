@@ -13,7 +13,7 @@ use types::{Instant, KeyRange, RegionId};
 
 use super::samples::Samples;
 use super::size::RegionSize;
-use crate::served::{RequestKind, ServedRequests};
+use crate::regions::served::{RequestKind, ServedRequests};
 
 /// What passed through a region on this store since the store was opened.
 ///

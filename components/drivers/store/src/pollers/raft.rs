@@ -13,25 +13,25 @@ use runtime::system::{Actor, Handler};
 use slog::info;
 use types::{Generation, Instant, RegionDescriptor, RegionId, RequestError, planted};
 
-use crate::apply_poller::ApplyMessage;
-use crate::deferred::Deferred;
+use crate::env::metrics;
+use crate::env::panic::catch;
 use crate::error::StoreError;
-use crate::hashes::HashOrder;
 use crate::lifecycle::births::{Births, TakeOver};
+use crate::lifecycle::start::PeerParts;
 use crate::lifecycle::{Task, merges};
-use crate::log_writer::{LogWriter, RaftRound, Written};
-use crate::metrics;
-use crate::panic::catch;
-use crate::peers::PeerParts;
+use crate::liveness::watchdog::Watched;
+use crate::peer::deferred::Deferred;
+use crate::peer::rest::{Machine, Next, RebuildResponder, Rest};
+use crate::peer::unwritten::Charge;
+use crate::pollers::apply::ApplyMessage;
+use crate::pollers::log_writer::{LogWriter, RaftRound, Written};
 use crate::reads::Reads;
 use crate::reads::local::Leased;
-use crate::rebuild::{Machine, Next, RebuildResponder, Rest};
+use crate::regions::totals::Share;
+use crate::regions::trouble::Stopwatch;
 use crate::restart::restore_region;
 use crate::shared::{Shared, Surroundings};
-use crate::totals::Share;
-use crate::trouble::Stopwatch;
-use crate::unwritten::Charge;
-use crate::watchdog::Watched;
+use crate::snapshots::hashes::HashOrder;
 
 /// Why a region's machine has ended.
 enum End {

@@ -9,12 +9,12 @@ use region::{Input, Persist, SplitResponder};
 use slog::warn;
 use types::{Generation, ReadyNumber, RegionDescriptor, RegionId, RequestError, planted};
 
+use crate::env::panic::catch;
 use crate::error::StoreError;
 use crate::lifecycle::births::Births;
-use crate::panic::catch;
+use crate::liveness::watchdog::Watched;
+use crate::peer::unwritten::Charge;
 use crate::shared::Shared;
-use crate::unwritten::Charge;
-use crate::watchdog::Watched;
 
 /// A write of the log engine that takes longer is worth a line in the log: heartbeats wait behind it.
 const SLOW_WRITE: Duration = Duration::from_millis(200);

@@ -8,12 +8,12 @@ use region::Input;
 use runtime::system::{Actor, Handler, System};
 use types::{Instant, RegionId, Round};
 
+use crate::env::panic::catch;
 use crate::error::StoreError;
-use crate::panic::catch;
-use crate::raft_poller::RaftMessage;
+use crate::liveness::watchdog::Watched;
+use crate::peer::unwritten::Charge;
+use crate::pollers::raft::RaftMessage;
 use crate::shared::Shared;
-use crate::unwritten::Charge;
-use crate::watchdog::Watched;
 
 /// A region's apply state, in its mailbox.
 pub(crate) struct ApplyActor {

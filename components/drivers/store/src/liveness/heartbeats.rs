@@ -15,8 +15,8 @@ use types::{Instant, RegionId, planted};
 
 use crate::config::StoreConfig;
 use crate::handle::StoreHandle;
+use crate::liveness::watchdog::Watchdog;
 use crate::shared::Shared;
-use crate::watchdog::Watchdog;
 
 /// The patrol comes to each region at least once in this time.
 const PATROL: Duration = Duration::from_secs(300);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use region::{Input, Pace};
 use types::{Capacities, RegionId};
 
-use crate::beats;
+use crate::liveness::heartbeats;
 use crate::shared::Shared;
 
 /// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions affordable.
@@ -108,7 +108,7 @@ pub(crate) fn tick(shared: &Shared) {
         return;
     }
     // First: the regions that an ended promise wakes get this tick already.
-    if !beats::tick(shared) {
+    if !heartbeats::tick(shared) {
         // Heartbeats of a stuck store would keep the other stores from taking over (P8).
         return;
     }

@@ -11,18 +11,18 @@ use runtime::spawn::{Joinable, Spawner};
 use slog::{info, warn};
 use types::{PeerId, RegionId, Responder, StoreId};
 
-use crate::apply_poller::ApplyActor;
 use crate::drive::{Store, apply_handler, guarded};
 use crate::error::StoreError;
 use crate::handle::{RegionView, StoreHandle, StoreState};
 use crate::lifecycle::LifecycleWorker;
-use crate::log_writer::{LogWriter, RoundWriter};
-use crate::raft_poller::{RaftActor, RaftHandler};
+use crate::liveness::ticks::tick;
+use crate::pollers::apply::ApplyActor;
+use crate::pollers::log_writer::{LogWriter, RoundWriter};
+use crate::pollers::raft::{RaftActor, RaftHandler};
 use crate::reads::Reads;
 use crate::shared::Shared;
 use crate::snapshots::SnapshotWorker;
 use crate::split::checker::SplitChecker;
-use crate::ticks::tick;
 use crate::upkeep::Upkeep;
 
 /// How long a stopping store waits before it looks again whether everything is executed.

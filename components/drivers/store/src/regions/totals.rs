@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use region::Condition;
 use types::RegionId;
 
-use crate::trouble::Trouble;
+use crate::regions::trouble::Trouble;
 
 /// What a region adds to the sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

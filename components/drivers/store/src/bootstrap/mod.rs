@@ -3,6 +3,8 @@
 //! The order is: one batch of the state engine, a fence, one synced batch of the log engine that ends with the ident.
 //! If the log engine has no ident, the next start begins again. If it has one, the store is complete.
 
+pub mod layout;
+
 use bytes::Bytes;
 use engine::{
     ApplyState, Birth, Durability, Family, HardState, IterRange, Lifecycle, LogBatch, LogOp, StateBatch, StoreIdent,

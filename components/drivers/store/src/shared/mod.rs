@@ -16,27 +16,27 @@ use slog::{Logger, crit, info};
 use snapshot::{MemoryFiles, SharedFiles};
 use types::{LogIndex, RegionId};
 
-use crate::apply_poller::ApplyActor;
-use crate::beats::Liveness;
-use crate::carrier::SnapshotCarrier;
 use crate::config::StoreConfig;
+use crate::disk::instances::Instances;
+use crate::disk::usage::DiskWatch;
+use crate::env::carrier::SnapshotCarrier;
+use crate::env::metrics::state_label;
 use crate::error::StoreError;
+use crate::handle::vitals::Delays;
 use crate::handle::{Outbox, RegionView, StoreObserver, StoreState};
-use crate::hashes::Hashes;
-use crate::instances::Instances;
 use crate::lifecycle::Lifecycle;
-use crate::metrics::state_label;
-use crate::raft_poller::RaftActor;
+use crate::liveness::heartbeats::Liveness;
+use crate::liveness::ticks::Ticks;
+use crate::peer::unwritten::Unwritten;
+use crate::pollers::apply::ApplyActor;
+use crate::pollers::raft::RaftActor;
 use crate::reads::Reads;
-use crate::room::DiskWatch;
+use crate::regions::table::RegionTable;
+use crate::regions::totals::Totals;
 use crate::snapshots::Snapshots;
+use crate::snapshots::hashes::Hashes;
 use crate::split::Splits;
-use crate::table::RegionTable;
-use crate::ticks::Ticks;
-use crate::totals::Totals;
-use crate::unwritten::Unwritten;
 use crate::upkeep::CleanUpQueue;
-use crate::vitals::Delays;
 
 /// The two engines of a store, and what they lie on.
 #[derive(Clone)]

@@ -6,10 +6,10 @@ use apply::RegionApplier;
 use region::{Fortification, Input, Region, Restored, Role};
 use types::{RegionId, Responder};
 
-use crate::apply_poller::ApplyActor;
 use crate::error::StoreError;
 use crate::handle::RegionView;
-use crate::raft_poller::RaftActor;
+use crate::pollers::apply::ApplyActor;
+use crate::pollers::raft::RaftActor;
 use crate::shared::Shared;
 
 /// A peer that is made and does not work yet.

@@ -1,5 +1,9 @@
 //! The store's handle for other crates.
 
+pub(crate) mod catch_up;
+mod replace;
+pub(crate) mod vitals;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
@@ -20,13 +24,13 @@ use types::{
     RequestHeader, Responder, SplitPlan, StoreId, Term, WriteResponder, planted,
 };
 
+use crate::disk::usage::DiskStatus;
+use crate::env::metrics;
 use crate::error::StoreError;
 use crate::lifecycle::merges;
-use crate::metrics;
-use crate::raft_poller::RaftMessage;
-use crate::rebuild::RebuildResponder;
-use crate::room::DiskStatus;
-use crate::served::{RequestKind, Served};
+use crate::peer::rest::RebuildResponder;
+use crate::pollers::raft::RaftMessage;
+use crate::regions::served::{RequestKind, Served};
 use crate::shared::{Engines, Shared};
 use crate::snapshots::incoming;
 

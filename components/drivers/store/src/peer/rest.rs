@@ -16,8 +16,8 @@ use types::{Generation, Instant, LogIndex, PeerId, ReadyNumber, RegionId, Respon
 
 use crate::lifecycle::Task;
 use crate::lifecycle::births::TakeOver;
-use crate::totals::Share;
-use crate::trouble::Stopwatch;
+use crate::regions::totals::Share;
+use crate::regions::trouble::Stopwatch;
 
 /// Told the new `RawNode`'s generation; `None` when the region is not here, or the store stops before it begins.
 pub type RebuildResponder = Responder<Option<Generation>>;

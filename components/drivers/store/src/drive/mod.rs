@@ -1,5 +1,7 @@
 //! Opening a store, and driving it on one thread.
 
+pub mod threads;
+
 use std::sync::Arc;
 
 use crossbeam_channel::bounded;
@@ -9,29 +11,29 @@ use runtime::system::{Handler, System, SystemConfig};
 use slog::{info, o, warn};
 use types::{Instant, RegionId, planted};
 
-use crate::apply_poller::ApplyHandler;
-use crate::beats::Liveness;
 use crate::config::StoreConfig;
+use crate::disk::instances::Instances;
+use crate::disk::usage::DiskWatch;
+use crate::env::panic::catch;
 use crate::error::StoreError;
 use crate::handle::{StoreHandle, StoreState};
-use crate::hashes::Hashes;
-use crate::instances::Instances;
+use crate::lifecycle::start::NewPeer;
 use crate::lifecycle::{Claims, Lifecycle, LifecycleWorker};
-use crate::log_writer::{LogWriter, RoundWriter};
-use crate::panic::catch;
-use crate::peers::NewPeer;
-use crate::raft_poller::{RaftActor, RaftHandler, RaftMessage};
+use crate::liveness::heartbeats::Liveness;
+use crate::liveness::ticks::{Ticks, tick};
+use crate::peer::unwritten::Unwritten;
+use crate::pollers::apply::ApplyHandler;
+use crate::pollers::log_writer::{LogWriter, RoundWriter};
+use crate::pollers::raft::{RaftActor, RaftHandler, RaftMessage};
 use crate::reads::Reads;
+use crate::regions::table::RegionTable;
+use crate::regions::totals::Totals;
 use crate::restart::{read_round, recover, replay_targets};
-use crate::room::DiskWatch;
 use crate::shared::{Engines, Shared, Status, Surroundings};
+use crate::snapshots::hashes::Hashes;
 use crate::snapshots::{SnapshotWorker, Snapshots};
 use crate::split::Splits;
 use crate::split::checker::SplitChecker;
-use crate::table::RegionTable;
-use crate::ticks::{Ticks, tick};
-use crate::totals::Totals;
-use crate::unwritten::Unwritten;
 use crate::upkeep::{CleanUpQueue, Upkeep};
 
 /// A store that was opened and does not run yet.

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use types::{RegionId, StoreId};
 
 use crate::handle::StoreHandle;
+use crate::liveness::watchdog::Watchdog;
+use crate::regions::trouble::Trouble;
 use crate::shared::Shared;
-use crate::trouble::Trouble;
-use crate::watchdog::Watchdog;
 
 /// The newest write of the log has one part in so many of the mean.
 const MEAN_WEIGHT: u32 = 16;
