@@ -152,7 +152,7 @@ fn message(content: Bytes) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     }
 }
 

@@ -177,7 +177,7 @@ fn gc(region: &RegionDescriptor) -> RegionMessage {
         range: None,
         range_changes,
         is_disk_full,
-        word: None,
+        fortification: None,
     }
 }
 

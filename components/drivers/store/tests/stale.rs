@@ -103,7 +103,7 @@ fn a_peer_that_cannot_be_is_not_made() {
             range,
             range_changes: Default::default(),
             is_disk_full: false,
-            word: None,
+            fortification: None,
         });
         cluster.tick();
         assert!(cluster.handle(3).engines().log.region(region).unwrap().is_none(), "peer {id} was made");

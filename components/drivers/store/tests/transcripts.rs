@@ -75,7 +75,7 @@ fn describe(message: &RegionMessage) -> String {
         (None, MessageType::MsgTimeoutNow) => "TimeoutNow".to_owned(),
         other => format!("{other:?}"),
     };
-    let word = if message.word.is_some() { ", word" } else { "" };
+    let word = if message.fortification.is_some() { ", word" } else { "" };
     format!("{}{} -> {}: {text}{word}", prefix(message.region), message.from.store_id, message.to.store_id)
 }
 
@@ -219,7 +219,7 @@ impl Story {
                 let mut raft = RegionMessage::parse_raft(&[]).unwrap();
                 raft.set_msg_type(MessageType::MsgRequestPreVoteResponse);
                 (raft.from, raft.to, raft.term, raft.reject) = (from.id.0, to.id.0, number(3).unwrap(), true);
-                let (note, range, range_changes, is_disk_full, word) = Default::default();
+                let (note, range, range_changes, is_disk_full, fortification) = Default::default();
                 let (region, epoch) = (self.region, header.epoch);
                 self.cluster.handle(at(2)).receive(RegionMessage {
                     region,
@@ -231,7 +231,7 @@ impl Story {
                     range,
                     range_changes,
                     is_disk_full,
-                    word,
+                    fortification,
                 });
             }
             "heal" => self.cluster.heal(),

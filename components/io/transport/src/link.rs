@@ -63,7 +63,7 @@ impl Link {
             self.stream.queue.push_signal(signal);
             return self.stream.flush();
         }
-        let is_beat = matches!(signal, SignalKind::Beat(_));
+        let is_beat = matches!(signal, SignalKind::Heartbeat(_));
         self.urgent.queue.push_signal(signal);
         self.urgent.flush();
         if is_beat && self.beats.fetch_add(1, Ordering::Relaxed).is_multiple_of(BEATS_PER_PULSE) {

@@ -169,7 +169,7 @@ mod tests {
             range: None,
             range_changes: Default::default(),
             is_disk_full: false,
-            word: None,
+            fortification: None,
         }
     }
 

@@ -9,7 +9,7 @@ use types::Instant;
 /// Puts a signal into a batch, in place of an older signal of the same kind.
 pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
     match signal {
-        SignalKind::Beat(LivenessHeartbeat { life, sent, hears_you, needs_you, questions }) => {
+        SignalKind::Heartbeat(LivenessHeartbeat { life, sent, hears_you, needs_you, questions }) => {
             let encode = |Question { region, term, asker, wants_heartbeat }| wire::Question {
                 region_id: region.0,
                 term: term.0,
@@ -19,7 +19,7 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
             let questions = questions.into_iter().map(encode).collect();
             batch.beat = Some(wire::Beat { life: life.0, sent: sent.0, hears_you, needs_you, questions });
         }
-        SignalKind::Echo(LivenessResponse { life, sent, number, lasts, denials }) => {
+        SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials }) => {
             let encode =
                 |Denial { region, term, still_leads }| wire::Denial { region_id: region.0, term: term.0, still_leads };
             let (lasts_nanos, denials) = (lasts.as_nanos() as u64, denials.into_iter().map(encode).collect());
@@ -41,7 +41,13 @@ fn decode_beat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire:
         wants_heartbeat,
     };
     let questions = (questions.len() <= MAX_QUESTIONS).then(|| questions.into_iter().map(decode).collect())?;
-    Some(SignalKind::Beat(LivenessHeartbeat { life: Life(life), sent: Instant(sent), hears_you, needs_you, questions }))
+    Some(SignalKind::Heartbeat(LivenessHeartbeat {
+        life: Life(life),
+        sent: Instant(sent),
+        hears_you,
+        needs_you,
+        questions,
+    }))
 }
 
 fn decode_echo(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Echo) -> Option<SignalKind> {
@@ -52,7 +58,7 @@ fn decode_echo(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Ec
     };
     let denials = (denials.len() <= MAX_QUESTIONS).then(|| denials.into_iter().map(decode).collect())?;
     let (number, lasts) = (PromiseNumber::new(number)?, Duration::from_nanos(lasts_nanos));
-    Some(SignalKind::Echo(LivenessResponse { life: Life(life), sent: Instant(sent), number, lasts, denials }))
+    Some(SignalKind::Response(LivenessResponse { life: Life(life), sent: Instant(sent), number, lasts, denials }))
 }
 
 #[cfg(test)]
@@ -70,14 +76,14 @@ mod tests {
         let denials = vec![Denial { region, term, still_leads: rng.one_in(2) }; count];
         let (number, lasts) = (PromiseNumber::MIN | rng.next_u64(), Duration::from_nanos(rng.next_u64()));
         [
-            SignalKind::Beat(LivenessHeartbeat {
+            SignalKind::Heartbeat(LivenessHeartbeat {
                 life,
                 sent,
                 hears_you: rng.one_in(2),
                 needs_you: rng.one_in(2),
                 questions,
             }),
-            SignalKind::Echo(LivenessResponse { life, sent, number, lasts, denials }),
+            SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials }),
         ]
     }
 

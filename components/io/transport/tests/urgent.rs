@@ -27,7 +27,7 @@ fn beat(sent: u64) -> Signal {
         needs_you: true,
         questions: Vec::new(),
     };
-    Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Beat(beat) }
+    Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Heartbeat(beat) }
 }
 
 fn framed_beat(sent: u64) -> Vec<u8> {

@@ -1,14 +1,15 @@
 //! The promises between stores, on which the leases and the sleep of all regions rest.
 //!
-//! Store X sends store Y a [`LivenessHeartbeat`] five times in each election timeout. Y answers with a [`Promise`]: "no peer of mine
-//! that follows a leader on X helps to replace that leader". X keeps the answer as a [`Support`]. The other direction is
-//! the same. A region adds one fact, the word of each member: "I follow you, under the promise with this number".
+//! Store X sends store Y a [`LivenessHeartbeat`] five times in each election timeout. Y answers with a [`Promise`]: "no
+//! peer of mine that follows a leader on X helps to replace that leader". X keeps the response as a [`Support`]. The other
+//! direction is the same. A region adds one fact, the fortification of each member: "I follow you, under the promise with
+//! this number". In this crate, a heartbeat is always a liveness heartbeat, and never one of raft.
 //!
-//! Invariants, with their rules in `ARCHITECTURE.md`:
+//! Invariants, with their rules in `docs/design/`:
 //! - Y measures a promise in its own ticks, and never compares readings of a clock (P1).
 //! - A promise ends once and for good. The next promise has another number (P2).
-//! - X counts a support from before the beat left, for two thirds of the promise (P3). So the support ends before the
-//!   promise does, even if both clocks are wrong by a tenth.
+//! - X counts a support from before the heartbeat left, for two thirds of the promise (P3). So the support ends before
+//!   the promise does, even if both clocks are wrong by a tenth.
 //! - Y promises nothing to a store that does not hear Y (P9).
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.

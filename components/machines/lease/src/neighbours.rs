@@ -26,12 +26,12 @@ impl Timing {
         self.election_ticks.saturating_mul(6).div_ceil(5)
     }
 
-    /// The least time that a promise lasts after a beat.
+    /// The least time that a promise lasts after a heartbeat.
     pub fn promise(self) -> Duration {
         self.tick * self.promise_ticks()
     }
 
-    /// The ticks from one beat to the next.
+    /// The ticks from one heartbeat to the next.
     pub fn heartbeat_ticks(self) -> u32 {
         (self.election_ticks / 5).max(1)
     }
@@ -40,7 +40,7 @@ impl Timing {
 /// Whether a neighbour is there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Presence {
-    /// The neighbour is new, or takes no beats. Only raft's own messages tell whether its peers are there.
+    /// The neighbour is new, or takes no heartbeats. Only raft's own messages tell whether its peers are there.
     #[default]
     Unknown,
     /// Both stores hear each other.
@@ -52,17 +52,17 @@ pub enum Presence {
 #[derive(Debug, Default)]
 struct Neighbour {
     promise: Option<Arc<Promise>>,
-    /// Ticks since a beat renewed the promise, or since the neighbour is known.
+    /// Ticks since a heartbeat renewed the promise, or since the neighbour is known.
     silent_ticks: u32,
     /// Ticks for which the neighbour still counts as heard (P9).
     heard_for: u32,
     needs_us: bool,
-    takes_no_beats: bool,
-    /// The newest support, with the time of the beat that renewed it last.
+    takes_no_heartbeats: bool,
+    /// The newest support, with the time of the heartbeat that renewed it last.
     support: Option<(Arc<Support>, Instant)>,
     questions: BTreeMap<RegionId, Question>,
     /// The state that the regions were woken for last.
-    told: (Presence, Option<PromiseNumber>, Option<PromiseNumber>),
+    reported: (Presence, Option<PromiseNumber>, Option<PromiseNumber>),
 }
 
 /// A store's promises and supports. The ticker, the receiving threads and the regions share the object.
@@ -80,7 +80,7 @@ pub struct Neighbours {
 impl Neighbours {
     /// The state of a process that has just started.
     pub fn new(life: Life, timing: Timing) -> Self {
-        // From a random place on, so that no earlier process has used the same numbers. The shift leaves room to count.
+        // The numbers start at a random value, so that no earlier process has used them. The shift prevents an overflow.
         let numbers = AtomicU64::new(life.0 >> 1);
         Self {
             life,
@@ -92,7 +92,7 @@ impl Neighbours {
         }
     }
 
-    /// The same with fewer questions in a beat.
+    /// The same with fewer questions in a heartbeat.
     #[must_use]
     pub fn asking_at_most(self, questions: usize) -> Self {
         Self { most_questions: questions.min(MAX_QUESTIONS), ..self }
@@ -118,7 +118,7 @@ impl Neighbours {
         self.age() <= self.timing.promise_ticks().into()
     }
 
-    /// Counts a tick, and ends the promises whose time is over (P1). Returns whether beats are due.
+    /// Counts a tick, and ends the promises whose time is over (P1). Returns whether heartbeats are due.
     pub fn tick(&self) -> bool {
         for neighbour in self.stores.lock().values_mut() {
             neighbour.silent_ticks = neighbour.silent_ticks.saturating_add(1);
@@ -126,14 +126,15 @@ impl Neighbours {
             if neighbour.silent_ticks > self.timing.promise_ticks()
                 && let Some(promise) = neighbour.promise.take()
             {
+                // Under the lock, so that no heartbeat renews a promise whose end a peer has seen (P2).
                 promise.end();
             }
         }
         self.ticks.fetch_add(1, Ordering::AcqRel).is_multiple_of(self.timing.heartbeat_ticks().into())
     }
 
-    /// The beats to send now. `needed` are the other stores on which the regions of this store have members.
-    pub fn beats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, LivenessHeartbeat)> {
+    /// The heartbeats to send now. `needed` are the other stores on which the regions of this store have members.
+    pub fn heartbeats(&self, needed: &BTreeSet<StoreId>, now: Instant) -> Vec<(StoreId, LivenessHeartbeat)> {
         let mut stores = self.stores.lock();
         stores.retain(|store, neighbour| {
             needed.contains(store) || neighbour.heard_for > 0 || neighbour.promise.is_some()
@@ -141,59 +142,60 @@ impl Neighbours {
         for store in needed {
             stores.entry(*store).or_default();
         }
-        let beat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
+        let heartbeat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
             let needs_you = needed.contains(store);
             let hears_you = neighbour.heard_for > 0 || planted!("deaf-store-beats");
             let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
-            let beat = LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions };
-            (needs_you || neighbour.needs_us).then_some((*store, beat))
+            let heartbeat = LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions };
+            (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
         };
-        stores.iter_mut().filter_map(beat).collect()
+        stores.iter_mut().filter_map(heartbeat).collect()
     }
 
-    /// Notes whether beats can reach a store at all. An earlier release takes no beats, so its silence means nothing.
+    /// Notes whether heartbeats can reach a store at all. An earlier release takes no heartbeats, so its silence means nothing.
     pub fn set_knows_liveness(&self, store: StoreId, knows_liveness: bool) {
         if let Some(neighbour) = self.stores.lock().get_mut(&store) {
-            neighbour.takes_no_beats = !knows_liveness;
+            neighbour.takes_no_heartbeats = !knows_liveness;
         }
     }
 
-    /// Takes a beat, and gives or renews the promise if the rules allow that. The caller adds the denials.
-    pub fn on_heartbeat(&self, from: StoreId, beat: &LivenessHeartbeat) -> Option<LivenessResponse> {
+    /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials.
+    pub fn on_heartbeat(&self, from: StoreId, heartbeat: &LivenessHeartbeat) -> Option<LivenessResponse> {
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
-        (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, beat.needs_you);
-        if !beat.hears_you {
+        (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, heartbeat.needs_you);
+        if !heartbeat.hears_you {
             return None;
         }
-        let promise = neighbour.promise.get_or_insert_with(|| Arc::new(Promise::new(self.next_number(), beat.life)));
-        // Either process may be the newer one. The dead one sends no more beats, so its promise ends soon, and that end
+        let promise =
+            neighbour.promise.get_or_insert_with(|| Arc::new(Promise::new(self.next_number(), heartbeat.life)));
+        // Either process may be the newer one. The dead one sends no more heartbeats, so its promise ends soon, and that end
         // wakes the followers of its leaders.
-        if promise.to != beat.life {
+        if promise.to != heartbeat.life {
             return None;
         }
         neighbour.silent_ticks = 0;
         let (number, lasts) = (promise.number, self.timing.promise());
-        Some(LivenessResponse { life: beat.life, sent: beat.sent, number, lasts, denials: Vec::new() })
+        Some(LivenessResponse { life: heartbeat.life, sent: heartbeat.sent, number, lasts, denials: Vec::new() })
     }
 
-    /// Takes the answer to a beat (P3).
-    pub fn on_response(&self, from: StoreId, echo: &LivenessResponse, now: Instant) {
+    /// Takes the answer to a heartbeat (P3).
+    pub fn on_response(&self, from: StoreId, response: &LivenessResponse, now: Instant) {
         // The time of another process says nothing on this clock.
-        if echo.life != self.life || echo.sent > now {
+        if response.life != self.life || response.sent > now {
             return;
         }
         let mut stores = self.stores.lock();
         let Some(neighbour) = stores.get_mut(&from) else { return };
-        let begin = if planted!("lease-from-answer") { now } else { echo.sent };
-        let end = begin + echo.lasts.min(self.timing.promise()) / 3 * 2;
+        let begin = if planted!("lease-from-answer") { now } else { response.sent };
+        let end = begin + response.lasts.min(self.timing.promise()) / 3 * 2;
         match &mut neighbour.support {
-            Some((_, renewed)) if echo.sent < *renewed => {}
-            Some((support, renewed)) if support.number == echo.number => {
+            Some((_, renewed)) if response.sent < *renewed => {}
+            Some((support, renewed)) if support.number == response.number => {
                 support.extend(end);
-                *renewed = echo.sent;
+                *renewed = response.sent;
             }
-            other => *other = Some((Arc::new(Support::new(echo.number, end)), echo.sent)),
+            other => *other = Some((Arc::new(Support::new(response.number, end)), response.sent)),
         }
     }
 
@@ -204,12 +206,12 @@ impl Neighbours {
             let promise = neighbour.promise.as_ref().map(|promise| promise.number);
             let support = neighbour.support.as_ref().map(|(support, _)| support.number);
             let state = (self.presence_of(neighbour), promise, support);
-            (std::mem::replace(&mut neighbour.told, state) != state).then_some((*store, state.0))
+            (std::mem::replace(&mut neighbour.reported, state) != state).then_some((*store, state.0))
         };
         self.stores.lock().iter_mut().filter_map(changed).collect()
     }
 
-    /// Puts a question into the next beat to a store.
+    /// Puts a question into the next heartbeat to a store.
     pub fn ask(&self, store: StoreId, mut question: Question) {
         if let Some(Neighbour { questions, .. }) = self.stores.lock().get_mut(&store)
             && questions.len() < self.most_questions
@@ -242,7 +244,7 @@ impl Neighbours {
     fn presence_of(&self, neighbour: &Neighbour) -> Presence {
         if neighbour.promise.is_some() {
             Presence::Heard
-        } else if neighbour.takes_no_beats || neighbour.silent_ticks <= self.timing.promise_ticks() {
+        } else if neighbour.takes_no_heartbeats || neighbour.silent_ticks <= self.timing.promise_ticks() {
             Presence::Unknown
         } else {
             Presence::Silent

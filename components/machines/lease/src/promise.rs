@@ -31,7 +31,8 @@ impl Promise {
     }
 
     pub(crate) fn end(&self) {
-        self.ended.store(true, Ordering::Release);
+        let had_ended = self.ended.swap(true, Ordering::Release);
+        assert!(!had_ended, "promise {} ended twice (P2)", self.number);
     }
 }
 

@@ -6,7 +6,7 @@ use types::{Instant, PeerId, RegionId, StoreId, Term};
 
 use crate::promise::PromiseNumber;
 
-/// Most questions in one beat, and so most denials in one echo. A peer whose question finds no room asks again.
+/// Most questions in one heartbeat, and so most denials in one response. A peer whose question does not fit asks again.
 pub const MAX_QUESTIONS: usize = 2048;
 
 /// A random number that stands for one process of a store.
@@ -28,9 +28,9 @@ pub struct Signal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SignalKind {
     /// A request for a promise.
-    Beat(LivenessHeartbeat),
+    Heartbeat(LivenessHeartbeat),
     /// The answer.
-    Echo(LivenessResponse),
+    Response(LivenessResponse),
 }
 
 /// Says that the sender works, and asks for a promise.
@@ -38,11 +38,11 @@ pub enum SignalKind {
 pub struct LivenessHeartbeat {
     /// The sender's process.
     pub life: Life,
-    /// The sender's clock before the beat left. The receiver only returns the value.
+    /// The sender's clock before the heartbeat left. The receiver only returns the value.
     pub sent: Instant,
-    /// Whether a beat of the receiver has arrived lately (P9).
+    /// Whether a heartbeat of the receiver has arrived lately (P9).
     pub hears_you: bool,
-    /// Whether a region of the sender has a member on the receiver. If so, the receiver sends beats too.
+    /// Whether a region of the sender has a member on the receiver. If so, the receiver sends heartbeats too.
     pub needs_you: bool,
     /// Questions of followers about leaders on the receiver.
     pub questions: Vec<Question>,
@@ -51,9 +51,9 @@ pub struct LivenessHeartbeat {
 /// The answer to a [`LivenessHeartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LivenessResponse {
-    /// The beat's life.
+    /// The heartbeat's life.
     pub life: Life,
-    /// The beat's time.
+    /// The heartbeat's time.
     pub sent: Instant,
     /// The promise.
     pub number: PromiseNumber,
@@ -72,7 +72,7 @@ pub struct Question {
     pub term: Term,
     /// The asking peer.
     pub asker: PeerId,
-    /// Whether the leader shall send a heartbeat if the answer is yes.
+    /// Whether the leader shall send a raft heartbeat if the answer is yes.
     pub wants_heartbeat: bool,
 }
 

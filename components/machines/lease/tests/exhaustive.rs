@@ -18,25 +18,25 @@ fn process(life: u64) -> Neighbours {
     Neighbours::new(Life(life << 32), TIMING)
 }
 
-fn beat(from: &Neighbours, to: StoreId, now: Instant) -> LivenessHeartbeat {
-    from.beats(&BTreeSet::from([to]), now).remove(0).1
+fn heartbeat(from: &Neighbours, to: StoreId, now: Instant) -> LivenessHeartbeat {
+    from.heartbeats(&BTreeSet::from([to]), now).remove(0).1
 }
 
 /// A process of X that hears Y all the time.
 fn asker(life: u64) -> Neighbours {
     let x = process(life);
-    x.on_heartbeat(Y, &LivenessHeartbeat { hears_you: true, ..beat(&process(99), X, Instant::ORIGIN) });
+    x.on_heartbeat(Y, &LivenessHeartbeat { hears_you: true, ..heartbeat(&process(99), X, Instant::ORIGIN) });
     x
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// X sends a beat.
+    /// X sends a heartbeat.
     Send,
-    /// The first or the second beat arrives at Y. A copy stays on its way.
-    LivenessHeartbeat(usize),
-    /// The first or the second echo on its way arrives at X.
-    LivenessResponse(usize),
+    /// The first or the second heartbeat arrives at Y. A copy stays on its way.
+    Heartbeat(usize),
+    /// The first or the second response on its way arrives at X.
+    Response(usize),
     /// Seven ticks of Y, the first one at once.
     Wait,
     RestartX,
@@ -49,34 +49,34 @@ struct World {
     /// X's clock, and how far that clock moves between two ticks of Y.
     now: Instant,
     tick: Duration,
-    beats: Vec<LivenessHeartbeat>,
-    echoes: VecDeque<LivenessResponse>,
+    heartbeats: Vec<LivenessHeartbeat>,
+    responses: VecDeque<LivenessResponse>,
     /// Each promise, and whether an earlier process gave it.
     promises: Vec<(Arc<Promise>, bool)>,
     supports: Vec<Arc<Support>>,
-    /// Bounds the search: how many arrivals of beats, waits and restarts are left.
+    /// Bounds the search: how many arrivals of heartbeats, waits and restarts are left.
     left: [u8; 3],
 }
 
 impl World {
     fn new(tick: Duration) -> Self {
         let (x, y, now) = (asker(1), process(2), Instant::ORIGIN + Duration::from_secs(60));
-        let (beats, echoes, promises, supports) = Default::default();
-        Self { x, y, now, tick, beats, echoes, promises, supports, left: [2, 3, 1] }
+        let (heartbeats, responses, promises, supports) = Default::default();
+        Self { x, y, now, tick, heartbeats, responses, promises, supports, left: [2, 3, 1] }
     }
 
     /// `None` when the event cannot happen.
     fn step(&mut self, event: Event, schedule: &[Event]) -> Option<()> {
         match event {
-            Event::Send if self.beats.len() == 2 => return None,
-            Event::Send => self.beats.push(beat(&self.x, Y, self.now)),
-            Event::LivenessHeartbeat(place) => {
+            Event::Send if self.heartbeats.len() == 2 => return None,
+            Event::Send => self.heartbeats.push(heartbeat(&self.x, Y, self.now)),
+            Event::Heartbeat(position) => {
                 self.left[0] = self.left[0].checked_sub(1)?;
-                self.echoes.push_back(self.y.on_heartbeat(X, self.beats.get(place)?)?);
+                self.responses.push_back(self.y.on_heartbeat(X, self.heartbeats.get(position)?)?);
                 self.promises.push((self.y.promise_to(X).unwrap(), false));
             }
-            Event::LivenessResponse(place) => {
-                self.x.on_response(Y, &self.echoes.remove(place)?, self.now);
+            Event::Response(position) => {
+                self.x.on_response(Y, &self.responses.remove(position)?, self.now);
                 self.supports.extend(self.x.support_from(Y));
             }
             Event::Wait => {
@@ -120,16 +120,7 @@ fn explore(tick: Duration, schedule: &mut Vec<Event>) -> u64 {
         return 0;
     }
     let mut supported = world.supports.iter().any(|support| support.holds(world.now)).into();
-    for event in [
-        Send,
-        LivenessHeartbeat(0),
-        LivenessHeartbeat(1),
-        LivenessResponse(0),
-        LivenessResponse(1),
-        Wait,
-        RestartX,
-        RestartY,
-    ] {
+    for event in [Send, Heartbeat(0), Heartbeat(1), Response(0), Response(1), Wait, RestartX, RestartY] {
         schedule.push(event);
         supported += explore(tick, schedule);
         schedule.pop();
@@ -148,14 +139,14 @@ fn no_support_outlasts_its_promise() {
 #[test]
 fn a_store_that_does_not_hear_gets_no_promise() {
     let (x, y) = (process(1), process(2));
-    assert_eq!(y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN)), None);
-    assert!(x.on_heartbeat(Y, &beat(&y, X, Instant::ORIGIN)).is_some());
-    assert!(y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN)).is_some());
-    // From here on only the beats of X arrive.
+    assert_eq!(y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN)), None);
+    assert!(x.on_heartbeat(Y, &heartbeat(&y, X, Instant::ORIGIN)).is_some());
+    assert!(y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN)).is_some());
+    // From here on only the heartbeats of X arrive.
     for _ in 0..20 {
         x.tick();
         y.tick();
-        y.on_heartbeat(X, &beat(&x, Y, Instant::ORIGIN));
+        y.on_heartbeat(X, &heartbeat(&x, Y, Instant::ORIGIN));
     }
     assert_eq!((y.take_changed()[&X], x.take_changed()[&Y]), (Presence::Silent, Presence::Silent));
 }
@@ -163,7 +154,7 @@ fn a_store_that_does_not_hear_gets_no_promise() {
 #[test]
 fn a_store_that_takes_no_beats_is_never_silent() {
     let x = process(1);
-    beat(&x, Y, Instant::ORIGIN);
+    heartbeat(&x, Y, Instant::ORIGIN);
     (0..20).for_each(|_| _ = x.tick());
     assert_eq!((x.silence(Y), x.take_changed()[&Y]), (Some(20), Presence::Silent));
     x.set_knows_liveness(Y, false);

@@ -15,7 +15,7 @@ use types::limits::INITIAL_LOG_INDEX;
 use types::{CommandKind, FrozenRegion, LogIndex, Peer, RegionEpoch, RegionId, planted};
 
 use crate::admin::InFlightCommand;
-use crate::effect::{Absorbed, Decline, Drain, Effect};
+use crate::effect::{Absorbed, Decline, Drain, Effect, RangeEffect};
 use crate::input::AbsorbRequest;
 use crate::machine::{Region, RegionError};
 use crate::message::{Evidence, Note};
@@ -36,11 +36,11 @@ impl Region {
     /// is no answer that says "later".
     pub(crate) fn on_absorb(&mut self, request: AbsorbRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if let Some(evidence) = self.evidence_against(&request) {
-            effects.push(Effect::Decline(Decline {
+            effects.push(Effect::Range(RangeEffect::Decline(Decline {
                 source: request.source.id,
                 freeze: request.freeze.index,
                 evidence,
-            }));
+            })));
         }
         let AbsorbRequest { source, freeze, is_overdue } = request;
         let is_meant = (freeze.target, freeze.target_epoch) == (self.descriptor.id, self.descriptor.epoch);
@@ -63,7 +63,7 @@ impl Region {
         let is_heir = freeze.target != self.descriptor.id;
         let is_past = is_heir || ours != theirs && ours.conf_ver >= theirs.conf_ver && ours.version >= theirs.version;
         // A newcomer has an empty list, and has applied nothing.
-        if !is_past || !self.is_initialised() || self.range_changes.names(source.id) {
+        if !is_past || !self.is_initialized() || self.range_changes.names(source.id) {
             return None;
         }
         // The merge would have made the next version after this one.
@@ -131,7 +131,7 @@ impl Region {
         match merged {
             Some((source, merged)) => {
                 let (region, ended) = (self.descriptor.id, source.ended(&merged));
-                effects.push(Effect::Drain(Drain { region, ended, merged: Arc::new(merged) }));
+                effects.push(Effect::Range(RangeEffect::Drain(Drain { region, ended, merged: Arc::new(merged) })));
             }
             None => self.let_go(index),
         }
@@ -172,7 +172,7 @@ impl Region {
         );
         self.siblings.retain(|sibling| sibling.id != source);
         self.descriptor = Arc::clone(region);
-        effects.push(Effect::Absorbed(absorbed));
+        effects.push(Effect::Range(RangeEffect::Absorbed(absorbed)));
         let _the_merge = self.settle_in_flight(index);
         // Apply would refuse what users wrote under the version before the merge.
         self.refuse_parked(&self.epoch_not_match(), effects);

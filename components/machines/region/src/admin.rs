@@ -9,7 +9,7 @@ use proto::log::admin;
 use slog::info;
 use types::{CommandKind, LogIndex, RequestError};
 
-use crate::effect::{Absorbed, Effect};
+use crate::effect::{Absorbed, Answer, Effect};
 use crate::input::{MergeResponder, SplitResponder};
 use crate::machine::{Region, RegionError};
 use crate::role::Leader;
@@ -55,8 +55,8 @@ impl InFlightCommand {
     /// Answers the request behind the command. A change of members has a plan, which does so.
     pub(crate) fn refuse(self, error: RequestError, effects: &mut Vec<Effect>) {
         match self {
-            Self::Split(responder) => effects.push(Effect::SplitEnded(responder, Err(error))),
-            Self::Freeze(responder) => effects.push(Effect::MergeEnded(responder, Err(error))),
+            Self::Split(responder) => effects.push(Effect::Answer(Answer::Split(responder, Err(error)))),
+            Self::Freeze(responder) => effects.push(Effect::Answer(Answer::Merge(responder, Err(error)))),
             Self::Members | Self::Thaw | Self::Absorb => {}
         }
     }

@@ -77,7 +77,7 @@ impl Region {
         let patience = self.config.election_ticks.saturating_mul(LEADERLESS_TIMEOUTS);
         // A peer with spare ticks counts slowly, but its store does not.
         let is_cut_off = || self.standing.leader.is_none() && self.lacks_stores(patience);
-        let is_member = self.is_initialised() && !self.is_removed();
+        let is_member = self.is_initialized() && !self.is_removed();
         is_member && self.standing.role != Role::Leader && (self.leaderless_ticks >= patience || is_cut_off())
     }
 

@@ -19,7 +19,7 @@ use proto::log::{ComputeHash, VerifyHash, admin};
 use slog::{error, info};
 use types::{LogIndex, Peer, PeerId, RegionDescriptor};
 
-use crate::effect::{Effect, Inconsistency, Role};
+use crate::effect::{ConsistencyEffect, Effect, Inconsistency, Role};
 use crate::machine::{Region, RegionError};
 use crate::message::Note;
 
@@ -91,7 +91,7 @@ impl Region {
 
     fn hash(&mut self, task: HashTask, effects: &mut Vec<Effect>) {
         self.consistency.hashing = Some(task.index);
-        effects.push(Effect::Hash(self.generation, task));
+        effects.push(Effect::Consistency(ConsistencyEffect::Hash(self.generation, task)));
     }
 
     /// This replica's hash is there. The leader states it.
@@ -146,7 +146,13 @@ impl Region {
                 "index" => index.0, "range" => %descriptor.range, "ours" => ours, "leaders" => leaders,
             );
             let descriptor = Arc::clone(descriptor);
-            effects.push(Effect::Inconsistent(Inconsistency { descriptor, peer: self.peer.id, index, ours, leaders }));
+            effects.push(Effect::Consistency(ConsistencyEffect::Inconsistent(Inconsistency {
+                descriptor,
+                peer: self.peer.id,
+                index,
+                ours,
+                leaders,
+            })));
         }
         (self.consistency.asked, self.consistency.ours, self.consistency.stated) = (None, None, None);
     }
@@ -209,7 +215,7 @@ impl Region {
         self.consistency.quarantined = true;
         // At once: what is read here is not what the region holds.
         self.guard_state.give_up();
-        effects.push(Effect::Quarantined(descriptor.range.clone()));
+        effects.push(Effect::Consistency(ConsistencyEffect::Quarantined(descriptor.range.clone())));
         if self.standing.role != Role::Leader {
             // It reported when it compared itself with its leader.
             return;
@@ -219,6 +225,12 @@ impl Region {
             poll.hashes.iter().filter(|(_, hash)| **hash == majority).map(|(peer, _)| *peer).collect()
         });
         self.stop_leading(|peer: &Peer| agree.contains(&peer.id), effects);
-        effects.push(Effect::Inconsistent(Inconsistency { descriptor, peer, index, ours, leaders: majority }));
+        effects.push(Effect::Consistency(ConsistencyEffect::Inconsistent(Inconsistency {
+            descriptor,
+            peer,
+            index,
+            ours,
+            leaders: majority,
+        })));
     }
 }

@@ -52,7 +52,7 @@ impl Region {
         if self.descriptor.peer(message.from.id).is_none() {
             self.contacts.add(message.from);
         }
-        if !self.is_initialised() {
+        if !self.is_initialized() {
             self.member_at = self.member_at.max(message.epoch.conf_ver);
         }
         let leads = matches!(

@@ -31,7 +31,7 @@ pub enum Role {
 }
 
 /// A write to the log engine. A region's writes must become durable in the order of these effects (D1). The driver then
-/// returns [`Input::Persisted`](crate::Input::Persisted).
+/// returns [`Completion::Persisted`](crate::Completion::Persisted).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Persist {
     /// The region.
@@ -77,7 +77,7 @@ pub struct ReadGrant {
 }
 
 /// Read a part of the log from the log engine on a worker, for members that need entries which are no longer in the
-/// cache. The result is an [`Input::LogRead`](crate::Input::LogRead), also after a failure.
+/// cache. The result is a [`Completion::LogRead`](crate::Completion::LogRead), also after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLog {
     /// The region.
@@ -126,9 +126,9 @@ pub struct Split {
 }
 
 /// The region's log has an entry that absorbs a neighbour. The region applies nothing from this entry on, until the
-/// neighbour's peer on this store has ended. The driver sends that peer an [`Input::Yield`](crate::Input::Yield). When
+/// neighbour's peer on this store has ended. The driver sends that peer a [`RangeInput::Yield`](crate::RangeInput::Yield). When
 /// the peer's machine has ended and S holds everything that it applied, the driver returns an
-/// [`Input::Drained`](crate::Input::Drained). The machine repeats this effect at every tick, because the neighbour's
+/// [`RangeInput::Drained`](crate::RangeInput::Drained). The machine repeats this effect at every tick, because the neighbour's
 /// peer may start later, through its parent's replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drain {
@@ -152,7 +152,7 @@ pub struct Yielded {
 }
 
 /// The region has passed the epoch under which it could absorb a frozen neighbour. The driver sends the neighbour's peer an
-/// [`Input::Decline`](crate::Input::Decline).
+/// [`RangeInput::Decline`](crate::RangeInput::Decline).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decline {
     /// The neighbour.
@@ -192,7 +192,7 @@ pub struct Inconsistency {
 }
 
 /// Build a snapshot of the region for a member. Data, descriptor and applied index must come from one snapshot of the
-/// state engine, taken after this effect. Then return [`Input::SnapshotBuilt`](crate::Input::SnapshotBuilt), also after
+/// state engine, taken after this effect. Then return [`Completion::SnapshotBuilt`](crate::Completion::SnapshotBuilt), also after
 /// a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuildSnapshot {
@@ -209,7 +209,7 @@ pub struct BuildSnapshot {
 }
 
 /// Send a finished snapshot to the member's store: first the message, then the data. Then return
-/// [`Input::SnapshotSent`](crate::Input::SnapshotSent), also after a failure, because raft sends the member nothing
+/// [`Completion::SnapshotSent`](crate::Completion::SnapshotSent), also after a failure, because raft sends the member nothing
 /// else until then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SendSnapshot {
@@ -316,77 +316,132 @@ pub struct RoleChange {
 /// regions may be collected into one write.
 #[derive(Debug)]
 pub enum Effect {
-    /// Write to the log engine.
+    /// Write to the log engine, after the region's earlier writes. Report the write after the sync (D1).
     Persist(Persist),
-    /// Send a message now. A message that must wait for a `Persist` becomes an effect only after the write is durable.
+    /// Send at once, also before an earlier `Persist` is durable. The machine holds a message that must wait (D1).
     Send(RegionMessage),
-    /// Execute committed entries.
+    /// Execute after the entries of the last `Apply`. Report after the state engine shows the entries.
     Apply(Apply),
-    /// Tell a client that its write will not happen, or that the outcome is unknown.
-    Refuse(WriteResponder, RequestError),
-    /// Allow a confirmed read.
-    Grant(GrantResponder, ReadGrant),
-    /// Let readers use this permit, in place of the region's previous one.
-    ReadLease(Arc<ReadLease>),
-    /// Ask a store about its leader, with the next beat.
-    Ask(StoreId, Question),
-    /// Read the log for members that are behind.
+    /// Read on a worker, at any later time (V5).
     ReadLog(ReadLog),
-    /// Tell a client that its read cannot be served.
-    RefuseRead(GrantResponder, RequestError),
-    /// Report the result of a split.
-    SplitEnded(SplitResponder, Result<Vec<RegionDescriptor>, RequestError>),
-    /// Report that the region is frozen for a merge, or why it is not.
-    MergeEnded(MergeResponder, Result<Freeze, RequestError>),
-    /// Give the request to the neighbour's peer on this store, or to the peer of the region in which the neighbour has
-    /// ended.
+    /// Answer a caller, after the effects before this one are visible to the caller's next request.
+    Answer(Answer),
+    /// Publish a read lease, or ask about a leader. Both may be late: a lease ends by itself (V2), and a question is repeated.
+    Lease(LeaseEffect),
+    /// Work on a snapshot. Install one only after the machine's writes are complete (D10).
+    Snapshot(SnapshotEffect),
+    /// Follow a split or a merge, after the state engine has it. Routing sees all new ranges in one step (D7, D13).
+    Range(RangeEffect),
+    /// Follow a change of the leader or the members. Remove a peer only after its writes are complete (D9).
+    Members(MembersEffect),
+    /// Hash on a worker, or act on replicas that differ. The machine has ended its own reads before (V2).
+    Consistency(ConsistencyEffect),
+}
+
+/// A caller, and what the caller is to hear.
+#[derive(Debug)]
+pub enum Answer {
+    /// The write will not happen, or its outcome is unknown. Apply answers all other writes.
+    Write(WriteResponder, RequestError),
+    /// The read is confirmed, or cannot be served. The caller reads on another thread (V5).
+    Read(GrantResponder, Result<ReadGrant, RequestError>),
+    /// The result of a leader transfer.
+    Transfer(TransferResponder, Result<(), RequestError>),
+    /// The result of a split. Report a success after the children have started, so that the caller finds them.
+    Split(SplitResponder, Result<Vec<RegionDescriptor>, RequestError>),
+    /// The region is frozen for a merge, or why it is not.
+    Merge(MergeResponder, Result<Freeze, RequestError>),
+    /// The result of a change of members.
+    Members(MembersResponder, Result<RegionDescriptor, RequestError>),
+    /// The region's status.
+    Status(Inspector, Box<RegionStatus>),
+}
+
+impl Answer {
+    /// Calls the responder.
+    pub fn deliver(self) {
+        match self {
+            Self::Write(responder, error) => responder.respond(Err(error)),
+            Self::Read(responder, result) => responder.respond(result),
+            Self::Transfer(responder, result) => responder.respond(result),
+            Self::Split(responder, result) => responder.respond(result),
+            Self::Merge(responder, result) => responder.respond(result),
+            Self::Members(responder, result) => responder.respond(result),
+            Self::Status(inspector, status) => inspector.respond(Some(*status)),
+        }
+    }
+}
+
+/// Work for the leases of the store.
+#[derive(Debug)]
+pub enum LeaseEffect {
+    /// Let readers use this read lease, in place of the region's previous one (V3).
+    Publish(Arc<ReadLease>),
+    /// Ask a store about its leader, with the next liveness heartbeat. Return the answer no as
+    /// [`LeaseInput::Denied`](crate::LeaseInput::Denied) (Q4).
+    Ask(StoreId, Question),
+}
+
+/// Work on a snapshot: the first three on the leader, the others on the receiver.
+#[derive(Debug)]
+pub enum SnapshotEffect {
+    /// A member needs a snapshot.
+    Build(BuildSnapshot),
+    /// Send a snapshot.
+    Send(SendSnapshot),
+    /// A snapshot for a member is no longer needed.
+    Cancel(CancelSnapshot),
+    /// Install a received snapshot. The machine has ended.
+    Apply(Box<ApplySnapshot>),
+    /// Delete a received snapshot.
+    Decline(DeclineSnapshot),
+}
+
+/// A split, or a step of a merge (D13).
+#[derive(Debug)]
+pub enum RangeEffect {
+    /// The region was split.
+    Split(Split),
+    /// The region is frozen. Give the request as [`RangeInput::Absorb`](crate::RangeInput::Absorb) to the neighbour's peer
+    /// on this store, or to the peer of the region in which the neighbour has ended.
     AskToAbsorb(AbsorbRequest),
     /// Tell a frozen neighbour that the merge will not happen.
     Decline(Decline),
-    /// The region serves again, under a new epoch. The driver updates the table.
+    /// The region serves again, under a new epoch. Update the table.
     Thawed(Arc<RegionDescriptor>),
     /// A neighbour's peer must end before this region continues to apply.
     Drain(Drain),
-    /// The peer has ended, because its region has ended in another one.
+    /// The machine has ended, because its region has ended in another one.
     Yielded(Yielded),
-    /// Another store says that the region has ended in its neighbour. The driver remembers that, and answers with
-    /// [`Input::Dismiss`](crate::Input::Dismiss) if no peer of the neighbour will need this peer.
+    /// Another store says that the region has ended in its neighbour. Remember that, and answer with
+    /// [`RangeInput::Dismiss`](crate::RangeInput::Dismiss) if no peer of the neighbour will need this peer.
     Ended(End),
     /// A neighbour has ended in the region.
     Absorbed(Absorbed),
-    /// Report the result of a change of members.
-    MembersEnded(MembersResponder, Result<RegionDescriptor, RequestError>),
-    /// Report the result of a leader transfer.
-    Transferred(TransferResponder, Result<(), RequestError>),
-    /// Report the region's status.
-    Inspected(Inspector, Box<RegionStatus>),
+}
+
+/// A change of the leader or the members.
+#[derive(Debug)]
+pub enum MembersEffect {
     /// The role, leader or term changed, or the leader has become a known member.
     RoleChanged(RoleChange),
-    /// The region was split.
-    Split(Split),
-    /// The region's members changed. The driver updates the table and reports to the placement driver. If this peer is
-    /// no longer a member, the table does not show it any more, and it sends no reports, but it runs until it is
-    /// destroyed (D9).
-    MembersChanged(Arc<RegionDescriptor>),
-    /// A member needs a snapshot.
-    BuildSnapshot(BuildSnapshot),
-    /// Send a snapshot.
-    SendSnapshot(SendSnapshot),
-    /// A snapshot for a member is no longer needed.
-    CancelSnapshot(CancelSnapshot),
-    /// Install a received snapshot.
-    ApplySnapshot(Box<ApplySnapshot>),
-    /// Delete a received snapshot.
-    DeclineSnapshot(DeclineSnapshot),
-    /// Remove the peer.
-    Destroy(Destroy),
-    /// The peer has had no leader for long, and has asked the members that it knows. If there is a placement driver,
-    /// the store also asks it, and passes the answer to [`Input::Members`](crate::Input::Members).
+    /// The members changed. Update the table and report to the coordinator. If this peer is no longer a member, the table
+    /// does not show it any more, and it sends no reports, but it runs until it is destroyed (D9).
+    Changed(Arc<RegionDescriptor>),
+    /// The peer has had no leader for long, and has asked the members that it knows. Ask the coordinator too, if there is
+    /// one, and return its answer as [`Input::Members`](crate::Input::Members).
     LeaderMissing(RegionId),
-    /// Hash the region on a worker, then return [`Input::HashComputed`](crate::Input::HashComputed).
+    /// Remove the peer. The machine has ended.
+    Destroy(Destroy),
+}
+
+/// A step of a consistency check.
+#[derive(Debug)]
+pub enum ConsistencyEffect {
+    /// Hash the region on a worker, then return [`Completion::HashComputed`](crate::Completion::HashComputed).
     Hash(Generation, HashTask),
-    /// This store's data in these keys differ from most others'. The region may have split since the comparison, so the driver
-    /// sends [`Input::Quarantine`](crate::Input::Quarantine) to all present and future peers with these data.
+    /// This store's data in these keys differ from most others'. The region may have split since the comparison, so send
+    /// [`RangeInput::Quarantine`](crate::RangeInput::Quarantine) to all present and future peers with these data.
     Quarantined(KeyRange),
     /// Replicas differ. Report it with region, range and stores, and stop serving the minority's data.
     Inconsistent(Inconsistency),

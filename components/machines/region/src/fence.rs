@@ -55,7 +55,7 @@ impl Region {
             self.note_word(message.from, None);
             return self.forget_heard(member);
         }
-        self.note_word(message.from, message.word);
+        self.note_word(message.from, message.fortification);
         self.note_heard(member);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(member.0) {
             progress.pending_request_snapshot = raft::INVALID_INDEX;

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use types::{Instant, LogIndex, Peer, Term, planted};
 
-use crate::effect::Effect;
+use crate::effect::{Answer, Effect};
 use crate::input::{GrantResponder, Read};
 use crate::machine::Region;
 use crate::message::Note;
@@ -52,7 +52,7 @@ impl Region {
         }
         match self.check_address(&read.header).and_then(|()| self.check_room()) {
             Ok(()) => self.follower_reads.queued.push(read.into()),
-            Err(error) => effects.push(Effect::RefuseRead(read.responder, error)),
+            Err(error) => effects.push(Effect::Answer(Answer::Read(read.responder, Err(error)))),
         }
     }
 
@@ -129,7 +129,7 @@ impl Region {
     fn send_to_leader(&self, reads: Vec<WaitingRead>, effects: &mut Vec<Effect>) {
         let error = if self.leader().is_some() { self.elsewhere() } else { self.not_leader() };
         let clients = reads.into_iter().filter_map(WaitingRead::into_responder);
-        effects.extend(clients.map(|client| Effect::RefuseRead(client, error.clone())));
+        effects.extend(clients.map(|client| Effect::Answer(Answer::Read(client, Err(error.clone())))));
         self.doubt(false, effects);
     }
 }

@@ -11,7 +11,7 @@ use raft::eraftpb::{Message, MessageType};
 use types::limits::INITIAL_LOG_TERM;
 use types::{Peer, StoreId, Term, planted};
 
-use crate::effect::Effect;
+use crate::effect::{Effect, LeaseEffect};
 use crate::machine::Region;
 use crate::message::RegionMessage;
 
@@ -157,7 +157,7 @@ impl Region {
     pub(crate) fn doubt(&self, wants_heartbeat: bool, effects: &mut Vec<Effect>) {
         if let Some(Fortification { leader, term, .. }) = self.fortification {
             let question = Question { region: self.descriptor.id, term, asker: self.peer.id, wants_heartbeat };
-            effects.push(Effect::Ask(leader.store_id, question));
+            effects.push(Effect::Lease(LeaseEffect::Ask(leader.store_id, question)));
         }
     }
 

@@ -11,7 +11,7 @@ use types::{
     Term, WriteResponder,
 };
 
-use crate::effect::{ReadGrant, Role};
+use crate::effect::{Answer, ReadGrant, Role};
 use crate::message::{Evidence, RegionMessage};
 
 /// Gets the permission for a read, or the reason for a refusal.
@@ -159,18 +159,147 @@ pub struct MemberStatus {
     pub silent_ticks: Option<u32>,
 }
 
-/// The inputs of a region's machine.
+/// The inputs of a region's machine. The driver gives them in the order of their arrival, and then ends the round.
 #[derive(Debug)]
 pub enum Input {
-    /// A message from another member arrived.
+    /// A message from another peer. A snapshot's message comes after its data are verified and synced (D10).
     Message(Box<RegionMessage>),
-    /// A client wants to write.
-    Propose(Proposal),
-    /// A client wants to read.
+    /// A caller waits for an [`Effect::Answer`](crate::Effect::Answer).
+    Request(Request),
+    /// The result of an effect, after its work is done. The machine drops a result for another generation (D11).
+    Completed(Generation, Completion),
+    /// One tick of the store's clock passed. [`Region::pace`](crate::Region::pace) says when the peer needs ticks (Q1).
+    Tick,
+    /// An election timeout or more passed since the peer asked for this input by [`Pace::Idle`](crate::Pace::Idle).
+    SlowTick,
+    /// A fact about the store's disk or network.
+    Store(StoreInput),
+    /// A question or an answer about the leadership.
+    Lease(LeaseInput),
+    /// A step of a split, a merge or a consistency check.
+    Range(RangeInput),
+    /// The region's members, from the coordinator, after a [`MembersEffect::LeaderMissing`](crate::MembersEffect::LeaderMissing).
+    Members {
+        /// The epoch with these members.
+        epoch: RegionEpoch,
+        /// The members.
+        members: Vec<Peer>,
+    },
+    /// Asks for the region's [`RegionStatus`]. A peer that does not run drops the input, which answers `None`.
+    Inspect(Inspector),
+}
+
+/// A request that gets exactly one [`Answer`], unless it is a write that goes to apply.
+#[derive(Debug)]
+pub enum Request {
+    /// A write.
+    Write(Proposal),
+    /// A read at the leader.
     Read(Read),
-    /// A client wants to read, and any member may serve the read.
+    /// A read that any member may serve (V6).
     ReplicaRead(Read),
-    /// A [`Note::AskIndex`](crate::Note::AskIndex) arrived. The driver adds the time, which decides about the lease.
+    /// Transfer the leadership.
+    TransferLeader {
+        /// The next leader.
+        to: PeerId,
+        /// Gets the result.
+        responder: TransferResponder,
+    },
+    /// Split the region.
+    Split(SplitRequest),
+    /// Merge the region into its neighbour.
+    Merge(MergeRequest),
+    /// Change the members.
+    ChangeMembers(MembersRequest),
+}
+
+impl Request {
+    /// The answer that refuses this request.
+    pub fn refuse(self, error: RequestError) -> Answer {
+        match self {
+            Self::Write(proposal) => Answer::Write(proposal.responder, error),
+            Self::Read(read) | Self::ReplicaRead(read) => Answer::Read(read.responder, Err(error)),
+            Self::TransferLeader { responder, .. } => Answer::Transfer(responder, Err(error)),
+            Self::Split(request) => Answer::Split(request.responder, Err(error)),
+            Self::Merge(request) => Answer::Merge(request.responder, Err(error)),
+            Self::ChangeMembers(request) => Answer::Members(request.responder, Err(error)),
+        }
+    }
+}
+
+/// The result of an effect. The driver reports failures too, because the machine waits for each result.
+#[derive(Debug)]
+pub enum Completion {
+    /// All [`Persist`](crate::Persist)s up to this one are durable in the log engine.
+    Persisted {
+        /// The newest durable ready.
+        ready: ReadyNumber,
+    },
+    /// Entries of an [`Apply`](crate::Apply) are applied, and visible in the state engine.
+    Applied {
+        /// The state after the entries.
+        apply_state: ApplyState,
+        /// Their changes to the region itself.
+        changes: Vec<Change>,
+    },
+    /// The result of a [`ReadLog`](crate::ReadLog).
+    LogRead {
+        /// The term of the effect.
+        term: Term,
+        /// The first requested index.
+        low: LogIndex,
+        /// The entries. Empty if the log is compacted there, or if no worker had time.
+        entries: Result<Vec<Entry>, EngineError>,
+    },
+    /// The result of a [`BuildSnapshot`](crate::BuildSnapshot).
+    SnapshotBuilt {
+        /// The member that needs the snapshot.
+        to: PeerId,
+        /// The snapshot; `None` if it could not be built.
+        built: Option<BuiltSnapshot>,
+    },
+    /// The result of a [`SendSnapshot`](crate::SendSnapshot).
+    SnapshotSent {
+        /// The receiving member.
+        to: PeerId,
+        /// Whether the snapshot arrived with all of its data.
+        delivered: bool,
+    },
+    /// The result of a [`ConsistencyEffect::Hash`](crate::ConsistencyEffect::Hash).
+    HashComputed {
+        /// The index of the hashed state.
+        index: LogIndex,
+        /// The hash.
+        hash: u64,
+    },
+}
+
+/// A fact about the store's disk or network.
+#[derive(Debug)]
+pub enum StoreInput {
+    /// The level of the store's disk usage has changed (D18). A machine begins with [`DiskUsage::Ample`].
+    DiskUsage(DiskUsage),
+    /// The approximate free space on the store's disk.
+    FreeDisk {
+        /// A large number if the free space is unknown.
+        bytes: u64,
+    },
+    /// The approximate size of the region's data.
+    Measured {
+        /// The size on disk.
+        bytes: u64,
+    },
+    /// The transport could not deliver to a member.
+    Unreachable {
+        /// The member.
+        peer: PeerId,
+    },
+}
+
+/// A question or an answer about the leadership.
+#[derive(Debug)]
+pub enum LeaseInput {
+    /// A [`Note::AskIndex`](crate::Note::AskIndex) arrived. The driver adds the time, which decides about the lease (V6).
     IndexAsked {
         /// The asking member.
         from: Peer,
@@ -181,24 +310,18 @@ pub enum Input {
     },
     /// A client at this store did not find the leader that this peer knows.
     LeaderMissed,
-    /// A member wants a heartbeat from its leader.
-    Greet,
-    /// A store's answer no to an [`Effect::Ask`](crate::Effect::Ask).
+    /// A member wants a heartbeat from its leader (Q4).
+    HeartbeatWanted,
+    /// A store's answer no to a [`LeaseEffect::Ask`](crate::LeaseEffect::Ask).
     Denied(StoreId, Denial),
-    /// A request to transfer the leadership.
-    TransferLeader {
-        /// The member.
-        to: PeerId,
-        /// Gets the result.
-        responder: TransferResponder,
-    },
-    /// Sent to a split's child on the store of the parent's leader: campaign now, without waiting for a timeout.
-    /// Ignored after the region has had a vote or a leader.
+}
+
+/// A step of a split, a merge or a consistency check. Most steps come from another region's peer on this store.
+#[derive(Debug)]
+pub enum RangeInput {
+    /// For a split's child on the store of the parent's leader: campaign now, without waiting for a timeout. Ignored
+    /// after the region has had a vote or a leader.
     Campaign,
-    /// A request to split the region.
-    Split(SplitRequest),
-    /// A request to merge the region into its neighbour.
-    Merge(MergeRequest),
     /// A frozen neighbour's request to end in this region.
     Absorb(AbsorbRequest),
     /// The neighbour has not absorbed this region on this store. With a proof the region may serve again.
@@ -208,13 +331,11 @@ pub enum Input {
         /// What the store knows.
         evidence: Evidence,
     },
-    /// The answer to an [`Effect::Ended`](crate::Effect::Ended): no peer on this store will need this one. The peer applies the
-    /// rest of its own log, and ends with an [`Effect::Destroy`](crate::Effect::Destroy).
+    /// The answer to a [`RangeEffect::Ended`](crate::RangeEffect::Ended): no peer on this store will need this one. The
+    /// peer applies the rest of its own log, and ends with a [`Destroy`](crate::Destroy).
     Dismiss,
-    /// The peer has keys whose data on this store were found to differ from most others'.
-    Quarantine,
-    /// The region has ended in another one. The peer applies the rest of its own log, and ends with an
-    /// [`Effect::Yielded`](crate::Effect::Yielded).
+    /// The region has ended in another one. The peer applies the rest of its own log, and ends with a
+    /// [`Yielded`](crate::Yielded).
     Yield {
         /// How this region ended, from the other region's records.
         ended: EndedRegion,
@@ -232,92 +353,8 @@ pub enum Input {
     },
     /// This peer of another region claims this peer's keys for that region.
     Contested(Peer),
-    /// A request to change the members.
-    ChangeMembers(MembersRequest),
-    /// A request to compare the replicas. Ignored if the peer does not lead; ask again later.
+    /// Compare the replicas. Ignored if the peer does not lead; ask again later.
     CheckConsistency,
-    /// The result of an [`Effect::Hash`](crate::Effect::Hash).
-    HashComputed {
-        /// Which `RawNode` asked for it.
-        generation: Generation,
-        /// The index of the hashed state.
-        index: LogIndex,
-        /// The hash.
-        hash: u64,
-    },
-    /// The result of an [`Effect::BuildSnapshot`](crate::Effect::BuildSnapshot).
-    SnapshotBuilt {
-        /// Which `RawNode` ordered it.
-        generation: Generation,
-        /// The member that needs it.
-        to: PeerId,
-        /// The snapshot; `None` if it could not be built.
-        built: Option<BuiltSnapshot>,
-    },
-    /// The result of an [`Effect::SendSnapshot`](crate::Effect::SendSnapshot).
-    SnapshotSent {
-        /// Which `RawNode` sent it.
-        generation: Generation,
-        /// The receiving member.
-        to: PeerId,
-        /// Whether the snapshot arrived with all of its data.
-        delivered: bool,
-    },
-    /// The members, from the placement driver.
-    Members {
-        /// The epoch with these members.
-        epoch: RegionEpoch,
-        /// The members.
-        members: Vec<Peer>,
-    },
-    /// Asks for the region's [`RegionStatus`].
-    Inspect(Inspector),
-    /// One tick of the store's clock passed.
-    Tick,
-    /// An election timeout or more passed since the peer asked for this input by [`Pace::Idle`](crate::Pace::Idle).
-    SlowTick,
-    /// The level of the store's free disk space has changed (D18). A machine begins with [`DiskUsage::Ample`].
-    DiskUsage(DiskUsage),
-    /// The approximate free space on the store's disk.
-    FreeDisk {
-        /// A large number if the free space is unknown.
-        bytes: u64,
-    },
-    /// The approximate size of the region's data.
-    Measured {
-        /// The size on disk.
-        bytes: u64,
-    },
-    /// The result of an [`Effect::ReadLog`](crate::Effect::ReadLog).
-    LogRead {
-        /// Which `RawNode` asked for it; others' are dropped (D11).
-        generation: Generation,
-        /// The term in which it was asked for.
-        term: Term,
-        /// The first requested index.
-        low: LogIndex,
-        /// The entries. Empty if the log is compacted there, or if no worker had time.
-        entries: Result<Vec<Entry>, EngineError>,
-    },
-    /// All readies up to this one are durable in the log engine.
-    Persisted {
-        /// Which `RawNode` it came from; others' completions are dropped (D11).
-        generation: Generation,
-        /// The newest durable ready.
-        ready: ReadyNumber,
-    },
-    /// Entries were applied and are visible in the state engine.
-    Applied {
-        /// Which `RawNode` handed the entries out.
-        generation: Generation,
-        /// The state after them.
-        apply_state: ApplyState,
-        /// Their changes to the region itself.
-        changes: Vec<Change>,
-    },
-    /// The transport could not deliver to a member.
-    Unreachable {
-        /// The member.
-        peer: PeerId,
-    },
+    /// The peer has keys whose data on this store were found to differ from most others'.
+    Quarantine,
 }

@@ -11,7 +11,7 @@ use raft::eraftpb::Snapshot;
 use slog::info;
 use types::{LogIndex, Peer, RangeChanges, RegionDescriptor, Term};
 
-use crate::effect::{ApplySnapshot, DeclineSnapshot, Effect};
+use crate::effect::{ApplySnapshot, DeclineSnapshot, Effect, SnapshotEffect};
 use crate::machine::Region;
 use crate::storage::{conf_state, from_raft_hard_state};
 use crate::validate::MAX_NUMBER;
@@ -53,7 +53,7 @@ impl Region {
         info!(self.logger, "snapshot is to be applied"; "from_peer" => from.id.0, "index" => index.0, "term" => term.0);
         let hard_state = from_raft_hard_state(&self.node.raft.hard_state());
         self.end(effects);
-        effects.push(Effect::ApplySnapshot(Box::new(ApplySnapshot {
+        effects.push(Effect::Snapshot(SnapshotEffect::Apply(Box::new(ApplySnapshot {
             peer: self.peer,
             generation: self.generation,
             from,
@@ -62,13 +62,17 @@ impl Region {
             apply_state: ApplyState { applied: index, applied_term: term, truncated: index, truncated_term: term },
             hard_state: HardState { commit: hard_state.commit.max(index), ..hard_state },
             range_changes,
-        })));
+        }))));
     }
 
     /// Declines a snapshot. The store deletes the received data.
     pub(crate) fn decline_snapshot(&self, from: Peer, snapshot: &Snapshot, effects: &mut Vec<Effect>) {
         let index = LogIndex(snapshot.get_metadata().index);
         info!(self.logger, "snapshot is not wanted"; "from_peer" => from.id.0, "index" => index.0);
-        effects.push(Effect::DeclineSnapshot(DeclineSnapshot { region: self.descriptor.id, from, index }));
+        effects.push(Effect::Snapshot(SnapshotEffect::Decline(DeclineSnapshot {
+            region: self.descriptor.id,
+            from,
+            index,
+        })));
     }
 }

@@ -5,10 +5,10 @@
 //! Time comes in ticks, and random values are a function of the configured seed ([`types::seed`]).
 //!
 //! Invariants, with their rules in `ARCHITECTURE.md`:
-//! - A message that relies on a write is held here, and leaves after [`Input::Persisted`] (D1).
+//! - A message that relies on a write is held here, and leaves after [`Completion::Persisted`] (D1).
 //! - Apply gets only entries that are durable in the local log, in order, each once (D1).
 //! - Every proposal's responder is moved exactly once: into an [`Effect::Apply`] with its entry, or into an
-//!   [`Effect::Refuse`] if the proposal will certainly never be applied. Only [`Region::shut_down`] drops responders of
+//!   [`Answer::Write`] if the proposal will certainly never be applied. Only [`Region::shut_down`] drops responders of
 //!   undecided proposals, which answers *unknown*.
 //! - A peer that has not yet applied what was committed before a restart gets no tick and ignores a TimeoutNow (D8).
 //! - A peer takes no snapshot and is not destroyed while its own log holds an entry that it knows to be committed and
@@ -19,38 +19,13 @@
 //!   the members no longer need it (D9).
 //! - A peer whose state is missing neither votes nor acknowledges, and asks for a snapshot (D10).
 //! - A peer that gave its word to a leader neither votes nor campaigns until the leader's lease is over (P5).
-//! - After [`Effect::ApplySnapshot`] or [`Effect::Destroy`], a machine sends no promise and no request (D10, D11).
+//! - After [`SnapshotEffect::Apply`] or [`MembersEffect::Destroy`], a machine sends no promise and no request (D10, D11).
 //!
 //! # What the driver must do
 //!
-//! The documentation of each effect says what to do, and in which order. This table shows the effects that change a
-//! region or its peers:
-//!
-//! | event | the machine's effect | the driver's work | rule |
-//! |---|---|---|---|
-//! | a split is applied | [`Effect::Split`] | create the children's peers ([`Restored::born`]), change the ranges in one step, let the children campaign ([`Input::Campaign`]) | D7, D11 |
-//! | members change | [`Effect::MembersChanged`] | report it to routing and placement; a peer that is no longer a member continues, but is not shown | D9 |
-//! | a message is for a peer that does not exist here | | create the peer ([`Restored::uninitialised`]) and record the sender, if no later peer was here | D7, D11 |
-//! | the region is frozen | [`Effect::AskToAbsorb`] | ask the neighbour's peer on this store: [`Input::Absorb`] | D13 |
-//! | a neighbour is about to end in the region | [`Effect::Drain`] | make the neighbour's peer apply its log and end ([`Input::Yield`], [`Effect::Yielded`]), then [`Input::Drained`] | D13 |
-//! | the neighbour has ended | [`Effect::Absorbed`] | change the ranges in one step, remove the neighbour's peer without its keys | D9, D13 |
-//! | the peer hears that its region has ended | [`Effect::Ended`] | remember it; [`Input::Dismiss`] if no peer of the target will need this one | D13 |
-//! | a member needs a snapshot | [`Effect::BuildSnapshot`] | build, then [`Input::SnapshotBuilt`], also after a failure | |
-//! | the snapshot may leave | [`Effect::SendSnapshot`] | send message and data, then [`Input::SnapshotSent`], also after a failure | |
-//! | the snapshot is no longer needed | [`Effect::CancelSnapshot`] | stop, delete | |
-//! | a snapshot was received and verified | | [`Input::Message`] with its message, if its range is free or belongs to this peer | D10 |
-//! | the peer takes the snapshot | [`Effect::ApplySnapshot`] | the steps of D10, then a new machine | D10, D11 |
-//! | the peer does not take it | [`Effect::DeclineSnapshot`] | delete the data | |
-//! | a restart finds the snapshot's data damaged | | [`Restored::fenced`]: the peer only asks for a new snapshot | D10 |
-//! | the peer must go | [`Effect::Destroy`] | the steps of D9 | D9 |
-//! | a peer has had no leader for long | [`Effect::LeaderMissing`] | ask the placement driver, if there is one; [`Input::Members`] | |
-//! | a lease begins | [`Effect::ReadLease`] | show the permit to readers | V3 |
-//! | a bound peer doubts its leader | [`Effect::Ask`] | send the question with the next beat; [`Input::Denied`] if the answer is no | Q4 |
-//! | a round ends | | send the ticks that [`Region::pace`] asks for | Q1 |
-//! | replicas are compared | [`Effect::Hash`] | hash on a worker, then [`Input::HashComputed`] | |
-//! | replicas differ | [`Effect::Inconsistent`] | report it, and stop serving the minority's data | |
-//!
-//! Effects with a generation get it back with their result. The machine drops results for another `RawNode` (D11).
+//! [`Input`] and [`Effect`] are the whole contract. Each effect says before or after what the driver acts, and the type
+//! of its content lists the steps. One duty has no effect: for a message to a peer that does not exist here, the driver
+//! creates the peer ([`Restored::uninitialized`]) and records the sender, if no later peer was here (D7, D11).
 //!
 //! This crate must never know the store, a thread, a socket, or RocksDB.
 //!
@@ -120,13 +95,15 @@ pub use cache::entries_bytes;
 pub use condition::{Condition, Waits};
 pub use config::RegionConfig;
 pub use effect::{
-    Absorbed, Apply, ApplySnapshot, BuildSnapshot, CancelSnapshot, Decline, DeclineSnapshot, Destroy, Drain, Effect,
-    Inconsistency, Persist, ReadGrant, ReadLog, Role, RoleChange, SendSnapshot, Split, Yielded,
+    Absorbed, Answer, Apply, ApplySnapshot, BuildSnapshot, CancelSnapshot, ConsistencyEffect, Decline, DeclineSnapshot,
+    Destroy, Drain, Effect, Inconsistency, LeaseEffect, MembersEffect, Persist, RangeEffect, ReadGrant, ReadLog, Role,
+    RoleChange, SendSnapshot, SnapshotEffect, Split, Yielded,
 };
 pub use fortification::Fortification;
 pub use input::{
-    AbsorbRequest, BuiltSnapshot, GrantResponder, Input, Inspector, MemberStatus, MembersRequest, MembersResponder,
-    MergeRequest, MergeResponder, Proposal, Read, RegionStatus, SplitRequest, SplitResponder, TransferResponder,
+    AbsorbRequest, BuiltSnapshot, Completion, GrantResponder, Input, Inspector, LeaseInput, MemberStatus,
+    MembersRequest, MembersResponder, MergeRequest, MergeResponder, Proposal, RangeInput, Read, RegionStatus, Request,
+    SplitRequest, SplitResponder, StoreInput, TransferResponder,
 };
 pub use machine::{Region, RegionError, Restored};
 pub use message::{Evidence, MessageType, Note, RegionMessage};

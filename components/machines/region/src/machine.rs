@@ -17,11 +17,11 @@ use crate::compaction::Scale;
 use crate::config::RegionConfig;
 use crate::consistency::Consistency;
 use crate::contacts::Contacts;
-use crate::effect::{Effect, Role};
+use crate::effect::{Answer, Effect, Role};
 use crate::elections::{ElectionTimeouts, Restraint};
 use crate::follower_reads::FollowerReads;
 use crate::fortification::Fortification;
-use crate::input::Input;
+use crate::input::{Completion, Input, LeaseInput, RangeInput, Request, StoreInput};
 use crate::library_log::library_logger;
 use crate::merges::{Ending, Frozen};
 use crate::message::RegionMessage;
@@ -246,61 +246,16 @@ impl Region {
         self.review_fortification(effects);
         match input {
             Input::Message(message) => self.on_message(*message, effects)?,
-            Input::Propose(proposal) => self.on_propose(proposal, effects),
-            Input::Read(read) => self.on_read(read, effects),
-            Input::ReplicaRead(read) => self.on_replica_read(read, effects),
-            Input::IndexAsked { from, number, at } => self.on_index_asked(from, number, at, effects),
-            Input::LeaderMissed => self.note_demand(effects),
-            Input::Greet => self.greet(),
-            Input::Denied(by, denial) => self.on_denied(by, denial, effects),
-            Input::TransferLeader { to, responder } => self.on_transfer_leader(to, responder, effects)?,
-            Input::Campaign => self.on_campaign(),
-            Input::Members { epoch, members } => self.on_members(epoch, &members, effects),
-            Input::Split(request) => self.on_split(request, effects)?,
-            Input::Merge(request) => self.on_merge(request, effects)?,
-            Input::Absorb(request) => self.on_absorb(request, effects)?,
-            Input::Decline { freeze, evidence } => self.on_decline(self.peer.id, freeze, evidence, effects)?,
-            Input::Dismiss => self.on_dismiss(effects),
-            Input::Quarantine => self.inherit_quarantine(effects),
-            Input::Yield { ended, to, merged } => self.on_yield(&ended, to, merged, effects),
-            Input::Drained { source, is_quarantined } => self.on_drained(source, is_quarantined, effects)?,
-            Input::Contested(by) => self.on_contested(by),
-            Input::ChangeMembers(request) => self.on_change_members(request, effects)?,
-            Input::CheckConsistency => self.on_check_consistency()?,
-            Input::Inspect(inspector) => effects.push(Effect::Inspected(inspector, Box::new(self.status()))),
+            Input::Request(request) => self.on_request(request, effects)?,
+            Input::Completed(generation, completion) => self.on_completion(generation, completion, effects)?,
             Input::Tick => self.on_tick(effects)?,
             Input::SlowTick => self.on_slow_tick(effects),
-            Input::DiskUsage(room) => self.on_room(room),
-            Input::FreeDisk { bytes } => self.scale.free_bytes = bytes,
-            Input::Measured { bytes } => self.scale.data_bytes = bytes,
-            // Results for another `RawNode` say nothing about this one's readies and entries (D11).
-            Input::LogRead { generation, term, low, entries } if self.is_own(generation) => {
-                self.on_log_read(term, low, entries)?;
-            }
-            Input::Persisted { generation, ready } if self.is_own(generation) => self.on_persisted(ready, effects),
-            Input::Applied { generation, apply_state, changes } if self.is_own(generation) => {
-                self.on_applied(apply_state, changes, effects)?;
-            }
-            Input::HashComputed { generation, index, hash } if self.is_own(generation) => {
-                self.on_hash_computed(index, hash, effects)?;
-            }
-            Input::SnapshotBuilt { generation, to, built } if self.is_own(generation) => {
-                self.on_snapshot_built(to, built, effects);
-            }
-            Input::SnapshotSent { generation, to, delivered } if self.is_own(generation) => {
-                self.on_snapshot_sent(to, delivered);
-            }
-            Input::Persisted { generation, .. }
-            | Input::Applied { generation, .. }
-            | Input::LogRead { generation, .. }
-            | Input::SnapshotBuilt { generation, .. }
-            | Input::SnapshotSent { generation, .. }
-            | Input::HashComputed { generation, .. } => {
-                debug!(self.logger, "completion of another generation dropped"; "generation" => generation.0);
-            }
-            Input::Unreachable { peer } => {
-                self.node.report_unreachable(peer.0);
-                self.hold_back_snapshot(peer, effects);
+            Input::Store(input) => self.on_store_input(input, effects),
+            Input::Lease(input) => self.on_lease_input(input, effects),
+            Input::Range(input) => self.on_range_input(input, effects)?,
+            Input::Members { epoch, members } => self.on_members(epoch, &members, effects),
+            Input::Inspect(inspector) => {
+                effects.push(Effect::Answer(Answer::Status(inspector, Box::new(self.status()))))
             }
         }
         self.after_raft(effects)
@@ -329,7 +284,7 @@ impl Region {
         Ok(())
     }
 
-    /// Whether the machine has ended, with an [`Effect::ApplySnapshot`], [`Effect::Destroy`] or [`Effect::Yielded`].
+    /// Whether the machine has ended, with an [`SnapshotEffect::Apply`], [`MembersEffect::Destroy`] or [`RangeEffect::Yielded`].
     pub fn has_ended(&self) -> bool {
         self.ended
     }
@@ -350,7 +305,7 @@ impl Region {
         self.give_up_leadership(&error, effects);
         let at_follower = std::mem::take(&mut self.follower_reads).into_responders();
         for responder in std::mem::take(&mut self.confirmed).into_responders().chain(at_follower) {
-            effects.push(Effect::RefuseRead(responder, error.clone()));
+            effects.push(Effect::Answer(Answer::Read(responder, Err(error.clone()))));
         }
         if let Some(transfer) = self.transfer.take() {
             transfer.end(Err(error.clone()), error, effects);
@@ -417,8 +372,75 @@ impl Region {
         self.node.store().cached_bytes()
     }
 
-    fn is_own(&self, generation: Generation) -> bool {
-        generation == self.generation || planted!("older-generation-accepted")
+    fn on_request(&mut self, request: Request, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
+        match request {
+            Request::Write(proposal) => self.on_propose(proposal, effects),
+            Request::Read(read) => self.on_read(read, effects),
+            Request::ReplicaRead(read) => self.on_replica_read(read, effects),
+            Request::TransferLeader { to, responder } => self.on_transfer_leader(to, responder, effects)?,
+            Request::Split(request) => self.on_split(request, effects)?,
+            Request::Merge(request) => self.on_merge(request, effects)?,
+            Request::ChangeMembers(request) => self.on_change_members(request, effects)?,
+        }
+        Ok(())
+    }
+
+    fn on_completion(
+        &mut self,
+        generation: Generation,
+        completion: Completion,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), RegionError> {
+        // Results for another `RawNode` say nothing about this one's readies and entries (D11).
+        if generation != self.generation && !planted!("older-generation-accepted") {
+            debug!(self.logger, "completion of another generation dropped"; "generation" => generation.0);
+            return Ok(());
+        }
+        match completion {
+            Completion::Persisted { ready } => self.on_persisted(ready, effects),
+            Completion::Applied { apply_state, changes } => self.on_applied(apply_state, changes, effects)?,
+            Completion::LogRead { term, low, entries } => self.on_log_read(term, low, entries)?,
+            Completion::SnapshotBuilt { to, built } => self.on_snapshot_built(to, built, effects),
+            Completion::SnapshotSent { to, delivered } => self.on_snapshot_sent(to, delivered),
+            Completion::HashComputed { index, hash } => self.on_hash_computed(index, hash, effects)?,
+        }
+        Ok(())
+    }
+
+    fn on_store_input(&mut self, input: StoreInput, effects: &mut Vec<Effect>) {
+        match input {
+            StoreInput::DiskUsage(room) => self.on_room(room),
+            StoreInput::FreeDisk { bytes } => self.scale.free_bytes = bytes,
+            StoreInput::Measured { bytes } => self.scale.data_bytes = bytes,
+            StoreInput::Unreachable { peer } => {
+                self.node.report_unreachable(peer.0);
+                self.hold_back_snapshot(peer, effects);
+            }
+        }
+    }
+
+    fn on_lease_input(&mut self, input: LeaseInput, effects: &mut Vec<Effect>) {
+        match input {
+            LeaseInput::IndexAsked { from, number, at } => self.on_index_asked(from, number, at, effects),
+            LeaseInput::LeaderMissed => self.note_demand(effects),
+            LeaseInput::HeartbeatWanted => self.greet(),
+            LeaseInput::Denied(by, denial) => self.on_denied(by, denial, effects),
+        }
+    }
+
+    fn on_range_input(&mut self, input: RangeInput, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
+        match input {
+            RangeInput::Campaign => self.on_campaign(),
+            RangeInput::Absorb(request) => self.on_absorb(request, effects)?,
+            RangeInput::Decline { freeze, evidence } => self.on_decline(self.peer.id, freeze, evidence, effects)?,
+            RangeInput::Dismiss => self.on_dismiss(effects),
+            RangeInput::Yield { ended, to, merged } => self.on_yield(&ended, to, merged, effects),
+            RangeInput::Drained { source, is_quarantined } => self.on_drained(source, is_quarantined, effects)?,
+            RangeInput::Contested(by) => self.on_contested(by),
+            RangeInput::CheckConsistency => self.on_check_consistency()?,
+            RangeInput::Quarantine => self.inherit_quarantine(effects),
+        }
+        Ok(())
     }
 
     fn on_message(&mut self, mut message: RegionMessage, effects: &mut Vec<Effect>) -> Result<(), RegionError> {

@@ -29,7 +29,7 @@ use types::{
 };
 
 use crate::admin::{InFlight, InFlightCommand, leadership_lost};
-use crate::effect::{Effect, Role};
+use crate::effect::{Answer, Effect, MembersEffect, Role};
 use crate::elections::ElectionTimeouts;
 use crate::input::{MembersRequest, MembersResponder};
 use crate::machine::{Region, RegionError};
@@ -77,7 +77,7 @@ impl MembersPlan {
     /// The leadership ended.
     pub(crate) fn abandon(self, not_leader: RequestError, effects: &mut Vec<Effect>) {
         let error = if self.begun { leadership_lost() } else { not_leader };
-        effects.push(Effect::MembersEnded(self.responder, Err(error)));
+        effects.push(Effect::Answer(Answer::Members(self.responder, Err(error))));
     }
 }
 
@@ -89,7 +89,7 @@ impl Region {
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
         if let Err(error) = self.check_members_request(&request) {
-            effects.push(Effect::MembersEnded(request.responder, Err(error)));
+            effects.push(Effect::Answer(Answer::Members(request.responder, Err(error))));
             return Ok(());
         }
         let stays = |id: PeerId| {
@@ -108,7 +108,7 @@ impl Region {
             if !request.changes.iter().any(comes) {
                 let reason = "no other voter is fit to lead the region: wait until one has caught up".to_owned();
                 let error = RequestError::ChangeRefused { region: self.descriptor.id, reason };
-                effects.push(Effect::MembersEnded(request.responder, Err(error)));
+                effects.push(Effect::Answer(Answer::Members(request.responder, Err(error))));
                 return Ok(());
             }
         }
@@ -278,7 +278,7 @@ impl Region {
                 }
             }
         }
-        effects.push(Effect::MembersChanged(Arc::clone(&self.descriptor)));
+        effects.push(Effect::Members(MembersEffect::Changed(Arc::clone(&self.descriptor))));
         if !knew_leader && self.known_leader().is_some() {
             // The peer has followed this leader before it knew the leader as a member. No change of role may come for days.
             self.tell_standing(effects);
@@ -298,7 +298,7 @@ impl Region {
     /// Whether the log has removed this peer. Until it is destroyed it still votes and acknowledges when it is asked: the
     /// other members may not know yet that they can do without it (D9).
     pub(crate) fn is_removed(&self) -> bool {
-        self.is_initialised() && self.descriptor.peer(self.peer.id).is_none()
+        self.is_initialized() && self.descriptor.peer(self.peer.id).is_none()
     }
 
     /// Raft lets a leader go on leading a configuration that it is no part of, and then looks for its own progress in
@@ -395,7 +395,7 @@ impl Region {
         self.close_roll_call();
         if let Some(plan) = self.leader_mut().and_then(|leader| leader.plan.take()) {
             info!(self.logger, "change of members ended"; "result" => ?result.as_ref().map(|region| &region.peers));
-            effects.push(Effect::MembersEnded(plan.responder, result));
+            effects.push(Effect::Answer(Answer::Members(plan.responder, result)));
         }
     }
 

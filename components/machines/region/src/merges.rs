@@ -24,7 +24,7 @@ use types::{
 };
 
 use crate::admin::InFlightCommand;
-use crate::effect::Effect;
+use crate::effect::{Answer, Effect, RangeEffect};
 use crate::input::{AbsorbRequest, MergeRequest, MergeResponder};
 use crate::machine::{Region, RegionError};
 use crate::message::{Evidence, Note};
@@ -75,7 +75,7 @@ pub(crate) struct Levelling {
 impl Levelling {
     /// The leadership ended: the region never froze.
     pub(crate) fn abandon(self, not_leader: RequestError, effects: &mut Vec<Effect>) {
-        effects.push(Effect::MergeEnded(self.responder, Err(not_leader)));
+        effects.push(Effect::Answer(Answer::Merge(self.responder, Err(not_leader))));
     }
 }
 
@@ -83,7 +83,7 @@ impl Region {
     /// Begins to bring the log level, or refuses the merge.
     pub(crate) fn on_merge(&mut self, request: MergeRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if let Err(error) = self.check_merge(&request) {
-            effects.push(Effect::MergeEnded(request.responder, Err(error)));
+            effects.push(Effect::Answer(Answer::Merge(request.responder, Err(error))));
             return Ok(());
         }
         // What was gathered was accepted before the merge.
@@ -124,7 +124,7 @@ impl Region {
         let Levelling { target, responder, .. } = levelling;
         let request = MergeRequest { epoch: self.descriptor.epoch, target, responder };
         if let Err(error) = self.check_merge(&request) {
-            effects.push(Effect::MergeEnded(request.responder, Err(error)));
+            effects.push(Effect::Answer(Answer::Merge(request.responder, Err(error))));
             return Ok(());
         }
         let MergeRequest { target, responder, .. } = request;
@@ -138,7 +138,7 @@ impl Region {
         {
             let (index, last_term) = (self.last_index().next(), Term(self.node.raft.raft_log.last_term()));
             let freeze = Freeze { index, last_term, target: target.id, target_epoch: target.epoch };
-            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue: false }));
+            effects.push(Effect::Range(RangeEffect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue: false })));
         }
         self.propose_change(admin::Kind::Freeze(freeze), InFlightCommand::Freeze(responder), effects)
     }
@@ -157,7 +157,7 @@ impl Region {
         let given_up = self.leader_mut().and_then(|leader| leader.levelling.take_if(|merge| merge.ticks_left == 0));
         if let Some(Levelling { responder, .. }) = given_up {
             let reason = "a member did not have the whole log in time";
-            effects.push(Effect::MergeEnded(responder, Err(RequestError::ServerIsBusy { reason })));
+            effects.push(Effect::Answer(Answer::Merge(responder, Err(RequestError::ServerIsBusy { reason }))));
         }
     }
 
@@ -224,7 +224,7 @@ impl Region {
         if let Some(Frozen { freeze, ticks, .. }) = self.freeze {
             let source = (*self.descriptor).clone();
             let is_overdue = ticks >= self.config.election_ticks * OVERDUE;
-            effects.push(Effect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue }));
+            effects.push(Effect::Range(RangeEffect::AskToAbsorb(AbsorbRequest { source, freeze, is_overdue })));
         }
     }
 
@@ -241,7 +241,7 @@ impl Region {
         self.freeze = Some(freeze.into());
         self.guard_state.freeze();
         if let Some(InFlightCommand::Freeze(responder)) = self.settle_in_flight(index) {
-            effects.push(Effect::MergeEnded(responder, Ok(freeze)));
+            effects.push(Effect::Answer(Answer::Merge(responder, Ok(freeze))));
         }
         self.ask_neighbour(effects);
     }
@@ -254,14 +254,14 @@ impl Region {
         self.guard_state.thaw();
         let _the_thaw = self.settle_in_flight(index);
         self.refuse_parked(&self.epoch_not_match(), effects);
-        effects.push(Effect::Thawed(descriptor));
+        effects.push(Effect::Range(RangeEffect::Thawed(descriptor)));
     }
 
     /// Answers all clients that wait for what becomes of the region.
     fn refuse_waiting(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         self.refuse_parked(error, effects);
         for responder in std::mem::take(&mut self.confirmed).into_responders() {
-            effects.push(Effect::RefuseRead(responder, error.clone()));
+            effects.push(Effect::Answer(Answer::Read(responder, Err(error.clone()))));
         }
     }
 

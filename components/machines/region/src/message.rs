@@ -94,7 +94,7 @@ pub struct RegionMessage {
     /// Whether the disk of the sender's store is full, so that it wants nothing that it is not needed for.
     pub is_disk_full: bool,
     /// With an answer to the leader: "I follow you in this term, under my store's promise with this number" (P4).
-    pub word: Option<PromiseNumber>,
+    pub fortification: Option<PromiseNumber>,
 }
 
 impl RegionMessage {

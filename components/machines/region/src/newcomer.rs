@@ -33,7 +33,7 @@ impl Restored {
     /// A peer that has nothing yet but what it may have promised: a hard state of its own, all zero for one that was just
     /// made. `may_have_voted` is for one that starts again (D8); the invitation is in its lifecycle record
     /// ([`Birth::Invited`](engine::Birth::Invited)).
-    pub fn uninitialised(
+    pub fn uninitialized(
         region: RegionId,
         peer: Peer,
         hard_state: HardState,
@@ -64,8 +64,8 @@ impl Restored {
     /// damaged (D10). It stays [fenced](Region::is_fenced) until a new snapshot ends it.
     ///
     /// The marker stays in L until then, and the ranges that it clears stay reserved. An
-    /// [`ApplySnapshot`](crate::Effect::ApplySnapshot) of this peer writes a marker in its place that clears those ranges as well
-    /// and absorbs the same regions; a [`Destroy`](crate::Effect::Destroy) clears them too, and drops the marker in its batch of L.
+    /// [`ApplySnapshot`](crate::SnapshotEffect::Apply) of this peer writes a marker in its place that clears those ranges as well
+    /// and absorbs the same regions; a [`Destroy`](crate::MembersEffect::Destroy) clears them too, and drops the marker in its batch of L.
     pub fn fenced(marker: &SnapshotMarker, peer: Peer, hard_state: HardState, generation: Generation) -> Self {
         let (index, term) = (marker.index, marker.term);
         Self {
@@ -90,13 +90,13 @@ impl Region {
     /// For a newcomer: remembers the sender of its first message, which it may ask later, and a conf_ver at which it
     /// was a member.
     pub(crate) fn remember_invitation(&mut self, invitation: Option<Invitation>) {
-        let Some(Invitation { by, store, conf_ver }) = invitation.filter(|_| !self.is_initialised()) else { return };
+        let Some(Invitation { by, store, conf_ver }) = invitation.filter(|_| !self.is_initialized()) else { return };
         self.member_at = conf_ver;
         self.contacts.add(Peer::voter(by, store));
     }
 
     /// Whether the peer knows its region's range and members.
-    pub fn is_initialised(&self) -> bool {
+    pub fn is_initialized(&self) -> bool {
         !self.descriptor.peers.is_empty()
     }
 }

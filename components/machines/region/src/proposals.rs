@@ -5,7 +5,7 @@ use proto::log::{Admin, Command, EntryBatch, admin};
 use types::entry::{context_of, version_of};
 use types::{CommandKind, LogIndex, RequestError, Term, WriteResponder};
 
-use crate::effect::Effect;
+use crate::effect::{Answer, Effect};
 use crate::input::Proposal;
 use crate::machine::{Region, RegionError};
 
@@ -74,7 +74,7 @@ impl Region {
         self.note_demand(effects);
         let bytes = proposal.command.encoded_len() as u64 + COMMAND_OVERHEAD_BYTES;
         if let Err(error) = self.check_proposal(&proposal, bytes) {
-            effects.push(Effect::Refuse(proposal.responder, error));
+            effects.push(Effect::Answer(Answer::Write(proposal.responder, error)));
         } else if let Some(leader) = self.leader_mut() {
             leader.gathered.push(proposal.command, proposal.responder, bytes);
         }
@@ -114,7 +114,9 @@ impl Region {
         const REASON: &str = "the region has lost its quorum; the write may still take effect";
         let patience = self.config.election_ticks.saturating_mul(PATIENCE_TIMEOUTS);
         let given_up = self.waiting.tick(patience);
-        effects.extend(given_up.map(|client| Effect::Refuse(client, RequestError::Undetermined { reason: REASON })));
+        effects.extend(
+            given_up.map(|client| Effect::Answer(Answer::Write(client, RequestError::Undetermined { reason: REASON }))),
+        );
     }
 
     /// Makes entries of the gathered commands: one, unless they are larger than an entry may be. While a split is on its
@@ -132,7 +134,7 @@ impl Region {
                 None => {
                     for responder in responders {
                         let error = RequestError::NotLeader { region: self.descriptor.id, leader: None };
-                        effects.push(Effect::Refuse(responder, error));
+                        effects.push(Effect::Answer(Answer::Write(responder, error)));
                     }
                 }
             }
@@ -144,7 +146,7 @@ impl Region {
     pub(crate) fn refuse_parked(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         let Some(leader) = self.leader_mut() else { return };
         for responder in std::mem::take(&mut leader.gathered).into_responders() {
-            effects.push(Effect::Refuse(responder, error.clone()));
+            effects.push(Effect::Answer(Answer::Write(responder, error.clone())));
         }
     }
 

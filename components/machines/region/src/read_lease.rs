@@ -8,7 +8,7 @@ use raft::eraftpb::{Message, MessageType};
 use slog::info;
 use types::{Instant, LogIndex, Peer, PeerId, PeerRole, RequestHeader, Term, planted};
 
-use crate::effect::{Effect, ReadGrant};
+use crate::effect::{Effect, LeaseEffect, ReadGrant};
 use crate::machine::Region;
 use crate::range_guard::RangeGuard;
 use crate::requests::is_stale_term;
@@ -176,7 +176,7 @@ impl Region {
             supports: self.descriptor.peers.iter().map(|peer| lease.support_of(peer.id).cloned()).collect(),
             ended: AtomicBool::new(false),
         });
-        effects.push(Effect::ReadLease(Arc::clone(&read_lease)));
+        effects.push(Effect::Lease(LeaseEffect::Publish(Arc::clone(&read_lease))));
         if let Some(leader) = self.leader_mut() {
             leader.lease.read_lease = Some(read_lease);
         }

@@ -15,7 +15,7 @@ use engine::ApplyState;
 use raft::ReadState;
 use types::{LogIndex, Peer, Term, planted};
 
-use crate::effect::{Effect, ReadGrant};
+use crate::effect::{Answer, Effect, ReadGrant};
 use crate::input::{GrantResponder, Read};
 use crate::machine::Region;
 use crate::message::Note;
@@ -142,7 +142,7 @@ impl Region {
     pub(crate) fn on_read(&mut self, read: Read, effects: &mut Vec<Effect>) {
         self.note_demand(effects);
         if let Err(error) = self.check_header(&read.header).and_then(|()| self.check_room()) {
-            effects.push(Effect::RefuseRead(read.responder, error));
+            effects.push(Effect::Answer(Answer::Read(read.responder, Err(error))));
         } else if let Some(leader) = self.leader_mut() {
             leader.reads.queue(read.into());
         }
@@ -197,11 +197,11 @@ impl Region {
                 }
             };
             effects.push(match range_guard.clone() {
-                None => Effect::RefuseRead(responder, self.not_leader()),
+                None => Effect::Answer(Answer::Read(responder, Err(self.not_leader()))),
                 Some(_) if version != self.descriptor.epoch.version => {
-                    Effect::RefuseRead(responder, self.epoch_not_match())
+                    Effect::Answer(Answer::Read(responder, Err(self.epoch_not_match())))
                 }
-                Some(range_guard) => Effect::Grant(responder, ReadGrant { range_guard, applied }),
+                Some(range_guard) => Effect::Answer(Answer::Read(responder, Ok(ReadGrant { range_guard, applied }))),
             });
         }
     }

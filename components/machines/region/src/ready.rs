@@ -9,7 +9,7 @@ use slog::debug;
 use types::{LogIndex, PeerId, RangeChanges, ReadyNumber, RequestError, Term, planted};
 
 use crate::cache::entry_bytes;
-use crate::effect::{Apply, Effect, Persist};
+use crate::effect::{Answer, Apply, Effect, Persist};
 use crate::machine::{Region, RegionError};
 use crate::message::RegionMessage;
 use crate::persists::is_split;
@@ -156,7 +156,10 @@ impl Region {
             let index = LogIndex(entry.index);
             let settled = self.waiting.settle(Term(entry.term), index);
             for responder in settled.lost {
-                effects.push(Effect::Refuse(responder, RequestError::StaleCommand { region: self.descriptor.id }));
+                effects.push(Effect::Answer(Answer::Write(
+                    responder,
+                    RequestError::StaleCommand { region: self.descriptor.id },
+                )));
             }
             if !settled.found.is_empty() {
                 waiting.push((index, settled.found));
@@ -226,7 +229,7 @@ impl Region {
             from: self.peer,
             to,
             epoch: self.descriptor.epoch,
-            word: self.word_for(&message, to),
+            fortification: self.word_for(&message, to),
             raft: message,
             note: None,
             range: None,

@@ -16,7 +16,7 @@
 use slog::info;
 use types::{End, EndedRegion, LogIndex, Peer, PeerId, RangeChanges, RegionEpoch, RegionId, planted};
 
-use crate::effect::{Destroy, Effect, Role, Yielded};
+use crate::effect::{Destroy, Effect, MembersEffect, RangeEffect, Role, Yielded};
 use crate::machine::{Region, RegionError};
 use crate::merges::Ending;
 use crate::message::{Note, RegionMessage};
@@ -96,7 +96,7 @@ impl Region {
     ) -> Result<(), RegionError> {
         let stale = message.epoch.conf_ver <= self.descriptor.epoch.conf_ver;
         let stranger = message.from.id != self.peer.id && self.descriptor.peer(message.from.id).is_none();
-        if !stale || !stranger || message.to.id != self.peer.id || !self.is_initialised() {
+        if !stale || !stranger || message.to.id != self.peer.id || !self.is_initialized() {
             return Ok(());
         }
         if let Some(leader) = self.role.leader_mut() {
@@ -148,7 +148,7 @@ impl Region {
                 }
             }
             Note::Index { number, index, term } => self.on_index_told(number, index, term),
-            // The driver makes an `Input::IndexAsked` of this note.
+            // The driver makes an `LeaseInput::IndexAsked` of this note.
             Note::AskIndex { .. } => {}
             Note::Members(members) => self.on_members(message.epoch, &members, effects),
             Note::Hash { index, hash } => self.on_members_hash(from.id, index, hash, effects),
@@ -165,7 +165,7 @@ impl Region {
         let freeze = self.freeze.as_ref().map(|frozen| frozen.freeze);
         let named = freeze.filter(|freeze| freeze.index.previous() == ended.last).map(|freeze| freeze.target);
         if let Some(heir) = target.or(named).filter(|heir| *heir != self.descriptor.id) {
-            effects.push(Effect::Ended(End { ended: *ended, heir, is_direct: true }));
+            effects.push(Effect::Range(RangeEffect::Ended(End { ended: *ended, heir, is_direct: true })));
         }
         // Before `end_if_due`: the peer must apply what its log holds up to the freeze (D9).
         self.learn_end(ended);
@@ -250,7 +250,7 @@ impl Region {
             self.ask_members(effects);
         }
         if self.leaderless_ticks.is_multiple_of(self.config.stale_ticks.max(1)) {
-            effects.push(Effect::LeaderMissing(self.descriptor.id));
+            effects.push(Effect::Members(MembersEffect::LeaderMissing(self.descriptor.id)));
         }
         Ok(())
     }
@@ -291,10 +291,10 @@ impl Region {
         self.end(effects);
         let (region, peer, generation) = (self.descriptor.id, self.peer.id, self.generation);
         effects.push(match ending {
-            Ending::Merged(to, _) => Effect::Yielded(Yielded { region, to, is_quarantined }),
+            Ending::Merged(to, _) => Effect::Range(RangeEffect::Yielded(Yielded { region, to, is_quarantined })),
             Ending::Removed(ended) => {
                 let (descriptor, next_peer) = (self.descriptor.clone(), PeerId(peer.0 + 1));
-                Effect::Destroy(Destroy { descriptor, peer, generation, next_peer, ended })
+                Effect::Members(MembersEffect::Destroy(Destroy { descriptor, peer, generation, next_peer, ended }))
             }
         });
     }
@@ -311,7 +311,7 @@ impl Region {
             range: None,
             range_changes,
             is_disk_full: self.has_full_disk(self.peer.id),
-            word: None,
+            fortification: None,
         }));
     }
 }

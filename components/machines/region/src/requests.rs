@@ -5,7 +5,7 @@ use types::{CommandKind, KeyRange, RegionId, RequestError, RequestHeader, Term};
 
 use crate::cache::entries_bytes;
 use crate::effect::Effect;
-use crate::input::Input;
+use crate::input::{Input, Request};
 use crate::machine::Region;
 use crate::snapshots::is_snapshot;
 
@@ -13,7 +13,7 @@ impl Input {
     /// The bytes that the input brings for the log; `None` unless it is a write, or a message with entries.
     pub fn log_bytes(&self) -> Option<u64> {
         match self {
-            Self::Propose(proposal) => Some(proposal.command.encoded_len() as u64),
+            Self::Request(Request::Write(proposal)) => Some(proposal.command.encoded_len() as u64),
             Self::Message(message) if !message.raft.entries.is_empty() => Some(entries_bytes(&message.raft.entries)),
             _ => None,
         }
@@ -23,16 +23,8 @@ impl Input {
     /// it is not a request. The answer is not "busy", because some clients do not repeat the request after that; after
     /// "not leader" they look for the leader.
     pub fn send_away(self, region: RegionId, effects: &mut Vec<Effect>) -> Option<Self> {
-        let elsewhere = RequestError::NotLeader { region, leader: None };
-        effects.push(match self {
-            Self::Propose(proposal) => Effect::Refuse(proposal.responder, elsewhere),
-            Self::Read(read) | Self::ReplicaRead(read) => Effect::RefuseRead(read.responder, elsewhere),
-            Self::TransferLeader { responder, .. } => Effect::Transferred(responder, Err(elsewhere)),
-            Self::Split(request) => Effect::SplitEnded(request.responder, Err(elsewhere)),
-            Self::Merge(request) => Effect::MergeEnded(request.responder, Err(elsewhere)),
-            Self::ChangeMembers(request) => Effect::MembersEnded(request.responder, Err(elsewhere)),
-            other => return Some(other),
-        });
+        let Self::Request(request) = self else { return Some(self) };
+        effects.push(Effect::Answer(request.refuse(RequestError::NotLeader { region, leader: None })));
         None
     }
 }

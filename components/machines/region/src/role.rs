@@ -9,7 +9,7 @@ use types::{Peer, PeerId, RequestError, Term};
 use crate::admin::InFlight;
 use crate::compaction::{CatchUp, Compaction};
 use crate::condition::Lag;
-use crate::effect::{Effect, Role, RoleChange};
+use crate::effect::{Answer, Effect, MembersEffect, Role, RoleChange};
 use crate::machine::Region;
 use crate::membership::MembersPlan;
 use crate::merges::Levelling;
@@ -68,10 +68,10 @@ impl Leader {
     /// Gives up what was begun, with this answer to what was not.
     pub(crate) fn abandon(self, not_leader: &RequestError, effects: &mut Vec<Effect>) {
         for responder in self.gathered.into_responders() {
-            effects.push(Effect::Refuse(responder, not_leader.clone()));
+            effects.push(Effect::Answer(Answer::Write(responder, not_leader.clone())));
         }
         for responder in self.reads.into_responders() {
-            effects.push(Effect::RefuseRead(responder, not_leader.clone()));
+            effects.push(Effect::Answer(Answer::Read(responder, Err(not_leader.clone()))));
         }
         if let Some(in_flight) = self.in_flight {
             in_flight.abandon(effects);
@@ -176,7 +176,12 @@ impl Region {
     /// Tells the driver the peer's role, term and leader.
     pub(crate) fn tell_standing(&self, effects: &mut Vec<Effect>) {
         let (region, Standing { role, term, .. }) = (self.descriptor.id, self.standing);
-        effects.push(Effect::RoleChanged(RoleChange { region, role, term, leader: self.known_leader() }));
+        effects.push(Effect::Members(MembersEffect::RoleChanged(RoleChange {
+            region,
+            role,
+            term,
+            leader: self.known_leader(),
+        })));
     }
 
     /// The leader of the current term, where it is known for sure.

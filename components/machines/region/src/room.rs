@@ -82,7 +82,7 @@ fn withhold_growth(message: &mut Message, withheld: impl Fn(&Entry) -> bool) -> 
 
 impl Region {
     /// What this store may write, as the region was told last.
-    pub fn room(&self) -> DiskUsage {
+    pub fn disk_usage(&self) -> DiskUsage {
         self.room
     }
 

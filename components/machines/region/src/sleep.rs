@@ -65,9 +65,9 @@ impl Region {
         self.sleep.pace
     }
 
-    /// Whether an [`Input::Applied`](crate::Input::Applied) without changes may wait for the peer's next input. This saves a round
+    /// Whether a [`Completion::Applied`](crate::Completion::Applied) without changes may wait for the peer's next input. This saves a round
     /// for each write. True only if a tick will come, and nothing but the peer's sleep depends on the applied index.
-    pub fn is_patient(&self) -> bool {
+    pub fn can_defer_applied(&self) -> bool {
         let is_settled = |leader: &Leader| leader.lease.has_read_lease() && !leader.is_changing();
         matches!(self.sleep.pace, Pace::Idle | Pace::Awake)
             && !self.is_idle()
@@ -110,7 +110,7 @@ impl Region {
     /// Whether the members are no quorum without those whose stores have been silent for so many ticks.
     pub(crate) fn lacks_stores(&self, ticks: u32) -> bool {
         let is_there = |_, peer: &Peer| self.silence_of(peer.store_id).is_none_or(|silent| silent < ticks);
-        self.is_initialised() && !is_quorum(&self.descriptor.peers, is_there)
+        self.is_initialized() && !is_quorum(&self.descriptor.peers, is_there)
     }
 
     /// Whether the peer has no leader, and no election is likely to succeed.

@@ -17,7 +17,7 @@ use slog::{debug, info, warn};
 use types::{LogIndex, PeerId, RangeChanges};
 
 use crate::compaction::CatchUp;
-use crate::effect::{BuildSnapshot, CancelSnapshot, Effect, SendSnapshot};
+use crate::effect::{BuildSnapshot, CancelSnapshot, Effect, SendSnapshot, SnapshotEffect};
 use crate::input::BuiltSnapshot;
 use crate::machine::Region;
 use crate::message::RegionMessage;
@@ -64,7 +64,13 @@ impl Region {
             leader.snapshots.insert(to, Outgoing::Building { since: applied });
             self.count_vain_snapshot();
             info!(self.logger, "snapshot ordered"; "to_peer" => to.0, "at_least" => at_least.0);
-            effects.push(Effect::BuildSnapshot(BuildSnapshot { region, generation, to: peer, at_least, must_be_tiny }));
+            effects.push(Effect::Snapshot(SnapshotEffect::Build(BuildSnapshot {
+                region,
+                generation,
+                to: peer,
+                at_least,
+                must_be_tiny,
+            })));
         }
     }
 
@@ -103,7 +109,11 @@ impl Region {
             message.range_changes = range_changes;
         }
         self.node.mut_store().withdraw_snapshot(to);
-        effects.push(Effect::SendSnapshot(SendSnapshot { generation: self.generation, message, index }));
+        effects.push(Effect::Snapshot(SnapshotEffect::Send(SendSnapshot {
+            generation: self.generation,
+            message,
+            index,
+        })));
     }
 
     /// A snapshot with its data reached its receiver, or did not.
@@ -137,7 +147,7 @@ impl Region {
         if matches!(outgoing, Outgoing::Sending { .. }) {
             self.node.report_snapshot(to.0, SnapshotStatus::Failure);
         }
-        effects.push(Effect::CancelSnapshot(CancelSnapshot { region: self.descriptor.id, to }));
+        effects.push(Effect::Snapshot(SnapshotEffect::Cancel(CancelSnapshot { region: self.descriptor.id, to })));
     }
 
     /// Gives up the snapshots that would not help: their receivers are no members any more, or need entries that the log
@@ -163,7 +173,7 @@ impl Region {
         for to in receivers {
             debug!(self.logger, "snapshot cancelled: this peer leads no more"; "to_peer" => to.0);
             self.node.mut_store().withdraw_snapshot(to);
-            effects.push(Effect::CancelSnapshot(CancelSnapshot { region: self.descriptor.id, to }));
+            effects.push(Effect::Snapshot(SnapshotEffect::Cancel(CancelSnapshot { region: self.descriptor.id, to })));
         }
     }
 }

@@ -10,7 +10,7 @@ use types::limits::{INITIAL_LOG_TERM, MAX_KEY_BYTES, MAX_SPLIT_REGIONS};
 use types::{CommandKind, LogIndex, RegionDescriptor, RequestError, planted};
 
 use crate::admin::InFlightCommand;
-use crate::effect::{Effect, Role, Split};
+use crate::effect::{Answer, Effect, RangeEffect, Role, Split};
 use crate::input::SplitRequest;
 use crate::machine::{Region, RegionError};
 use crate::validate::MAX_NUMBER;
@@ -19,7 +19,7 @@ impl Region {
     /// Proposes a split, or refuses it.
     pub(crate) fn on_split(&mut self, request: SplitRequest, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         if let Err(error) = self.check_split(&request) {
-            effects.push(Effect::SplitEnded(request.responder, Err(error)));
+            effects.push(Effect::Answer(Answer::Split(request.responder, Err(error))));
             return Ok(());
         }
         // What was gathered was accepted before the split.
@@ -72,19 +72,19 @@ impl Region {
         }
         self.descriptor = Arc::clone(&derived);
         self.siblings = children.iter().map(|child| child.descriptor.clone()).collect();
-        effects.push(Effect::Split(Split {
+        effects.push(Effect::Range(RangeEffect::Split(Split {
             region: self.descriptor.id,
             peer: self.peer.id,
             index,
             derived,
             children,
             campaign: self.leader().is_some(),
-        }));
+        })));
         if let Some(InFlightCommand::Split(responder)) = self.settle_in_flight(index) {
             let mut regions: Vec<RegionDescriptor> = self.siblings.to_vec();
             regions.push((*self.descriptor).clone());
             regions.sort_by(|left, right| left.range.start.cmp(&right.range.start));
-            effects.push(Effect::SplitEnded(responder, Ok(regions)));
+            effects.push(Effect::Answer(Answer::Split(responder, Ok(regions))));
         }
         // Apply would refuse what users wrote under the version before the split: the answer can leave at once.
         self.refuse_parked(&self.epoch_not_match(), effects);

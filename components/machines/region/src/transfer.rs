@@ -4,7 +4,7 @@ use raft::StateRole;
 use slog::info;
 use types::{PeerId, PeerRole, RequestError};
 
-use crate::effect::{Effect, Role};
+use crate::effect::{Answer, Effect, Role};
 use crate::input::{MembersResponder, TransferResponder};
 use crate::machine::{Region, RegionError};
 
@@ -33,10 +33,10 @@ impl Transfer {
     /// Reports the result.
     pub(crate) fn end(self, result: Result<(), RequestError>, successor: RequestError, effects: &mut Vec<Effect>) {
         match self.after {
-            AfterTransfer::Answer(responder) => effects.push(Effect::Transferred(responder, result)),
+            AfterTransfer::Answer(responder) => effects.push(Effect::Answer(Answer::Transfer(responder, result))),
             AfterTransfer::AskSuccessor(responder) => {
                 let error = result.err().unwrap_or(successor);
-                effects.push(Effect::MembersEnded(responder, Err(error)));
+                effects.push(Effect::Answer(Answer::Members(responder, Err(error))));
             }
             AfterTransfer::Nothing => {}
         }
@@ -52,9 +52,9 @@ impl Region {
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
         if self.standing.role == Role::Leader && to == self.peer.id {
-            effects.push(Effect::Transferred(responder, Ok(())));
+            effects.push(Effect::Answer(Answer::Transfer(responder, Ok(()))));
         } else if let Err(error) = self.check_transfer(to) {
-            effects.push(Effect::Transferred(responder, Err(error)));
+            effects.push(Effect::Answer(Answer::Transfer(responder, Err(error))));
         } else {
             self.begin_transfer(to, AfterTransfer::Answer(responder), effects)?;
         }

@@ -136,7 +136,7 @@ impl Region {
         require((message.log_term == 0) == (message.index == 0), DropReason::BadTerm)?;
         require(message.log_term <= message.term, DropReason::BadTerm)?;
         // Every region's log begins after entry 5, so a peer without a log needs a snapshot.
-        require(message.index > 0 || self.is_initialised(), DropReason::BadIndex)?;
+        require(message.index > 0 || self.is_initialized(), DropReason::BadIndex)?;
         // An append that begins below the commit index is answered without a look at its entries.
         let log = &self.node.raft.raft_log;
         let joins_commit = message.index == log.committed && Term(message.term) >= self.standing.term;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::MessageType;
-use region::{Input, Region, RegionConfig, RegionStatus, Role};
+use region::{Input, RangeInput, Region, RegionConfig, RegionStatus, Role, StoreInput};
 use types::seed::{Rng, Seed};
 use types::{MemberChange, PeerId, PeerRole, RegionDescriptor, RegionId, RequestError, StoreId};
 
@@ -112,9 +112,9 @@ impl Chaos {
             97 => self.cluster.cut.clear(),
             98 if self.rng.one_in(2) => {
                 let peer = PeerId(self.some_member());
-                self.cluster.round(id, vec![Input::Unreachable { peer }]);
+                self.cluster.round(id, vec![Input::Store(StoreInput::Unreachable { peer })]);
             }
-            98 => self.cluster.round(id, vec![Input::CheckConsistency]),
+            98 => self.cluster.round(id, vec![Input::Range(RangeInput::CheckConsistency)]),
             _ => self.ids().into_iter().for_each(|id| self.cluster.persist(id)),
         }
     }

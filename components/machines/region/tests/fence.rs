@@ -1,7 +1,10 @@
 //! A peer whose state is missing (D10): what it must not do, how it comes back, and what would happen without its fence.
 use engine::HardState;
 use raft::eraftpb::{Message, MessageType};
-use region::{Effect, Input, MessageType as Kind, Note, RegionConfig, RegionMessage, RegionStatus, Role};
+use region::{
+    Completion, Effect, Input, MessageType as Kind, Note, RangeInput, RegionConfig, RegionMessage, RegionStatus, Role,
+    SnapshotEffect,
+};
 use types::{LogIndex, MemberChange, Peer, PeerId, RequestError, StoreId};
 
 use crate::support::cluster::{Answer, Cluster, REGION};
@@ -74,7 +77,7 @@ fn from_leader(cluster: &Cluster, kind: MessageType, change: impl FnOnce(&mut Me
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     };
     Input::Message(Box::new(message))
 }
@@ -90,7 +93,7 @@ fn it_takes_no_part_in_elections() {
     let mut cluster = fenced();
     cluster.pass(1, 1);
     let now = from_leader(&cluster, MessageType::MsgTimeoutNow, |_| ());
-    cluster.round(3, vec![now, Input::Campaign]);
+    cluster.round(3, vec![now, Input::Range(RangeInput::Campaign)]);
     (0..100).for_each(|_| cluster.tick(3));
     assert_eq!((sent(&mut cluster), status(&cluster, 3).role), (vec![], Role::Follower));
 
@@ -182,7 +185,7 @@ fn it_takes_no_snapshot_that_is_older_than_what_it_lost() {
     let mut effects = Vec::new();
     let peer = cluster.member(3).region.as_mut().unwrap();
     peer.step(same, &mut effects).unwrap();
-    let taken = effects.iter().any(|effect| matches!(effect, Effect::ApplySnapshot(_)));
+    let taken = effects.iter().any(|effect| matches!(effect, Effect::Snapshot(SnapshotEffect::Apply(_))));
     assert!(peer.has_ended() && taken, "{effects:?}");
 }
 
@@ -197,7 +200,7 @@ fn its_leader_sends_no_snapshot_that_is_older_than_what_it_lost() {
     old.index = LogIndex(order.at_least.0 - 1);
     assert!(old.index >= status(&cluster, 1).apply_state.truncated, "the log would do");
     cluster.member(1).building.clear();
-    let built = Input::SnapshotBuilt { generation: order.generation, to: PeerId(3), built: Some(old) };
+    let built = Input::Completed(order.generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(old) });
     cluster.round(1, vec![built]);
     assert!(cluster.network.iter().all(|message| message.raft.get_msg_type() != Kind::MsgSnapshot));
     cluster.pass(1, 2);

@@ -2,7 +2,10 @@
 //! Most of this was a bug elsewhere.
 use engine::ApplyState;
 use raft::eraftpb::{Message, MessageType, Snapshot};
-use region::{Effect, Input, Note, Region, RegionConfig, RegionMessage};
+use region::{
+    Completion, Effect, Input, MembersEffect, Note, RangeInput, Region, RegionConfig, RegionMessage, SnapshotEffect,
+    StoreInput,
+};
 use types::{Generation, LogIndex, MemberChange, Peer, PeerId, ReadyNumber, RequestError, StoreId};
 
 use crate::support::cluster::{Answer, Cluster, REGION};
@@ -35,7 +38,7 @@ fn from_leader(cluster: &Cluster, kind: MessageType, change: impl FnOnce(&mut Me
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     }
 }
 
@@ -83,15 +86,15 @@ fn everything(cluster: &Cluster, generation: Generation) -> Vec<Input> {
     inputs.push(message(who));
     let to = PeerId(2);
     inputs.extend([
-        Input::Campaign,
-        Input::CheckConsistency,
-        Input::Unreachable { peer: to },
+        Input::Range(RangeInput::Campaign),
+        Input::Range(RangeInput::CheckConsistency),
+        Input::Store(StoreInput::Unreachable { peer: to }),
         Input::Members { epoch: cluster.region_of(1).epoch, members: vec![voter(4)] },
-        Input::Persisted { generation, ready: ReadyNumber(99) },
-        Input::Applied { generation, apply_state: ApplyState::BORN, changes: Vec::new() },
-        Input::HashComputed { generation, index: LogIndex(6), hash: 1 },
-        Input::SnapshotBuilt { generation, to, built: None },
-        Input::SnapshotSent { generation, to, delivered: true },
+        Input::Completed(generation, Completion::Persisted { ready: ReadyNumber(99) }),
+        Input::Completed(generation, Completion::Applied { apply_state: ApplyState::BORN, changes: Vec::new() }),
+        Input::Completed(generation, Completion::HashComputed { index: LogIndex(6), hash: 1 }),
+        Input::Completed(generation, Completion::SnapshotBuilt { to, built: None }),
+        Input::Completed(generation, Completion::SnapshotSent { to, delivered: true }),
     ]);
     inputs.extend((0..2000).map(|_| Input::Tick));
     inputs
@@ -106,14 +109,22 @@ fn behind_its_end_a_machine_wants_nothing() {
         let generation = Generation(cluster.member(3).generation);
         let mut region = cluster.member(3).region.take().unwrap();
         let end = step(&mut region, vec![message(ends_with(&cluster))]);
-        assert!(matches!(end.last(), Some(Effect::Destroy(_) | Effect::ApplySnapshot(_))), "{end:?}");
+        assert!(
+            matches!(
+                end.last(),
+                Some(Effect::Members(MembersEffect::Destroy(_)) | Effect::Snapshot(SnapshotEffect::Apply(_)))
+            ),
+            "{end:?}"
+        );
         assert!(region.has_ended());
 
         let wanted = step(&mut region, everything(&cluster, generation));
         assert!(wanted.is_empty(), "{wanted:?}");
         // Its data lies somewhere, and must not stay there.
         let wanted = step(&mut region, vec![message(snapshot(&cluster, 30))]);
-        assert!(matches!(wanted[..], [Effect::DeclineSnapshot(declined)] if declined.index == LogIndex(30)));
+        assert!(
+            matches!(wanted[..], [Effect::Snapshot(SnapshotEffect::Decline(declined))] if declined.index == LogIndex(30))
+        );
 
         let header = cluster.header();
         let requests = vec![
@@ -125,11 +136,11 @@ fn behind_its_end_a_machine_wants_nothing() {
         ];
         for effect in step(&mut region, requests) {
             match effect {
-                Effect::Refuse(responder, error) => responder.respond(Err(error)),
-                Effect::RefuseRead(responder, error) => responder.respond(Err(error)),
-                Effect::Transferred(responder, result) => responder.respond(result),
-                Effect::SplitEnded(responder, result) => responder.respond(result),
-                Effect::MembersEnded(responder, result) => responder.respond(result),
+                Effect::Answer(region::Answer::Write(responder, error)) => responder.respond(Err(error)),
+                Effect::Answer(region::Answer::Read(responder, Err(error))) => responder.respond(Err(error)),
+                Effect::Answer(region::Answer::Transfer(responder, result)) => responder.respond(result),
+                Effect::Answer(region::Answer::Split(responder, result)) => responder.respond(result),
+                Effect::Answer(region::Answer::Members(responder, result)) => responder.respond(result),
                 other => panic!("a machine that has ended wants {other:?}"),
             }
         }
@@ -149,7 +160,7 @@ fn a_peer_that_knew_nothing_but_its_name_leaves_its_number() {
     cluster.round(1, vec![change]);
     cluster.member(1).holds_build = true;
     cluster.deliver_until_quiet();
-    assert!(cluster.members.get(&4).is_some_and(|member| !member.is_initialised()));
+    assert!(cluster.members.get(&4).is_some_and(|member| !member.is_initialized()));
 
     let remove = MemberChange::remove(PeerId(4), StoreId(4));
     let change = cluster.change_members(&cluster.region_of(1), vec![remove], "remove");
@@ -219,5 +230,5 @@ fn a_split_begins_no_peer_that_its_store_must_not_have() {
         assert_eq!(cluster.region_of(id).range, types::KeyRange::new("m", "z"), "member {id}");
     }
     assert_eq!(cluster.answers.lock().unwrap().last().unwrap().1, Answer::Split(vec![2, 1]));
-    assert!(cluster.members.values().all(Member::is_initialised));
+    assert!(cluster.members.values().all(Member::is_initialized));
 }

@@ -2,7 +2,7 @@
 use std::collections::VecDeque;
 
 use engine::EntryType;
-use region::{Input, MessageType, RegionConfig, RegionMessage, RegionStatus};
+use region::{Input, MessageType, RegionConfig, RegionMessage, RegionStatus, StoreInput};
 use types::{LogIndex, MemberChange, PeerId, StoreId};
 
 use crate::support::cluster::{Answer, Cluster};
@@ -96,10 +96,10 @@ fn longest_log(cluster: &mut Cluster, bytes: u64) -> u64 {
 #[test]
 fn no_more_log_is_kept_for_a_member_than_its_region_is_worth() {
     let mut cluster = one_away();
-    cluster.round(1, vec![Input::Measured { bytes: 20_000 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Measured { bytes: 20_000 })]);
     let longest = longest_log(&mut cluster, 30_000);
     assert!((9_000..12_000).contains(&longest), "half of the data: {longest}");
-    cluster.round(1, vec![Input::Measured { bytes: 10 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Measured { bytes: 10 })]);
     longest_log(&mut cluster, 2_000);
     let longest = longest_log(&mut cluster, 10_000);
     assert!((1_400..2_500).contains(&longest), "for a short absence: {longest}");
@@ -108,10 +108,10 @@ fn no_more_log_is_kept_for_a_member_than_its_region_is_worth() {
 #[test]
 fn logs_of_absent_members_leave_room_on_the_disk() {
     let mut cluster = one_away();
-    cluster.round(1, vec![Input::FreeDisk { bytes: 128 * 5_000 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::FreeDisk { bytes: 128 * 5_000 })]);
     let longest = longest_log(&mut cluster, 20_000);
     assert!((4_500..6_500).contains(&longest), "a share of what is free: {longest}");
-    cluster.round(1, vec![Input::FreeDisk { bytes: 0 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::FreeDisk { bytes: 0 })]);
     longest_log(&mut cluster, 1_000);
     let longest = longest_log(&mut cluster, 5_000);
     assert!(longest < 1_200, "next to nothing: {longest}");
@@ -120,7 +120,7 @@ fn logs_of_absent_members_leave_room_on_the_disk() {
 #[test]
 fn a_short_absence_needs_no_snapshot() {
     let mut cluster = one_away();
-    cluster.round(1, vec![Input::Measured { bytes: 10 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Measured { bytes: 10 })]);
     longest_log(&mut cluster, 1_000);
     cluster.cut.clear();
     cluster.pass(1, 8);
@@ -132,7 +132,7 @@ fn a_short_absence_needs_no_snapshot() {
 #[test]
 fn one_snapshot_is_enough_however_much_follows_it() {
     let mut cluster = one_away();
-    cluster.round(1, vec![Input::Measured { bytes: 10 }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Measured { bytes: 10 })]);
     longest_log(&mut cluster, 5_000);
     cluster.cut.clear();
     cluster.member(1).holds_build = true;

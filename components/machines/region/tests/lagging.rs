@@ -1,5 +1,5 @@
 //! Members whose entries are not in their leader's cache any more: a worker reads them, and no poller waits for that.
-use region::{Condition, Input, RegionConfig};
+use region::{Completion, Condition, Input, RegionConfig};
 use types::{Generation, LogIndex, Term};
 
 use crate::support::cluster::Cluster;
@@ -35,7 +35,7 @@ fn ordered(cluster: &mut Cluster) -> (Term, LogIndex) {
                 cluster.deliver(message);
             }
             let read = cluster.member(1).inbox.pop();
-            if let Some(Input::LogRead { term, low, .. }) = read {
+            if let Some(Input::Completed(_, Completion::LogRead { term, low, .. })) = read {
                 return (term, low);
             }
         }
@@ -72,12 +72,10 @@ fn what_was_read_for_another_term_is_dropped() {
     let forged = engine::Entry { index: low.0, term: term.0, data: "forged".into(), ..engine::Entry::default() };
     cluster.round(
         1,
-        vec![Input::LogRead {
-            generation: Generation(cluster.members[&1].generation),
-            term: Term(term.0 - 1),
-            low,
-            entries: Ok(vec![forged]),
-        }],
+        vec![Input::Completed(
+            Generation(cluster.members[&1].generation),
+            Completion::LogRead { term: Term(term.0 - 1), low, entries: Ok(vec![forged]) },
+        )],
     );
     assert!(cluster.network.is_empty(), "{:?}", cluster.network);
     // Raft asks again; that members agree on each entry is checked wherever one is applied.
@@ -90,7 +88,7 @@ fn a_piece_that_nobody_had_time_to_read_is_ordered_again() {
     let mut cluster = with_laggard();
     let (term, low) = ordered(&mut cluster);
     let generation = Generation(cluster.members[&1].generation);
-    cluster.round(1, vec![Input::LogRead { generation, term, low, entries: Ok(Vec::new()) }]);
+    cluster.round(1, vec![Input::Completed(generation, Completion::LogRead { term, low, entries: Ok(Vec::new()) })]);
     cluster.pass(1, 10);
     assert_eq!(last_index(&cluster, 3), last_index(&cluster, 1));
 }

@@ -2,7 +2,10 @@
 use std::sync::{Arc, Mutex};
 
 use engine::StateBatch;
-use region::{Effect, Input, Read, ReadGrant, RegionConfig, RegionStatus, Role};
+use region::{
+    Completion, ConsistencyEffect, Effect, Input, RangeInput, Read, ReadGrant, RegionConfig, RegionStatus, Request,
+    Role,
+};
 use types::{ColumnFamily, KeyRange, MemberChange, PeerId, PeerRole, RequestError, Responder, StoreId};
 
 use crate::support::cluster::{Answer, Cluster};
@@ -170,7 +173,7 @@ fn granted(cluster: &mut Cluster, id: u64) -> ReadGrant {
     let responder = Responder::new(move |granted: Result<ReadGrant, RequestError>| {
         *slot.lock().unwrap() = Some(granted.unwrap());
     });
-    cluster.round(id, vec![Input::Read(Read { header, responder })]);
+    cluster.round(id, vec![Input::Request(Request::Read(Read { header, responder }))]);
     cluster.deliver_until_quiet();
     let mut grant = grant.lock().unwrap();
     grant.take().unwrap()
@@ -244,7 +247,7 @@ fn a_child_campaigns_once_and_only_while_nobody_led_or_voted() {
         |cluster: &Cluster| [21, 22, 23].map(|id| cluster.members[&id].region.as_ref().unwrap().status().term.0);
     assert_eq!(terms(&cluster), [6; 3]);
     for id in [21, 22] {
-        cluster.round(id, vec![Input::Campaign]);
+        cluster.round(id, vec![Input::Range(RangeInput::Campaign)]);
         cluster.deliver_until_quiet();
     }
     assert_eq!(terms(&cluster), [6; 3], "a later call disturbs nobody");
@@ -420,7 +423,7 @@ fn damage_and_compare(cluster: &mut Cluster, member: u64) {
     damage.put(ColumnFamily::Default, "b", "w");
     let state = Arc::clone(&cluster.member(member).state);
     state.write(&damage).unwrap();
-    cluster.round(1, vec![Input::CheckConsistency]);
+    cluster.round(1, vec![Input::Range(RangeInput::CheckConsistency)]);
     run(cluster, 1, 4);
 }
 
@@ -467,7 +470,7 @@ fn a_region_is_hashed_once_at_a_time() {
             region.step(input, &mut effects).unwrap();
         }
         let asked = effects.into_iter().filter_map(|effect| match effect {
-            Effect::Hash(generation, task) => Some((generation, task.index)),
+            Effect::Consistency(ConsistencyEffect::Hash(generation, task)) => Some((generation, task.index)),
             _ => None,
         });
         asked.collect::<Vec<_>>()
@@ -479,11 +482,11 @@ fn a_region_is_hashed_once_at_a_time() {
     let question = |index: u64| {
         let task = engine::HashTask { descriptor: descriptor.clone(), index: index.into(), data: data.clone() };
         let changes = vec![engine::Change { index: index.into(), kind: engine::ChangeKind::HashAsked(task) }];
-        Input::Applied { generation, apply_state: state, changes }
+        Input::Completed(generation, Completion::Applied { apply_state: state, changes })
     };
     let first = asks(region, (1..=3).map(question).collect());
     assert_eq!(first, [(generation, 1.into())]);
-    let hashed = |index: u64| Input::HashComputed { generation, index: index.into(), hash: 7 };
+    let hashed = |index: u64| Input::Completed(generation, Completion::HashComputed { index: index.into(), hash: 7 });
     assert_eq!(asks(region, vec![hashed(1)]), [(generation, 3.into())], "the newest of those that wait");
     assert_eq!(asks(region, vec![hashed(3)]), []);
     assert_eq!(asks(region, vec![question(4)]), [(generation, 4.into())]);

@@ -4,7 +4,10 @@ use std::sync::Arc;
 use engine::memory::{Fault, FaultPoint};
 use engine::{ApplyState, Durability, HardState, LogBatch, LogOp};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use region::{DropReason, Effect, Input, Region, RegionConfig, RegionError, RegionMessage, Restored, Role};
+use region::{
+    Completion, DropReason, Effect, Input, RangeEffect, RangeInput, Region, RegionConfig, RegionError, RegionMessage,
+    Restored, Role,
+};
 use slog::{Discard, Logger, o};
 use types::{Generation, LogIndex, Peer, PeerId, ReadyNumber, RequestError, StoreId, Term};
 
@@ -38,7 +41,7 @@ fn from_leader(to: u64, kind: MessageType, change: impl FnOnce(&mut Message)) ->
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     }))
 }
 
@@ -68,10 +71,10 @@ fn completions_of_another_generation_are_dropped() {
     let sent = cluster.network.len();
 
     let older = Generation(cluster.member(2).generation - 1);
-    cluster.round(2, vec![Input::Persisted { generation: older, ready: ReadyNumber(ready.0 + 9) }]);
+    cluster.round(2, vec![Input::Completed(older, Completion::Persisted { ready: ReadyNumber(ready.0 + 9) })]);
     assert_eq!(cluster.network.len(), sent, "an acknowledgement left before its entry was durable");
     let ahead = ApplyState { applied: LogIndex(99), ..FIRST };
-    cluster.round(2, vec![Input::Applied { generation: older, apply_state: ahead, changes: Vec::new() }]);
+    cluster.round(2, vec![Input::Completed(older, Completion::Applied { apply_state: ahead, changes: Vec::new() })]);
     assert_eq!(status(&cluster, 2).apply_state.applied, LogIndex(6));
 
     cluster.persist(2);
@@ -265,7 +268,7 @@ fn request_for_an_heir() -> Input {
     let source = types::RegionDescriptor { id: 8.into(), ..Default::default() };
     let target_epoch = types::RegionEpoch::INITIAL;
     let freeze = types::Freeze { index: LogIndex(7), last_term: Term(6), target: 9.into(), target_epoch };
-    Input::Absorb(region::AbsorbRequest { source, freeze, is_overdue: false })
+    Input::Range(RangeInput::Absorb(region::AbsorbRequest { source, freeze, is_overdue: false }))
 }
 
 #[test]
@@ -273,12 +276,12 @@ fn a_newcomer_declines_no_merge() {
     let declines = |region: &mut Region| {
         let mut effects = Vec::new();
         region.step(request_for_an_heir(), &mut effects).unwrap();
-        effects.iter().any(|effect| matches!(effect, Effect::Decline(_)))
+        effects.iter().any(|effect| matches!(effect, Effect::Range(RangeEffect::Decline(_))))
     };
     let mut cluster = three();
     let member = cluster.member(2);
     assert!(declines(member.region.as_mut().unwrap()));
-    let restored = Restored::uninitialised(REGION, member.peer, HardState::default(), None, Generation(1), false);
+    let restored = Restored::uninitialized(REGION, member.peer, HardState::default(), None, Generation(1), false);
     let logger = Logger::root(Discard, o!());
     assert!(!declines(&mut Region::new(Arc::default(), restored, member.log.clone(), &logger).unwrap()));
 }
@@ -364,9 +367,9 @@ fn a_stopped_region_answers_everyone() {
     region.shut_down(&mut effects);
     for effect in effects {
         match effect {
-            Effect::Refuse(responder, error) => responder.respond(Err(error)),
-            Effect::RefuseRead(responder, error) => responder.respond(Err(error)),
-            Effect::Transferred(responder, result) => responder.respond(result),
+            Effect::Answer(region::Answer::Write(responder, error)) => responder.respond(Err(error)),
+            Effect::Answer(region::Answer::Read(responder, Err(error))) => responder.respond(Err(error)),
+            Effect::Answer(region::Answer::Transfer(responder, result)) => responder.respond(result),
             other => panic!("a stopped region wants nothing: {other:?}"),
         }
     }

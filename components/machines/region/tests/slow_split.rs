@@ -71,7 +71,7 @@ fn a_parent_passes_its_split_by_snapshot_and_makes_room_for_the_child() {
     cluster.cut.clear();
     let installed = cluster.installed;
     cluster.pass(21, 4);
-    assert_eq!((cluster.installed, cluster.members[&23].is_initialised()), (installed, false));
+    assert_eq!((cluster.installed, cluster.members[&23].is_initialized()), (installed, false));
     cluster.pass(1, 4);
     assert_eq!(cluster.region_of(3).range, KeyRange::new("m", "z"));
     cluster.pass(21, 4);
@@ -108,7 +108,7 @@ fn a_child_that_was_removed_before_its_store_heard_of_the_split_does_not_begin()
         split(&mut cluster, right_derive);
         cluster.cut.retain(|(from, to)| *from < 20 && *to < 20);
         cluster.pass(21, 4);
-        assert!(!cluster.members[&23].is_initialised(), "made by a message, and nothing more");
+        assert!(!cluster.members[&23].is_initialized(), "made by a message, and nothing more");
         change(&mut cluster, 21, vec![MemberChange::remove(PeerId(23), StoreId(3))], "remove");
         assert!(!cluster.members.contains_key(&23));
 
@@ -151,7 +151,7 @@ fn the_child_of_a_later_leader_campaigns_beside_it() {
     cluster.start(1, true);
     cluster.pass(2, 4);
     cluster.pass(22, 4);
-    assert!(cluster.members[&21].is_initialised() && leads(&cluster, 22));
+    assert!(cluster.members[&21].is_initialized() && leads(&cluster, 22));
     assert_eq!(cluster.region_of(1).range, KeyRange::new("m", "z"));
 }
 

@@ -1,6 +1,9 @@
 //! Snapshots that do not arrive: each is asked for again while it is of use, and given up when it is not.
 use raft::eraftpb::Message;
-use region::{BuildSnapshot, Effect, Input, MessageType, RegionConfig, RegionMessage, RegionStatus, Role};
+use region::{
+    BuildSnapshot, Completion, Effect, Input, MessageType, RegionConfig, RegionMessage, RegionStatus, Role,
+    SnapshotEffect, StoreInput,
+};
 use types::{LogIndex, MemberChange, Peer, PeerId, RequestError, StoreId};
 
 use crate::support::cluster::{Answer, Cluster, REGION};
@@ -71,7 +74,7 @@ fn the_end_of_a_leadership_gives_them_up() {
     cluster.elect(2);
     assert!(order(&cluster, 1).is_none());
     let built = Some(cluster.member(1).snapshot().built);
-    cluster.round(1, vec![Input::SnapshotBuilt { generation: old.generation, to: PeerId(3), built }]);
+    cluster.round(1, vec![Input::Completed(old.generation, Completion::SnapshotBuilt { to: PeerId(3), built })]);
     assert!(!has_sent_snapshot(&cluster), "a follower sent a snapshot");
     finish(&mut cluster, 2);
 }
@@ -83,7 +86,8 @@ fn the_end_of_a_leaders_machine_gives_them_up() {
     let region = cluster.member(1).region.take().unwrap();
     let mut effects = Vec::new();
     region.shut_down(&mut effects);
-    let given_up = |effect: &Effect| matches!(effect, Effect::CancelSnapshot(cancel) if cancel.to == PeerId(3));
+    let given_up =
+        |effect: &Effect| matches!(effect, Effect::Snapshot(SnapshotEffect::Cancel(cancel)) if cancel.to == PeerId(3));
     assert_eq!(effects.iter().filter(|effect| given_up(effect)).count(), 1, "{effects:?}");
 }
 
@@ -91,7 +95,7 @@ fn the_end_of_a_leaders_machine_gives_them_up() {
 fn a_member_that_cannot_be_reached_gets_another_when_it_is_back() {
     let mut cluster = waiting();
     cut(&mut cluster, 3);
-    cluster.round(1, vec![Input::Unreachable { peer: PeerId(3) }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Unreachable { peer: PeerId(3) })]);
     assert!(cancelled(&mut cluster) && order(&cluster, 1).is_none());
     cluster.pass(1, 4);
     assert!(order(&cluster, 1).is_none(), "built for somebody who does not answer");
@@ -105,7 +109,7 @@ fn one_on_its_way_outlives_a_broken_connection() {
     let mut cluster = waiting();
     cluster.build(1);
     let snapshot = cluster.network.pop_back().unwrap();
-    cluster.round(1, vec![Input::Unreachable { peer: PeerId(3) }]);
+    cluster.round(1, vec![Input::Store(StoreInput::Unreachable { peer: PeerId(3) })]);
     assert!(!cancelled(&mut cluster));
     cluster.pass(1, 4);
     assert!(order(&cluster, 1).is_none());
@@ -141,7 +145,7 @@ fn one_that_is_too_old_for_its_member_gives_way() {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     };
     // It says so whenever it hears of its leader.
     for _ in 0..3 {
@@ -167,7 +171,7 @@ fn a_newcomer_is_not_given_up_while_it_is_sent_a_snapshot() {
     assert!(cluster.region_of(1).peer(PeerId(4)).is_some(), "given up while its snapshot was being built");
 
     cluster.member(1).building.clear();
-    cluster.round(1, vec![Input::SnapshotBuilt { generation, to: PeerId(4), built: None }]);
+    cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(4), built: None })]);
     cluster.pass(1, 10);
     assert!(cluster.region_of(1).peer(PeerId(4)).is_none());
     let answers = cluster.answers.lock().unwrap();
@@ -192,7 +196,7 @@ fn one_that_the_log_has_passed_is_not_sent() {
     let mut old = cluster.member(1).snapshot().built;
     old.index = LogIndex(status(&cluster, 1).apply_state.truncated.0 - 1);
     cluster.member(1).building.clear();
-    cluster.round(1, vec![Input::SnapshotBuilt { generation, to: PeerId(3), built: Some(old) }]);
+    cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(3), built: Some(old) })]);
     assert!(cancelled(&mut cluster) && !has_sent_snapshot(&cluster));
     cluster.pass(1, 2);
     finish(&mut cluster, 1);
@@ -203,7 +207,7 @@ fn one_that_could_not_be_built_or_sent_is_asked_for_again() {
     let mut cluster = waiting();
     let BuildSnapshot { generation, .. } = order(&cluster, 1).unwrap();
     cluster.member(1).building.clear();
-    cluster.round(1, vec![Input::SnapshotBuilt { generation, to: PeerId(3), built: None }]);
+    cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(3), built: None })]);
     cluster.pass(1, 2);
     assert!(order(&cluster, 1).is_some());
 
@@ -213,7 +217,7 @@ fn one_that_could_not_be_built_or_sent_is_asked_for_again() {
     // Until its outcome is told, nothing else goes to that member.
     write(&mut cluster, "d");
     assert!(order(&cluster, 1).is_none());
-    cluster.round(1, vec![Input::SnapshotSent { generation, to: PeerId(3), delivered: false }]);
+    cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotSent { to: PeerId(3), delivered: false })]);
     cluster.pass(1, 2);
     assert!(order(&cluster, 1).is_some());
     finish(&mut cluster, 1);

@@ -37,7 +37,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use engine::DiskUsage;
-use region::{Input, RegionConfig, RegionMessage};
+use region::{Input, RangeInput, RegionConfig, RegionMessage, StoreInput};
 use types::{LogIndex, MemberChange, PeerId, RegionDescriptor, RequestHeader, StoreId, Term};
 
 use crate::support::cluster::Cluster;
@@ -167,7 +167,10 @@ impl Script {
             ["decline", id, index] => {
                 cluster.round(
                     number(id),
-                    vec![Input::Decline { freeze: LogIndex(number(index)), evidence: region::Evidence::Proof }],
+                    vec![Input::Range(RangeInput::Decline {
+                        freeze: LogIndex(number(index)),
+                        evidence: region::Evidence::Proof,
+                    })],
                 );
             }
             ["yield", id] => {
@@ -179,10 +182,10 @@ impl Script {
                 cluster.round(number(id), vec![input]);
             }
             ["drained", id] => {
-                let input = Input::Drained { source: NEIGHBOUR, is_quarantined: false };
+                let input = Input::Range(RangeInput::Drained { source: NEIGHBOUR, is_quarantined: false });
                 cluster.round(number(id), vec![input]);
             }
-            ["compare", id] => cluster.round(number(id), vec![Input::CheckConsistency]),
+            ["compare", id] => cluster.round(number(id), vec![Input::Range(RangeInput::CheckConsistency)]),
             ["deliver", "until", "quiet"] => cluster.deliver_until_quiet(),
             ["deliver"] => {
                 for message in std::mem::take(&mut cluster.network) {
@@ -230,11 +233,11 @@ impl Script {
             ["persist", id, times] => (0..number(times)).for_each(|_| cluster.persist(number(id))),
             ["apply", id] => cluster.apply(number(id)),
             ["unreachable", id, other] => {
-                cluster.round(number(id), vec![Input::Unreachable { peer: PeerId(number(other)) }]);
+                cluster.round(number(id), vec![Input::Store(StoreInput::Unreachable { peer: PeerId(number(other)) })]);
             }
-            ["full", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Full)]),
-            ["spent", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Spent)]),
-            ["room", id] => cluster.round(number(id), vec![Input::DiskUsage(DiskUsage::Ample)]),
+            ["full", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Full))]),
+            ["spent", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Spent))]),
+            ["room", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Ample))]),
             ["crash", id] => cluster.crash(number(id), 0),
             ["restart", id] => cluster.start(number(id), true),
             ["lose", "state", id] => cluster.member(number(id)).lose_state(),

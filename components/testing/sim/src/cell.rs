@@ -399,10 +399,10 @@ impl Outbox for Life {
             return false;
         }
         match &signal.kind {
-            SignalKind::Beat(beat) => {
+            SignalKind::Heartbeat(beat) => {
                 self.note(BEAT, &[signal.to.0, beat.hears_you.into(), beat.questions.len() as u64])
             }
-            SignalKind::Echo(echo) => {
+            SignalKind::Response(echo) => {
                 self.note(ECHO, &[signal.to.0, echo.number.get(), echo.denials.len() as u64]);
                 self.observe(|| Event::Promised { number: echo.number, lasts: echo.lasts });
             }

@@ -4,7 +4,7 @@ use observe::StoreMetrics;
 use observe::metrics::Refusal;
 use observe::metrics::store::{ElectionOutcome, MessageType, ReadyKind, StoreStateLabel};
 use raft::eraftpb::MessageType as RaftType;
-use region::{Effect, Note, RegionMessage, Role, RoleChange};
+use region::{Answer, Effect, MembersEffect, Note, RegionMessage, Role, RoleChange};
 use types::{Instant, RequestError};
 
 use crate::handle::{RegionView, StoreState};
@@ -41,8 +41,8 @@ pub(crate) fn ready_kind(effect: &Effect) -> Option<ReadyKind> {
         Effect::Persist(_) => Some(ReadyKind::Persist),
         Effect::Send(_) => Some(ReadyKind::Message),
         Effect::Apply(_) => Some(ReadyKind::Apply),
-        Effect::Grant(..) => Some(ReadyKind::Read),
-        Effect::RoleChanged(_) => Some(ReadyKind::RoleChange),
+        Effect::Answer(Answer::Read(_, Ok(_))) => Some(ReadyKind::Read),
+        Effect::Members(MembersEffect::RoleChanged(_)) => Some(ReadyKind::RoleChange),
         _ => None,
     }
 }

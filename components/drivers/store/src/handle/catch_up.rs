@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use region::{Input, Read, ReadGrant, RegionStatus, Role};
+use region::{Input, Read, ReadGrant, RegionStatus, Request, Role};
 use snapshot::Direction;
 use types::{Instant, KeyRange, Peer, RegionId, RequestError, RequestHeader, Responder};
 
@@ -181,7 +181,8 @@ impl CatchUp {
             noted.lock().answer = Some(grant.map(|grant| grant.range_guard.descriptor.range.clone()));
         };
         let header = RequestHeader { region_id: region, epoch: view.descriptor.epoch, ..RequestHeader::default() };
-        self.store.ask(region, Input::ReplicaRead(Read { header, responder: Responder::new(granted) }));
+        self.store
+            .ask(region, Input::Request(Request::ReplicaRead(Read { header, responder: Responder::new(granted) })));
         question
     }
 }

@@ -14,8 +14,9 @@ use observe::metrics::store::ProposalKind;
 use proto::log::Command;
 use raft_proto::eraftpb::MessageType;
 use region::{
-    Evidence, Inconsistency, Input, Inspector, MembersRequest, MembersResponder, MergeRequest, MergeResponder, Note,
-    Proposal, RegionMessage, Role, SplitRequest, SplitResponder, TransferResponder,
+    Evidence, Inconsistency, Input, Inspector, LeaseInput, MembersRequest, MembersResponder, MergeRequest,
+    MergeResponder, Note, Proposal, RangeInput, RegionMessage, Request, Role, SplitRequest, SplitResponder, StoreInput,
+    TransferResponder,
 };
 use runtime::system::SendError;
 use snapshot::{Received, Reception, Refusal, Transfer, TransferStatus};
@@ -229,7 +230,10 @@ impl StoreHandle {
         }
         self.shared.splits.flows.note_write(header.region_id, RequestKind::of_write(&command), &keys);
         let responder = self.timed(ProposalKind::Write, responder);
-        self.ask(header.region_id, Input::Propose(Proposal { header, command, keys, deadline, responder }));
+        self.ask(
+            header.region_id,
+            Input::Request(Request::Write(Proposal { header, command, keys, deadline, responder })),
+        );
     }
 
     /// Makes a region's peer on another store its leader. Only on the leader's store.
@@ -242,13 +246,13 @@ impl StoreHandle {
             return responder.respond(Err(RequestError::Invalid { reason }));
         };
         let responder = self.timed(ProposalKind::TransferLeader, responder);
-        self.ask(region, Input::TransferLeader { to: peer.id, responder });
+        self.ask(region, Input::Request(Request::TransferLeader { to: peer.id, responder }));
     }
 
     /// Cuts a region into several. Only on the leader's store, under the epoch for which keys and ids were chosen.
     pub fn split(&self, region: RegionId, epoch: RegionEpoch, plan: SplitPlan, responder: SplitResponder) {
         let responder = self.timed(ProposalKind::Split, responder);
-        self.ask(region, Input::Split(SplitRequest { epoch, plan, responder }));
+        self.ask(region, Input::Request(Request::Split(SplitRequest { epoch, plan, responder })));
     }
 
     /// Has a region end in its neighbour, which gets its keys. Only on the store of the region's leader, under the epoch for which the
@@ -267,14 +271,14 @@ impl StoreHandle {
         }
         let responder = self.timed(ProposalKind::Merge, responder);
         let target = (*target.descriptor).clone();
-        self.ask(region, Input::Merge(MergeRequest { epoch, target, responder }));
+        self.ask(region, Input::Request(Request::Merge(MergeRequest { epoch, target, responder })));
     }
 
     /// Lets a region serve again that is frozen by this entry of its log. For people, where no store can prove the neighbour's
     /// decision and the store of a voter is lost. They must know that no other region has the keys: if one has, its data and this
     /// region's part from here on.
     pub fn thaw(&self, region: RegionId, freeze: LogIndex) {
-        self.ask(region, Input::Decline { freeze, evidence: Evidence::Proof });
+        self.ask(region, Input::Range(RangeInput::Decline { freeze, evidence: Evidence::Proof }));
     }
 
     /// Makes a region's members what they shall be in the end: see [`MembersRequest`]. Only on the leader's store.
@@ -286,13 +290,13 @@ impl StoreHandle {
         responder: MembersResponder,
     ) {
         let responder = self.timed(ProposalKind::ChangeMembers, responder);
-        self.ask(region, Input::ChangeMembers(MembersRequest { epoch, changes, responder }));
+        self.ask(region, Input::Request(Request::ChangeMembers(MembersRequest { epoch, changes, responder })));
     }
 
     /// Has a region's replicas compared. Does nothing where it is not led; what is found is told to the observer and the
     /// metrics.
     pub fn check_consistency(&self, region: RegionId) {
-        self.ask(region, Input::CheckConsistency);
+        self.ask(region, Input::Range(RangeInput::CheckConsistency));
     }
 
     /// Tells the members of a region, from the placement driver, to a peer without a leader.
@@ -334,7 +338,11 @@ impl StoreHandle {
     fn deliver(&self, message: RegionMessage) -> bool {
         let region = message.region.0;
         if let Some(Note::AskIndex { number }) = message.note {
-            let asked = Input::IndexAsked { from: message.from, number, at: self.shared.around.clock.uptime() };
+            let asked = Input::Lease(LeaseInput::IndexAsked {
+                from: message.from,
+                number,
+                at: self.shared.around.clock.uptime(),
+            });
             return self.shared.raft.send(region, asked.into()).is_ok();
         }
         let Ok(message) = self.admit(Input::Message(Box::new(message))) else { return false };
@@ -397,7 +405,10 @@ impl StoreHandle {
         for view in self.shared.ticks.awake().into_iter().filter_map(|region| self.region(region)) {
             if let Some(peer) = view.descriptor.peer_on(store) {
                 // A full mailbox has more urgent news, and raft finds out by itself.
-                let _ = self.shared.raft.send(view.descriptor.id.0, Input::Unreachable { peer: peer.id }.into());
+                let _ = self
+                    .shared
+                    .raft
+                    .send(view.descriptor.id.0, Input::Store(StoreInput::Unreachable { peer: peer.id }).into());
             }
         }
     }
@@ -540,15 +551,9 @@ impl StoreHandle {
             }
         };
         metrics::refused(&self.shared.around.metrics, &error);
-        match input {
-            Some(Input::Propose(proposal)) => proposal.responder.respond(Err(error)),
-            Some(Input::Read(read) | Input::ReplicaRead(read)) => read.responder.respond(Err(error)),
-            Some(Input::TransferLeader { responder, .. }) => responder.respond(Err(error)),
-            Some(Input::Split(request)) => request.responder.respond(Err(error)),
-            Some(Input::Merge(request)) => request.responder.respond(Err(error)),
-            Some(Input::ChangeMembers(request)) => request.responder.respond(Err(error)),
-            // Other inputs have no waiting caller, or tell the caller by being dropped.
-            _ => {}
+        // Other inputs have no waiting caller, or tell the caller by being dropped.
+        if let Some(Input::Request(request)) = input {
+            request.refuse(error).deliver();
         }
     }
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use engine::{Birth, Child, Durability, HardState, Lifecycle, LogBatch, LogOp};
-use region::{Input, Split};
+use region::{Input, RangeInput, Split};
 use slog::info;
 use types::{LogIndex, PeerId, RegionDescriptor, RegionId, planted};
 
@@ -128,7 +128,7 @@ impl Births {
             peer.begin(shared);
             early::deliver(shared, region);
             if self.campaign {
-                let _ = shared.raft.force_send(region.0, Input::Campaign.into());
+                let _ = shared.raft.force_send(region.0, Input::Range(RangeInput::Campaign).into());
             }
         }
         Ok(())

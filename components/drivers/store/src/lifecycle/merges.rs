@@ -8,7 +8,7 @@
 //!
 //! A peer that has missed the merge hears of it from another store, and stays only while the neighbour's peer may need it.
 
-use region::{AbsorbRequest, Absorbed, Evidence, Input, Note, RegionMessage};
+use region::{AbsorbRequest, Absorbed, Evidence, Input, Note, RangeInput, RegionMessage};
 use slog::info;
 use types::{End, RangeChanges, planted};
 
@@ -21,12 +21,12 @@ pub(crate) fn ask(shared: &Shared, request: AbsorbRequest) {
     let (claims, target) = (&shared.lifecycle.claims, request.freeze.target);
     // A peer applies all committed entries that it knows of before it goes (D9).
     if claims.has_left(target) && !planted!("full-list-never-declines") {
-        let decline = Input::Decline { freeze: request.freeze.index, evidence: Evidence::Local };
+        let decline = Input::Range(RangeInput::Decline { freeze: request.freeze.index, evidence: Evidence::Local });
         let _ = shared.raft.force_send(request.source.id.0, decline.into());
     }
     let heir = claims.heir(target);
     // The receiver may not exist yet. The frozen peer asks again at the next tick.
-    let _ = shared.raft.force_send(heir.0, Input::Absorb(request).into());
+    let _ = shared.raft.force_send(heir.0, Input::Range(RangeInput::Absorb(request)).into());
 }
 
 /// Updates claims and table after apply has given a region's keys to its neighbour.
@@ -60,7 +60,7 @@ pub(crate) fn settle_ended(shared: &Shared, end: End) {
         _ => shared.table.get(end.heir).is_none_or(|view| view.descriptor.epoch.version < end.ended.version),
     };
     if !is_needed {
-        let _ = shared.raft.force_send(end.ended.region.0, Input::Dismiss.into());
+        let _ = shared.raft.force_send(end.ended.region.0, Input::Range(RangeInput::Dismiss).into());
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn answer(shared: &Shared, message: &RegionMessage) -> bool {
         note: Some(if end.is_direct { Note::Ended { target: end.heir } } else { Note::Gc }),
         range_changes,
         is_disk_full: false,
-        word: None,
+        fortification: None,
         ..message.clone()
     })
 }

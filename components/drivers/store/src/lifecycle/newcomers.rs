@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use engine::{Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogOp};
-use region::{Input, RegionMessage, Restored};
+use region::{Input, RangeInput, RegionMessage, Restored};
 use slog::{debug, info};
 use types::{EndedRegion, KeyRange, PeerId};
 
@@ -17,7 +17,7 @@ use crate::shared::Shared;
 /// ended, or moved to other stores, while this store was away.
 pub(crate) fn contest(shared: &Shared, message: &RegionMessage, range: &KeyRange, ended: &[EndedRegion]) {
     for rival in shared.lifecycle.claims.rivals(message.region, range, ended) {
-        let _ = shared.raft.send(rival.0, Input::Contested(message.from).into());
+        let _ = shared.raft.send(rival.0, Input::Range(RangeInput::Contested(message.from)).into());
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn receive(shared: &Arc<Shared>, message: RegionMessage) -> Result<()
     info!(shared.around.logger, "peer made by a message";
         "region_id" => region.0, "peer_id" => to.id.0, "from_peer" => message.from.id.0);
     let generation = shared.lifecycle.claims.next_generation(region);
-    let restored = Restored::uninitialised(region, to, hard_state, Some(invitation), generation, false);
+    let restored = Restored::uninitialized(region, to, hard_state, Some(invitation), generation, false);
     NewPeer::new(shared, restored)?.begin(shared);
     let _ = shared.raft.send(region.0, Input::Message(Box::new(message)).into());
     Ok(())

@@ -8,7 +8,7 @@
 //! other region's log or its next snapshot will need them.
 
 use engine::{StateBatch, meta};
-use region::Input;
+use region::{Input, RangeInput};
 use types::{End, EndedRegion, Instant, PeerId, RegionId, planted};
 
 use crate::shared::Shared;
@@ -53,7 +53,9 @@ impl Sources {
             for ended in waiting {
                 // A peer that has ended asks no other store, and the next list may be too short for it.
                 shared.lifecycle.claims.note_end(End { ended, heir: to, is_direct: false });
-                let _ = shared.raft.force_send(ended.region.0, Input::Yield { ended, to, merged: None }.into());
+                let _ = shared
+                    .raft
+                    .force_send(ended.region.0, Input::Range(RangeInput::Yield { ended, to, merged: None }).into());
             }
         }
         None

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apply::RegionApplier;
-use region::{Fortification, Input, Region, Restored, Role};
+use region::{Fortification, Input, RangeInput, Region, Restored, Role};
 use types::{RegionId, Responder};
 
 use crate::error::StoreError;
@@ -37,7 +37,7 @@ impl NewPeer {
         shared.raft.register(id.0, self.raft);
         // After `register`: a verdict that came while the peer was made has found no mailbox.
         if shared.lifecycle.claims.is_quarantined(id) {
-            let _ = shared.raft.force_send(id.0, Input::Quarantine.into());
+            let _ = shared.raft.force_send(id.0, Input::Range(RangeInput::Quarantine).into());
         }
         // The first round makes what was committed before a restart be replayed without waiting for a message.
         let _ = shared.raft.force_send(id.0, Input::Inspect(Responder::new(|_| {})).into());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::StoreIdent;
 use lease::{Denial, Life, Neighbours, Question, Signal, SignalKind, Timing};
 use parking_lot::Mutex;
-use region::{Input, Role};
+use region::{Input, LeaseInput, Role};
 use slog::info;
 use types::{Instant, RegionId, planted};
 
@@ -71,8 +71,8 @@ fn send_beats(shared: &Shared) {
     let mut needed = shared.table.hosts();
     needed.remove(&from);
     // The clock is read before any beat leaves (P3).
-    for (to, beat) in neighbours.beats(&needed, shared.around.clock.uptime()) {
-        let knows_liveness = shared.around.outbox.signal(Signal { from, to, kind: SignalKind::Beat(beat) });
+    for (to, beat) in neighbours.heartbeats(&needed, shared.around.clock.uptime()) {
+        let knows_liveness = shared.around.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(beat) });
         neighbours.set_knows_liveness(to, knows_liveness);
     }
 }
@@ -105,7 +105,7 @@ fn answer(shared: &Shared, question: &Question) -> Option<Denial> {
     }
     if wants_heartbeat {
         // If the mailbox is full, the follower asks again.
-        let _ = shared.raft.send(region.0, Input::Greet.into());
+        let _ = shared.raft.send(region.0, Input::Lease(LeaseInput::HeartbeatWanted).into());
     }
     None
 }
@@ -118,17 +118,17 @@ impl StoreHandle {
             return;
         }
         match kind {
-            SignalKind::Beat(beat) => {
+            SignalKind::Heartbeat(beat) => {
                 if let Some(mut echo) = shared.beats.neighbours.on_heartbeat(from, &beat) {
                     echo.denials = beat.questions.iter().filter_map(|question| answer(shared, question)).collect();
-                    shared.around.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Echo(echo) });
+                    shared.around.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Response(echo) });
                 }
             }
-            SignalKind::Echo(echo) => {
+            SignalKind::Response(echo) => {
                 shared.beats.neighbours.on_response(from, &echo, shared.around.clock.uptime());
                 for denial in echo.denials {
                     // If the mailbox is full, the follower asks again.
-                    let _ = shared.raft.send(denial.region.0, Input::Denied(from, denial).into());
+                    let _ = shared.raft.send(denial.region.0, Input::Lease(LeaseInput::Denied(from, denial)).into());
                 }
             }
         }
@@ -138,6 +138,6 @@ impl StoreHandle {
     /// election of this region comes before those of unused regions (Q5).
     pub fn miss_leader(&self, region: RegionId) {
         // The client tries again, and then says so again.
-        let _ = self.shared.raft.send(region.0, Input::LeaderMissed.into());
+        let _ = self.shared.raft.send(region.0, Input::Lease(LeaseInput::LeaderMissed).into());
     }
 }

@@ -4,7 +4,7 @@
 //! neighbours in the memtable. To the region, deferred entries only look like a slow apply poller.
 
 use raft::eraftpb::MessageType;
-use region::{Apply, Input};
+use region::{Apply, Completion, Input, StoreInput};
 
 /// A batch is full at so many bytes, however few entries it has.
 const FULL_BYTES: usize = 64 << 10;
@@ -25,7 +25,9 @@ impl Deferred {
             Input::Message(message) => {
                 message.raft.get_msg_type() != MessageType::MsgAppend || message.raft.entries.is_empty()
             }
-            Input::Persisted { .. } | Input::Applied { .. } | Input::FreeDisk { .. } => false,
+            Input::Completed(_, Completion::Persisted { .. })
+            | Input::Completed(_, Completion::Applied { .. })
+            | Input::Store(StoreInput::FreeDisk { .. }) => false,
             _ => true,
         };
     }

@@ -11,7 +11,10 @@
 //! dropped.
 
 use engine::ChangeKind;
-use region::{Absorbed, DeclineSnapshot, Effect, Fortification, Input, MessageType, Pace, Region, Split, Yielded};
+use region::{
+    Absorbed, Completion, DeclineSnapshot, Effect, Fortification, Input, MembersEffect, MessageType, Pace, RangeEffect,
+    RangeInput, Region, SnapshotEffect, Split, Yielded,
+};
 use types::{Generation, Instant, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
 
 use crate::lifecycle::Task;
@@ -64,7 +67,7 @@ impl Machine {
 
     /// Whether the peer is in no hurry with apply.
     pub(crate) fn is_patient(&self) -> bool {
-        matches!(self, Self::Runs(region) if region.is_patient())
+        matches!(self, Self::Runs(region) if region.can_defer_applied())
     }
 
     /// What the store adds up over its regions. A peer that rests counts for nothing.
@@ -210,19 +213,21 @@ impl Rest {
     pub(crate) fn take(&mut self, input: Input, effects: &mut Vec<Effect>) {
         let Some(input) = input.send_away(self.region, effects) else { return };
         match input {
-            Input::Persisted { generation, ready } if generation == self.generation => {
+            Input::Completed(generation, Completion::Persisted { ready }) if generation == self.generation => {
                 if self.persist.is_some_and(|awaited| awaited <= ready) {
                     self.persist = None;
                 }
             }
-            Input::Applied { generation, apply_state, changes } if generation == self.generation => {
+            Input::Completed(generation, Completion::Applied { apply_state, changes })
+                if generation == self.generation =>
+            {
                 if self.applying.is_some_and(|awaited| awaited <= apply_state.applied) {
                     self.applying = None;
                 }
                 changes.into_iter().for_each(|change| self.adopt(change, effects));
             }
             // The other region was already told, but has started a new `RawNode` since.
-            Input::Yield { to, .. } => {
+            Input::Range(RangeInput::Yield { to, .. }) => {
                 if let Some(yielded) = self.yielded.take() {
                     self.next = Next::Tell(Yielded { to, ..yielded });
                 }
@@ -231,44 +236,20 @@ impl Rest {
             Input::Message(message) if message.raft.get_msg_type() == MessageType::MsgSnapshot => {
                 let index = message.raft.get_snapshot().get_metadata().index.into();
                 let (region, from) = (message.region, message.from);
-                effects.push(Effect::DeclineSnapshot(DeclineSnapshot { region, from, index }));
+                effects.push(Effect::Snapshot(SnapshotEffect::Decline(DeclineSnapshot { region, from, index })));
             }
             // Requests were answered above. A request for the status is dropped, which tells the caller that there is
             // none.
             Input::Inspect(_)
-            | Input::Propose(_)
-            | Input::Read(_)
-            | Input::ReplicaRead(_)
-            | Input::IndexAsked { .. }
-            | Input::LeaderMissed
-            | Input::Greet
-            | Input::Denied(..)
-            | Input::TransferLeader { .. }
-            | Input::Split(_)
-            | Input::Merge(_)
-            | Input::Absorb(_)
-            | Input::Decline { .. }
-            | Input::Drained { .. }
-            | Input::Dismiss
-            | Input::Quarantine
-            | Input::Contested(_)
-            | Input::ChangeMembers(_)
+            | Input::Request(_)
             | Input::Message(_)
+            | Input::Completed(..)
             | Input::Tick
             | Input::SlowTick
-            | Input::DiskUsage(_)
-            | Input::FreeDisk { .. }
-            | Input::Measured { .. }
-            | Input::Persisted { .. }
-            | Input::Applied { .. }
-            | Input::Campaign
-            | Input::Members { .. }
-            | Input::CheckConsistency
-            | Input::HashComputed { .. }
-            | Input::LogRead { .. }
-            | Input::SnapshotBuilt { .. }
-            | Input::SnapshotSent { .. }
-            | Input::Unreachable { .. } => {}
+            | Input::Store(_)
+            | Input::Lease(_)
+            | Input::Range(_)
+            | Input::Members { .. } => {}
         }
     }
 
@@ -277,21 +258,28 @@ impl Rest {
         match change.kind {
             ChangeKind::Split { derived, children, .. } => {
                 let (region, peer, index) = (self.region, self.peer, change.index);
-                effects.push(Effect::Split(Split { region, peer, index, derived, children, campaign: false }));
+                effects.push(Effect::Range(RangeEffect::Split(Split {
+                    region,
+                    peer,
+                    index,
+                    derived,
+                    children,
+                    campaign: false,
+                })));
             }
             ChangeKind::Members { descriptor, .. } => {
                 if descriptor.peer(self.peer).is_none() {
                     // Apply executes nothing after the peer's own removal, so no further completion will arrive.
                     self.applying = None;
                 }
-                effects.push(Effect::MembersChanged(descriptor));
+                effects.push(Effect::Members(MembersEffect::Changed(descriptor)));
             }
             ChangeKind::Absorbed { descriptor, ended, source_peer, .. } => {
-                effects.push(Effect::Absorbed(Absorbed { descriptor, ended, source_peer }));
+                effects.push(Effect::Range(RangeEffect::Absorbed(Absorbed { descriptor, ended, source_peer })));
             }
             // The next `RawNode` finds this change in S.
             ChangeKind::Frozen { .. } => {}
-            ChangeKind::Thawed { descriptor } => effects.push(Effect::Thawed(descriptor)),
+            ChangeKind::Thawed { descriptor } => effects.push(Effect::Range(RangeEffect::Thawed(descriptor))),
             ChangeKind::HashAsked(_) | ChangeKind::HashStated { .. } | ChangeKind::Refused(_) => {}
         }
     }

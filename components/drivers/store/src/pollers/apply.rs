@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apply::{ApplyError, ApplyRound, ApplyTask, RegionApplier, RoundOutcome};
 use engine::WriterId;
-use region::Input;
+use region::{Completion, Input};
 use runtime::system::{Actor, Handler, System};
 use types::{Instant, RegionId, Round};
 
@@ -112,10 +112,14 @@ impl ApplyHandler {
             self.shared.status.applied(region, apply_state.applied, &self.shared.around.logger);
             let send = if changes.is_empty() { System::send_lazily } else { System::force_send };
             // A region that is gone needs no completion.
-            let _ = send(&self.shared.raft, region.0, Input::Applied { generation, apply_state, changes }.into());
+            let _ = send(
+                &self.shared.raft,
+                region.0,
+                Input::Completed(generation, Completion::Applied { apply_state, changes }).into(),
+            );
         }
         for truncation in truncations {
-            // After `Input::Applied`: until the region knows its new first index, it may still read the old part of its
+            // After `Completion::Applied`: until the region knows its new first index, it may still read the old part of its
             // log.
             let _ = self.shared.raft.force_send(truncation.region.0, RaftMessage::Compacted(truncation));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
 use engine::{Durability, LogBatch, LogOp};
-use region::{Input, Persist, SplitResponder};
+use region::{Completion, Input, Persist, SplitResponder};
 use slog::warn;
 use types::{Generation, ReadyNumber, RegionDescriptor, RegionId, RequestError, planted};
 
@@ -137,7 +137,7 @@ impl RoundWriter {
 fn tell(shared: &Shared, written: Vec<Written>) {
     for Written { region, generation, ready } in written {
         // A region that is gone needs no completion.
-        let _ = shared.raft.force_send(region.0, Input::Persisted { generation, ready }.into());
+        let _ = shared.raft.force_send(region.0, Input::Completed(generation, Completion::Persisted { ready }).into());
     }
 }
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use apply::Truncation;
 use engine::polling::mark_poller;
 use region::{
-    Decline, DeclineSnapshot, Drain, Effect, Input, Pace, Persist, Region, Role, RoleChange, SplitResponder, Yielded,
+    Answer, Completion, ConsistencyEffect, Decline, DeclineSnapshot, Drain, Effect, Input, LeaseEffect, MembersEffect,
+    Pace, Persist, RangeEffect, RangeInput, Region, Request, Role, RoleChange, SnapshotEffect, SplitResponder,
+    StoreInput, Yielded,
 };
 use runtime::system::{Actor, Handler};
 use slog::info;
@@ -119,7 +121,7 @@ impl RaftActor {
         let rest = self.machine.rest(effects);
         effects.extend(view.map(|view| {
             let (region, term) = (view.descriptor.id, view.term);
-            Effect::RoleChanged(RoleChange { region, role: Role::Follower, term, leader: None })
+            Effect::Members(MembersEffect::RoleChanged(RoleChange { region, role: Role::Follower, term, leader: None }))
         }));
         rest
     }
@@ -202,17 +204,17 @@ impl RaftHandler {
 
     fn step(&mut self, actor: &mut RaftActor, inbox: &mut Vec<RaftMessage>) -> Result<(), StoreError> {
         let room = self.shared.disk.room();
-        if matches!(&actor.machine, Machine::Runs(region) if region.room() != room) {
-            self.take(actor, Input::DiskUsage(room))?;
+        if matches!(&actor.machine, Machine::Runs(region) if region.disk_usage() != room) {
+            self.take(actor, Input::Store(StoreInput::DiskUsage(room)))?;
         }
         let bytes = self.shared.disk.free();
         if matches!(&actor.machine, Machine::Runs(region) if region.free_disk() != bytes) {
-            self.take(actor, Input::FreeDisk { bytes })?;
+            self.take(actor, Input::Store(StoreInput::FreeDisk { bytes }))?;
         }
         let count = if self.halves_inboxes { inbox.len().div_ceil(2) } else { inbox.len() };
         for message in inbox.drain(..count) {
             match message {
-                RaftMessage::Charged(Input::Propose(late), _)
+                RaftMessage::Charged(Input::Request(Request::Write(late)), _)
                     if late.deadline.is_some_and(|end| end <= self.started) =>
                 {
                     late.responder.respond(Err(RequestError::ServerIsBusy { reason: "deadline is exceeded" }));
@@ -335,7 +337,7 @@ impl RaftHandler {
                 // The region has nothing more to replay, so the store's start must not wait for it.
                 self.shared.status.removed(region, &self.shared.around.logger);
                 self.shared.lifecycle.claims.drained(region);
-                self.tell(to, Input::Drained { source: region, is_quarantined });
+                self.tell(to, Input::Range(RangeInput::Drained { source: region, is_quarantined }));
                 Ok(())
             }
             Some(Next::Renew) => self.renew(actor),
@@ -369,7 +371,7 @@ impl RaftHandler {
         actor.machine = Machine::Runs(Box::new(region));
         waiting.into_iter().for_each(|responder| responder.respond(Some(generation)));
         if take_over.is_some_and(|take_over| take_over.campaign) {
-            self.take(actor, Input::Campaign)?;
+            self.take(actor, Input::Range(RangeInput::Campaign))?;
         }
         if let Machine::Runs(region) = &mut actor.machine {
             region.finish_round(&mut self.effects)?;
@@ -391,70 +393,83 @@ impl RaftHandler {
                 }
                 Effect::Send(message) => self.send(message),
                 Effect::Apply(apply) => actor.deferred.add(apply),
-                Effect::Refuse(responder, error) => {
+                Effect::Answer(Answer::Write(responder, error)) => {
                     metrics::refused(&self.shared.around.metrics, &error);
                     responder.respond(Err(error));
                 }
                 Effect::ReadLog(read) => Reads::read_log(&self.shared, read),
                 // A worker reads: here all regions would wait for it (V5).
-                Effect::Grant(responder, grant) => responder.respond(Ok(grant)),
-                Effect::ReadLease(read_lease) => {
+                Effect::Answer(Answer::Read(responder, Ok(grant))) => responder.respond(Ok(grant)),
+                Effect::Lease(LeaseEffect::Publish(read_lease)) => {
                     let region = read_lease.range_guard.descriptor.id;
                     self.shared
                         .table
                         .set_leased(region, Leased { read_lease, counters: self.shared.splits.flows.open(region) });
                 }
-                Effect::Ask(store, question) => self.shared.beats.neighbours.ask(store, question),
-                Effect::RefuseRead(responder, error) => {
+                Effect::Lease(LeaseEffect::Ask(store, question)) => self.shared.beats.neighbours.ask(store, question),
+                Effect::Answer(Answer::Read(responder, Err(error))) => {
                     metrics::refused(&self.shared.around.metrics, &error);
                     responder.respond(Err(error));
                 }
-                Effect::Transferred(responder, result) => responder.respond(result),
-                Effect::Inspected(inspector, status) => inspector.respond(Some(*status)),
-                Effect::RoleChanged(change) => self.role_changed(&change, &mut actor.campaigning),
-                Effect::SplitEnded(responder, Ok(regions)) => self.split_ended.push((responder, Ok(regions))),
-                Effect::SplitEnded(responder, Err(error)) => {
+                Effect::Answer(Answer::Transfer(responder, result)) => responder.respond(result),
+                Effect::Answer(Answer::Status(inspector, status)) => inspector.respond(Some(*status)),
+                Effect::Members(MembersEffect::RoleChanged(change)) => {
+                    self.role_changed(&change, &mut actor.campaigning)
+                }
+                Effect::Answer(Answer::Split(responder, Ok(regions))) => {
+                    self.split_ended.push((responder, Ok(regions)))
+                }
+                Effect::Answer(Answer::Split(responder, Err(error))) => {
                     metrics::refused(&self.shared.around.metrics, &error);
                     responder.respond(Err(error));
                 }
-                Effect::MergeEnded(responder, result) => responder.respond(result),
-                Effect::AskToAbsorb(request) => merges::ask(&self.shared, request),
-                Effect::Decline(Decline { source, freeze, evidence }) => {
-                    self.tell(source, Input::Decline { freeze, evidence })
+                Effect::Answer(Answer::Merge(responder, result)) => responder.respond(result),
+                Effect::Range(RangeEffect::AskToAbsorb(request)) => merges::ask(&self.shared, request),
+                Effect::Range(RangeEffect::Decline(Decline { source, freeze, evidence })) => {
+                    self.tell(source, Input::Range(RangeInput::Decline { freeze, evidence }))
                 }
-                Effect::Ended(end) => merges::settle_ended(&self.shared, end),
-                Effect::Thawed(descriptor) => self.members_changed(descriptor),
-                Effect::Drain(Drain { region, ended, merged }) => {
-                    self.tell(ended.region, Input::Yield { ended, to: region, merged: Some(merged) });
+                Effect::Range(RangeEffect::Ended(end)) => merges::settle_ended(&self.shared, end),
+                Effect::Range(RangeEffect::Thawed(descriptor)) => self.members_changed(descriptor),
+                Effect::Range(RangeEffect::Drain(Drain { region, ended, merged })) => {
+                    self.tell(
+                        ended.region,
+                        Input::Range(RangeInput::Yield { ended, to: region, merged: Some(merged) }),
+                    );
                 }
-                Effect::Yielded(yielded) => self.ended = Some(End::Yielded(yielded)),
-                Effect::Absorbed(absorbed) => merges::finish(&self.shared, &absorbed),
-                Effect::MembersEnded(responder, result) => {
+                Effect::Range(RangeEffect::Yielded(yielded)) => self.ended = Some(End::Yielded(yielded)),
+                Effect::Range(RangeEffect::Absorbed(absorbed)) => merges::finish(&self.shared, &absorbed),
+                Effect::Answer(Answer::Members(responder, result)) => {
                     if let Err(error) = &result {
                         metrics::refused(&self.shared.around.metrics, error);
                     }
                     responder.respond(result);
                 }
-                Effect::Split(split) => self.births.push(Births::new(split, &self.shared)),
-                Effect::MembersChanged(descriptor) => self.members_changed(descriptor),
-                Effect::BuildSnapshot(order) => self.shared.snapshots.outgoing.order(order),
-                Effect::SendSnapshot(send) => self.shared.snapshots.outgoing.send(&self.shared, send),
-                Effect::CancelSnapshot(cancel) => self.shared.snapshots.outgoing.cancel(&self.shared, cancel),
-                Effect::ApplySnapshot(apply) => self.ended = Some(End::Task(Task::Replace(apply))),
-                Effect::DeclineSnapshot(DeclineSnapshot { region, from, index }) => {
+                Effect::Range(RangeEffect::Split(split)) => self.births.push(Births::new(split, &self.shared)),
+                Effect::Members(MembersEffect::Changed(descriptor)) => self.members_changed(descriptor),
+                Effect::Snapshot(SnapshotEffect::Build(order)) => self.shared.snapshots.outgoing.order(order),
+                Effect::Snapshot(SnapshotEffect::Send(send)) => self.shared.snapshots.outgoing.send(&self.shared, send),
+                Effect::Snapshot(SnapshotEffect::Cancel(cancel)) => {
+                    self.shared.snapshots.outgoing.cancel(&self.shared, cancel)
+                }
+                Effect::Snapshot(SnapshotEffect::Apply(apply)) => self.ended = Some(End::Task(Task::Replace(apply))),
+                Effect::Snapshot(SnapshotEffect::Decline(DeclineSnapshot { region, from, index })) => {
                     self.shared.snapshots.incoming.decline(region, from.id, index);
                 }
-                Effect::Destroy(destroy) => {
+                Effect::Members(MembersEffect::Destroy(destroy)) => {
                     self.shared.hide(destroy.descriptor.id);
                     self.ended = Some(End::Task(Task::Remove(Box::new(destroy))));
                 }
-                Effect::LeaderMissing(region) => self.shared.around.observer.leader_missing(region),
-                Effect::Hash(generation, task) => self.shared.hashes.order(HashOrder { generation, task }),
-                Effect::Quarantined(range) => {
-                    let regions = self.shared.lifecycle.claims.quarantine(&range);
-                    regions.into_iter().for_each(|region| self.tell(region, Input::Quarantine));
+                Effect::Members(MembersEffect::LeaderMissing(region)) => {
+                    self.shared.around.observer.leader_missing(region)
                 }
-                Effect::Inconsistent(inconsistency) => {
+                Effect::Consistency(ConsistencyEffect::Hash(generation, task)) => {
+                    self.shared.hashes.order(HashOrder { generation, task })
+                }
+                Effect::Consistency(ConsistencyEffect::Quarantined(range)) => {
+                    let regions = self.shared.lifecycle.claims.quarantine(&range);
+                    regions.into_iter().for_each(|region| self.tell(region, Input::Range(RangeInput::Quarantine)));
+                }
+                Effect::Consistency(ConsistencyEffect::Inconsistent(inconsistency)) => {
                     self.shared.around.metrics.inconsistent_regions.inc();
                     self.shared.around.observer.replicas_differ(&inconsistency);
                 }
@@ -542,7 +557,7 @@ impl RaftHandler {
                     let at = places[&(region, generation)];
                     let actor = &mut actors[at];
                     self.current = region;
-                    self.take(actor, Input::Persisted { generation, ready })?;
+                    self.take(actor, Input::Completed(generation, Completion::Persisted { ready }))?;
                     self.finish(actor)?;
                     // A resting peer may have started a new `RawNode`, which may already have asked for a write.
                     places.entry(actor.key()).or_insert(at);

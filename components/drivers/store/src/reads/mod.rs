@@ -33,7 +33,7 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use observe::metrics::store::Queue;
 use observe::{QueueMetrics, StoreMetrics};
-use region::{Input, ReadLog};
+use region::{Completion, Input, ReadLog};
 use runtime::jobs::{Jobs, PushError};
 use types::{ColumnFamily, RequestError, RequestHeader, Responder};
 
@@ -84,7 +84,9 @@ fn answer_log_read(shared: &Shared, read: ReadLog, has_time: bool) {
     let read = || shared.engines.log.entries(region, peer, low, high, max_bytes);
     let entries = if has_time { read() } else { Ok(Vec::new()) };
     // A region that is gone needs no answer.
-    let _ = shared.raft.force_send(region.0, Input::LogRead { generation, term, low, entries }.into());
+    let _ = shared
+        .raft
+        .force_send(region.0, Input::Completed(generation, Completion::LogRead { term, low, entries }).into());
 }
 
 /// The reads that wait for a worker.

@@ -234,7 +234,7 @@ impl StoreHandle {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
     pub(super) fn ask_for_grant(&self, asked: Asked, query: Query) {
         let (header, metrics) = (asked.header, Arc::clone(&asked.metrics));
-        let input = if asked.replica_read { Input::ReplicaRead } else { Input::Read };
+        let request = if asked.replica_read { region::Request::ReplicaRead } else { region::Request::Read };
         metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.
         let reads = Arc::clone(&self.shared.reads);
@@ -245,6 +245,6 @@ impl StoreHandle {
                 Err(error) => asked.refuse(error),
             }
         });
-        self.ask(header.region_id, input(Read { header, responder }));
+        self.ask(header.region_id, Input::Request(request(Read { header, responder })));
     }
 }

@@ -123,7 +123,7 @@ fn newcomer(ident: StoreIdent, log: &RegionLog, peer: PeerId, birth: Birth, gene
         _ => None,
     };
     let peer = Peer::voter(peer, ident.store);
-    Restored::uninitialised(log.region, peer, hard_state, invitation, generation, true)
+    Restored::uninitialized(log.region, peer, hard_state, invitation, generation, true)
 }
 
 /// Writes the records of children whose split is durable in S and was not heard of any more by L (D8).

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use parking_lot::Mutex;
-use region::{BuildSnapshot, CancelSnapshot, Input, SendSnapshot};
+use region::{BuildSnapshot, CancelSnapshot, Completion, Input, SendSnapshot};
 use snapshot::{BuiltSnapshot, CancelReason, Delivery, Direction, RateLimiter, SnapshotNumbers, Transfer};
 use types::{Generation, PeerId, RegionId, Responder, StoreId};
 
@@ -122,7 +122,8 @@ impl Outgoing {
                 flights.remove(&(region, to.id));
             }
             drop(flights);
-            let input = Input::SnapshotSent { generation, to: to.id, delivered: delivered.is_some() };
+            let input =
+                Input::Completed(generation, Completion::SnapshotSent { to: to.id, delivered: delivered.is_some() });
             // A region that is gone needs no completion.
             let _ = shared.raft.force_send(region.0, input.into());
         });

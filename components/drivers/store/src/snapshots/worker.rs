@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apply::hash_region;
-use region::{BuildSnapshot, BuiltSnapshot, Input};
+use region::{BuildSnapshot, BuiltSnapshot, Completion, Input};
 use slog::{info, warn};
 use snapshot::{BuildStep, Builder, Direction, SnapshotSource, Transfer};
 
@@ -140,7 +140,7 @@ impl SnapshotWorker {
     }
 
     fn tell(&self, order: &BuildSnapshot, built: Option<BuiltSnapshot>) {
-        let input = Input::SnapshotBuilt { generation: order.generation, to: order.to.id, built };
+        let input = Input::Completed(order.generation, Completion::SnapshotBuilt { to: order.to.id, built });
         // A region that is gone needs no completion.
         let _ = self.shared.raft.force_send(order.region.0, input.into());
     }
@@ -148,7 +148,7 @@ impl SnapshotWorker {
     pub(crate) fn hash(&self, order: HashOrder) -> Result<(), StoreError> {
         let HashOrder { generation, task } = order;
         let hash = hash_region(&task)?;
-        let input = Input::HashComputed { generation, index: task.index, hash };
+        let input = Input::Completed(generation, Completion::HashComputed { index: task.index, hash });
         let _ = self.shared.raft.force_send(task.descriptor.id.0, input.into());
         Ok(())
     }

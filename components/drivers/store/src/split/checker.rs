@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use observe::metrics::store::SplitCause;
-use region::{Input, Role};
+use region::{Input, Role, StoreInput};
 use slog::{debug, info};
 use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
 
@@ -169,7 +169,7 @@ impl SplitChecker {
             self.cursor = region.id;
             let size = measure(shared, region)?;
             counters.set_size(size);
-            let measured = Input::Measured { bytes: size.bytes };
+            let measured = Input::Store(StoreInput::Measured { bytes: size.bytes });
             let _ = shared.raft.force_send(region.id.0, measured.into());
             let part_bytes = ids.as_ref().and_then(|_| config.part_bytes(size));
             if part_bytes.is_some() && budget.cuts == 0 {

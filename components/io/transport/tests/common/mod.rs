@@ -236,7 +236,7 @@ pub fn message(from: u64, to: u64, number: u64) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use apply::RoundOutcome;
 use engine::{Child, Durability, Entry, Invitation, LogBatch, LogOp, StateRead};
 use region::{
-    ApplySnapshot, Effect, Input, MessageType, Persist, ReadLog, Region, RegionConfig, RegionMessage, Role, Split,
+    ApplySnapshot, Completion, ConsistencyEffect, Effect, Input, MembersEffect, MessageType, Persist, RangeEffect,
+    RangeInput, ReadLog, Region, RegionConfig, RegionMessage, Role, SnapshotEffect, Split,
 };
 use slog::{Discard, Logger, o};
 use types::{
@@ -202,13 +203,13 @@ impl Cluster {
                 let ReadLog { region, peer, generation, term, low, high, max_bytes } = read;
                 let entries = self.member(id).log.entries(region, peer, low, high, max_bytes);
                 self.say(|| format!("  {id} reads {low} to {high} for those behind"));
-                self.member(id).inbox.push(Input::LogRead { generation, term, low, entries });
+                self.member(id).inbox.push(Input::Completed(generation, Completion::LogRead { term, low, entries }));
             }
             Effect::Apply(apply) => {
                 self.say(|| format!("  {id} hands out {}", describe::entries(&apply.entries)));
                 self.member(id).applying.push_back(apply);
             }
-            Effect::RoleChanged(change) => {
+            Effect::Members(MembersEffect::RoleChanged(change)) => {
                 if change.role == Role::Leader {
                     let leader = *self.leaders.entry((change.region, change.term.0)).or_insert(id);
                     assert_eq!(leader, id, "region {} has two leaders in term {}", change.region, change.term);
@@ -216,44 +217,45 @@ impl Cluster {
                 self.say(|| format!("  {id} is {}", describe::role(&change)));
             }
             // These members have no stores that send beats. The tests of `store` show leases.
-            Effect::ReadLease(_) | Effect::Ask(..) => {}
-            Effect::Refuse(responder, error) => responder.respond(Err(error)),
-            Effect::RefuseRead(responder, error) => responder.respond(Err(error)),
-            Effect::Transferred(responder, result) => responder.respond(result),
-            Effect::SplitEnded(responder, result) => responder.respond(result),
-            Effect::MergeEnded(responder, result) => responder.respond(result),
-            Effect::MembersEnded(responder, result) => responder.respond(result),
-            Effect::AskToAbsorb(request) => {
+            Effect::Lease(_) => {}
+            Effect::Range(RangeEffect::AskToAbsorb(request)) => {
                 self.say(|| format!("  {id} asks region {} to take the keys over", request.freeze.target));
             }
-            Effect::Decline(declined) => self.say(|| format!("  {id} never takes region {} over", declined.source)),
-            Effect::Thawed(region) => {
+            Effect::Range(RangeEffect::Decline(declined)) => {
+                self.say(|| format!("  {id} never takes region {} over", declined.source))
+            }
+            Effect::Range(RangeEffect::Thawed(region)) => {
                 self.say(|| format!("  {id} serves again, with version {}", region.epoch.version))
             }
-            Effect::Drain(drain) => self.say(|| format!("  {id} waits for its peer of region {}", drain.ended.region)),
-            Effect::Yielded(_) => {
+            Effect::Range(RangeEffect::Drain(drain)) => {
+                self.say(|| format!("  {id} waits for its peer of region {}", drain.ended.region))
+            }
+            Effect::Range(RangeEffect::Yielded(_)) => {
                 self.say(|| format!("  {id} has ended"));
                 self.members.remove(&id);
             }
-            Effect::Absorbed(absorbed) => self.say(|| {
+            Effect::Range(RangeEffect::Absorbed(absorbed)) => self.say(|| {
                 format!(
                     "  {id} has the keys of region {}: {}",
                     absorbed.ended.region,
                     describe::range(&absorbed.descriptor.range)
                 )
             }),
-            Effect::Inspected(inspector, status) => inspector.respond(Some(*status)),
-            Effect::Grant(responder, grant) => {
-                *self.read_from.lock().unwrap() = Some(self.member(id).state.snapshot());
-                responder.respond(Ok(grant));
+            Effect::Answer(answer) => {
+                if matches!(answer, region::Answer::Read(_, Ok(_))) {
+                    *self.read_from.lock().unwrap() = Some(self.member(id).state.snapshot());
+                }
+                answer.deliver();
             }
-            Effect::MembersChanged(region) => self.say(|| format!("  {id} has members {}", describe::members(&region))),
-            Effect::Split(split) => self.carry_out_split(id, split),
-            Effect::BuildSnapshot(order) => {
+            Effect::Members(MembersEffect::Changed(region)) => {
+                self.say(|| format!("  {id} has members {}", describe::members(&region)))
+            }
+            Effect::Range(RangeEffect::Split(split)) => self.carry_out_split(id, split),
+            Effect::Snapshot(SnapshotEffect::Build(order)) => {
                 self.say(|| format!("  {id} has a snapshot built for {}", order.to.id));
                 self.member(id).building.push_back(order);
             }
-            Effect::SendSnapshot(snapshot) => {
+            Effect::Snapshot(SnapshotEffect::Send(snapshot)) => {
                 let message = snapshot.message;
                 let lost = self.cut.contains(&(id, message.to.id.0));
                 self.say(|| {
@@ -262,35 +264,37 @@ impl Cluster {
                 });
                 if lost {
                     let (generation, to) = (snapshot.generation, message.to.id);
-                    self.member(id).inbox.push(Input::SnapshotSent { generation, to, delivered: false });
+                    self.member(id)
+                        .inbox
+                        .push(Input::Completed(generation, Completion::SnapshotSent { to, delivered: false }));
                 } else {
                     self.network.push_back(message);
                 }
             }
-            Effect::CancelSnapshot(cancel) => {
+            Effect::Snapshot(SnapshotEffect::Cancel(cancel)) => {
                 self.say(|| format!("  {id} cancels the snapshot for {}", cancel.to));
                 self.member(id).building.retain(|order| order.to.id != cancel.to);
                 self.snapshots.remove(&(cancel.region, cancel.to.0));
             }
-            Effect::DeclineSnapshot(declined) => {
+            Effect::Snapshot(SnapshotEffect::Decline(declined)) => {
                 self.say(|| format!("  {id} does not want the snapshot at {}", declined.index));
             }
-            Effect::ApplySnapshot(snapshot) => self.apply_snapshot(id, &snapshot),
-            Effect::LeaderMissing(region) => self.ask_placement_driver(id, region),
-            Effect::Destroy(destroy) => {
+            Effect::Snapshot(SnapshotEffect::Apply(snapshot)) => self.apply_snapshot(id, &snapshot),
+            Effect::Members(MembersEffect::LeaderMissing(region)) => self.ask_placement_driver(id, region),
+            Effect::Members(MembersEffect::Destroy(destroy)) => {
                 self.say(|| format!("  {id} is destroyed"));
                 let member = self.members.remove(&id).unwrap();
                 self.destroyed += 1;
                 self.next_peers.raise(member.id, member.peer.store_id, destroy.next_peer);
             }
-            Effect::Hash(generation, task) => {
+            Effect::Consistency(ConsistencyEffect::Hash(generation, task)) => {
                 let (index, hash) = (task.index, apply::hash_region(&task).unwrap());
                 self.say(|| format!("  {id} hashes what it has at {index}"));
-                self.member(id).inbox.push(Input::HashComputed { generation, index, hash });
+                self.member(id).inbox.push(Input::Completed(generation, Completion::HashComputed { index, hash }));
             }
             // Only a store has other regions with the same data, or a target for the peer.
-            Effect::Quarantined(_) | Effect::Ended(_) => {}
-            Effect::Inconsistent(found) => {
+            Effect::Consistency(ConsistencyEffect::Quarantined(_)) | Effect::Range(RangeEffect::Ended(_)) => {}
+            Effect::Consistency(ConsistencyEffect::Inconsistent(found)) => {
                 self.say(|| format!("  {id} differs from its leader at {}", found.index));
                 self.inconsistent.push(id);
             }
@@ -319,7 +323,7 @@ impl Cluster {
         self.say(|| format!("  {id} is split at {}, and keeps {}", split.index, describe::range(&kept)));
         for Child { descriptor, peer, created } in split.children {
             let known =
-                self.members.get(&peer.id.0).is_some_and(|child| child.is_initialised() || child.marker.is_some());
+                self.members.get(&peer.id.0).is_some_and(|child| child.is_initialized() || child.marker.is_some());
             if known || !created {
                 continue;
             }
@@ -337,7 +341,7 @@ impl Cluster {
             self.member(peer.id.0).take_over(descriptor, pairs);
             self.start(peer.id.0, made_by_message);
             if split.campaign {
-                self.round(peer.id.0, vec![Input::Campaign]);
+                self.round(peer.id.0, vec![Input::Range(RangeInput::Campaign)]);
             }
         }
     }
@@ -349,7 +353,10 @@ impl Cluster {
         let snapshot = member.snapshot();
         let built = Some(snapshot.built.clone());
         self.snapshots.insert((order.region, order.to.id.0), snapshot);
-        self.run_round(id, vec![Input::SnapshotBuilt { generation: order.generation, to: order.to.id, built }]);
+        self.run_round(
+            id,
+            vec![Input::Completed(order.generation, Completion::SnapshotBuilt { to: order.to.id, built })],
+        );
     }
 
     /// The sender's transport tells how a snapshot's way ended.
@@ -357,7 +364,7 @@ impl Cluster {
         let from = message.from.id.0;
         let Some(member) = self.members.get(&from) else { return };
         let generation = Generation(member.generation);
-        self.round(from, vec![Input::SnapshotSent { generation, to: message.to.id, delivered }]);
+        self.round(from, vec![Input::Completed(generation, Completion::SnapshotSent { to: message.to.id, delivered })]);
     }
 
     fn apply_snapshot(&mut self, id: u64, apply: &ApplySnapshot) {
@@ -398,7 +405,7 @@ impl Cluster {
     pub fn persist(&mut self, id: u64) {
         let Some((generation, ready)) = self.write(id) else { return };
         self.say(|| format!("  {id} has written #{ready}"));
-        self.run_round(id, vec![Input::Persisted { generation, ready }]);
+        self.run_round(id, vec![Input::Completed(generation, Completion::Persisted { ready })]);
     }
 
     fn write(&mut self, id: u64) -> Option<(Generation, ReadyNumber)> {
@@ -430,7 +437,7 @@ impl Cluster {
         }
         self.trace_answers();
         let apply::Applied { generation, apply_state, changes, .. } = applied;
-        self.run_round(id, vec![Input::Applied { generation, apply_state, changes }]);
+        self.run_round(id, vec![Input::Completed(generation, Completion::Applied { apply_state, changes })]);
     }
 
     /// Delivers the oldest message, or loses it when its receiver is down.

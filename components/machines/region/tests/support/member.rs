@@ -138,7 +138,7 @@ impl Member {
     }
 
     /// Whether the member knows its region.
-    pub fn is_initialised(&self) -> bool {
+    pub fn is_initialized(&self) -> bool {
         !self.applier.descriptor.peers.is_empty()
     }
 
@@ -147,7 +147,7 @@ impl Member {
         if let Some(marker) = &self.marker {
             return Some(&marker.descriptor.range);
         }
-        (self.is_initialised() && !self.applier.is_removed()).then_some(&self.applier.descriptor.range)
+        (self.is_initialized() && !self.applier.is_removed()).then_some(&self.applier.descriptor.range)
     }
 
     /// A split makes the region here, of what the parent's state machine holds; a peer that a message had made keeps what it
@@ -226,9 +226,9 @@ impl Member {
         if let Some(marker) = &self.marker {
             return Restored::fenced(marker, self.peer, hard_state, generation);
         }
-        if !self.is_initialised() {
+        if !self.is_initialized() {
             let invitation = self.invitation;
-            return Restored::uninitialised(self.id, self.peer, hard_state, invitation, generation, may_have_voted);
+            return Restored::uninitialized(self.id, self.peer, hard_state, invitation, generation, may_have_voted);
         }
         hard_state.commit = hard_state.commit.max(apply_state.applied);
         let bounds = self.log.region(self.id).unwrap().and_then(|stored| stored.bounds);

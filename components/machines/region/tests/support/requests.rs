@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use engine::{ApplyState, StateBatch, meta};
 use proto::log::{Command, Delete, Operation, Put, WriteBatch, command, operation};
-use region::{AbsorbRequest, Input, MembersRequest, MergeRequest, Proposal, Read, ReadGrant, SplitRequest};
+use region::{
+    AbsorbRequest, Input, MembersRequest, MergeRequest, Proposal, RangeInput, Read, ReadGrant, Request, SplitRequest,
+};
 use types::{
     EndedRegion, Freeze, KeyRange, LogIndex, MemberChange, NewRegion, Peer, PeerId, RegionDescriptor, RegionEpoch,
     RegionId, RequestError, RequestHeader, Responder, SplitPlan, Term, WriteResult,
@@ -66,7 +68,7 @@ impl Cluster {
             let answer = result.map_or_else(Answer::Error, |_| Answer::Written);
             answers.lock().unwrap().push((name, answer));
         });
-        Input::Propose(Proposal { header, command, keys, deadline: None, responder })
+        Input::Request(Request::Write(Proposal { header, command, keys, deadline: None, responder }))
     }
 
     /// A client's read, with a name. It sees what the member that grants it holds at that moment.
@@ -83,12 +85,12 @@ impl Cluster {
             };
             answers.lock().unwrap().push((name, granted.map_or_else(Answer::Error, read)));
         });
-        Input::Read(Read { header, responder })
+        Input::Request(Request::Read(Read { header, responder }))
     }
 
     /// An operator's leader transfer, with a name.
     pub fn transfer(&self, to: u64, name: &str) -> Input {
-        Input::TransferLeader { to: PeerId(to), responder: self.note(name, |()| Answer::Done) }
+        Input::Request(Request::TransferLeader { to: PeerId(to), responder: self.note(name, |()| Answer::Done) })
     }
 
     /// An operator's split of a region at keys, as this member knows the region. A new region's peers are numbered by the
@@ -103,7 +105,7 @@ impl Cluster {
         let responder = self.note(name, |regions: Vec<RegionDescriptor>| {
             Answer::Split(regions.iter().map(|region| region.id.0).collect())
         });
-        Input::Split(SplitRequest { epoch: region.epoch, plan, responder })
+        Input::Request(Request::Split(SplitRequest { epoch: region.epoch, plan, responder }))
     }
 
     /// An order to end a region in its neighbour on the right: region 9, with the members 91, 92 and so on of the same stores.
@@ -112,7 +114,7 @@ impl Cluster {
         let (range, epoch) = (KeyRange { start: region.range.end.clone(), end: "".into() }, RegionEpoch::INITIAL);
         let target = RegionDescriptor { id: NEIGHBOUR, range, epoch, peers };
         let responder = self.note(name, |_: Freeze| Answer::Done);
-        Input::Merge(MergeRequest { epoch: region.epoch, target, responder })
+        Input::Request(Request::Merge(MergeRequest { epoch: region.epoch, target, responder }))
     }
 
     /// The region has ended in its neighbour.
@@ -121,7 +123,7 @@ impl Cluster {
         let freeze = freeze.expect("no member has frozen the region");
         let (last, last_term) = (LogIndex(freeze.index.0 - 1), freeze.last_term);
         let ended = EndedRegion { region: REGION, last, last_term, version: 9 };
-        Input::Yield { ended, to: NEIGHBOUR, merged: None }
+        Input::Range(RangeInput::Yield { ended, to: NEIGHBOUR, merged: None })
     }
 
     /// The neighbour is frozen on every store, and asks a member to take its keys over.
@@ -135,12 +137,12 @@ impl Cluster {
         let mut records = StateBatch::default();
         meta::put_region(&mut records, &meta::RegionState { descriptor: source.clone(), apply_state });
         self.members.values().for_each(|member| member.state.write(&records).unwrap());
-        Input::Absorb(AbsorbRequest { source, freeze, is_overdue: false })
+        Input::Range(RangeInput::Absorb(AbsorbRequest { source, freeze, is_overdue: false }))
     }
 
     /// An operator's change of members, as this member knows the region.
     pub fn change_members(&self, region: &RegionDescriptor, changes: Vec<MemberChange>, name: &str) -> Input {
         let responder = self.note(name, |_: RegionDescriptor| Answer::Done);
-        Input::ChangeMembers(MembersRequest { epoch: region.epoch, changes, responder })
+        Input::Request(Request::ChangeMembers(MembersRequest { epoch: region.epoch, changes, responder }))
     }
 }

@@ -35,7 +35,7 @@ impl Supports {
         use MessageType::*;
         let (region, peer, kind, term) =
             (message.region, message.from.id, message.raft.get_msg_type(), Term(message.raft.term));
-        if let Some(number) = message.word {
+        if let Some(number) = message.fortification {
             self.words.insert(peer, (term, number));
         }
         if kind == MsgTimeoutNow {

@@ -186,7 +186,7 @@ pub fn message(kind: MessageType, from: u64, to: u64, term: u64) -> RegionMessag
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
-        word: None,
+        fortification: None,
     };
     message.raft.set_msg_type(kind);
     (message.raft.from, message.raft.to, message.raft.term) = (message.from.id.0, message.to.id.0, term);
