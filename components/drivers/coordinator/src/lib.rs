@@ -36,6 +36,7 @@
 
 pub mod borders;
 pub mod config;
+pub mod convert;
 pub mod error;
 pub mod host;
 mod ids;

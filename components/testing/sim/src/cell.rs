@@ -1,7 +1,7 @@
 //! A node as its processes see it: what they send, answer and write goes through here, and is taken up by the simulation
 //! when the event that they handle is over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,8 +9,9 @@ use std::time::Duration;
 use engine::memory::{CrashPoint, MemDisk};
 use engine::{EngineError, LogBatch};
 use lease::{Signal, SignalKind};
+use node::agent::{Inbox, Output};
 use parking_lot::{Mutex, MutexGuard};
-use region::{Inconsistency, RegionError, RegionMessage, RegionStatus};
+use region::{Inconsistency, RegionError, RegionMessage};
 use runtime::clock::Clock;
 use store::{Outbox, RegionView, Shipment, StoreError, StoreObserver};
 use types::{Instant, RegionId, StoreId};
@@ -18,12 +19,10 @@ use types::{Instant, RegionId, StoreId};
 use crate::call::{CallId, Reply};
 use crate::chance::Dice;
 use crate::clock::{NodeClock, NodeWallClock};
-use crate::coordinating::FromCoordinator;
+use crate::coordinator_node::FromCoordinator;
 use crate::guests::Errand;
 use crate::observation::Event;
-use crate::orders::Word;
 use crate::recorder::Recorder;
-use crate::splitting::IdsWanted;
 use crate::trace::Kind;
 
 /// Something that a process gives away.
@@ -34,20 +33,14 @@ pub(crate) enum Outgoing {
     Signal(Signal),
     /// The answer to a client's call.
     Reply(CallId, Reply),
-    /// The coordinator's answer to a store.
-    ToStore(StoreId, FromCoordinator),
+    /// The coordinator's message to a store.
+    ToStore(StoreId, Box<FromCoordinator>),
     /// Something to be done in a store's process, for a guest.
     Errand(StoreId, Errand),
-    /// The coordinator's word to a store.
-    Word(StoreId, Word),
-    /// What a leader of this store is about to report.
-    Status(Box<RegionStatus>),
     /// A snapshot for another store.
     Shipment(Box<Shipment>),
-    /// Ids that the store's split checker wants.
-    WantIds(Box<IdsWanted>),
-    /// A peer here misses its leader: who are its region's members?
-    LeaderMissing(RegionId),
+    /// An output of the store's agent.
+    Agent(Output),
 }
 
 /// How a disk behaves in time.
@@ -85,7 +78,6 @@ struct Inner {
     in_flight: Option<Arc<LogBatch>>,
     frames: BTreeMap<StoreId, Vec<Arc<RegionMessage>>>,
     outgoing: Vec<(Duration, Outgoing)>,
-    changed: BTreeSet<RegionId>,
     dice: Dice,
     pace: DiskPace,
     /// A fault of the disk was prepared in this life: errors of the engines are explained.
@@ -117,7 +109,6 @@ impl Cell {
             in_flight: None,
             frames: BTreeMap::new(),
             outgoing: Vec::new(),
-            changed: BTreeSet::new(),
             dice,
             pace: DiskPace::USUAL,
             has_faults: false,
@@ -142,8 +133,7 @@ impl Cell {
         (inner.crash, inner.failed, inner.in_flight) = (None, None, None);
         inner.frames.clear();
         inner.outgoing.clear();
-        inner.changed.clear();
-        Life { number: inner.life, cell: Arc::clone(self) }
+        Life { number: inner.life, cell: Arc::clone(self), inbox: Inbox::new(|| {}) }
     }
 
     /// The process is gone: nothing that it still does is seen by anyone.
@@ -232,11 +222,6 @@ impl Cell {
         inner.has_faults = false;
         inner.pace = DiskPace::USUAL;
     }
-
-    /// The regions that changed since somebody looked.
-    pub(crate) fn take_changed(&self) -> BTreeSet<RegionId> {
-        std::mem::take(&mut self.inner.lock().changed)
-    }
 }
 
 impl Inner {
@@ -272,6 +257,8 @@ pub(crate) fn crash_disk(disk: &MemDisk, machine: bool, dice: &mut Dice) -> Cras
 pub(crate) struct Life {
     pub(crate) number: u64,
     pub(crate) cell: Arc<Cell>,
+    /// For the agent of its store. The simulation looks into it after each event.
+    pub(crate) inbox: Inbox,
 }
 
 impl Life {
@@ -425,28 +412,30 @@ const CHANGED: Kind = Kind { name: "role", numbers: "region role term leader" };
 
 impl StoreObserver for Life {
     fn region_changed(&self, view: &RegionView) {
-        let Some(mut inner) = self.alive() else { return };
+        let Some(_inner) = self.alive() else { return };
         let leader = view.leader.map_or(0, |leader| leader.id.0);
         let numbers = [view.descriptor.id.0, view.role as u64, view.term.0, leader];
         self.cell.recorder.note(self.cell.number, CHANGED, &numbers);
         self.cell.recorder.observe(self.cell.store, Event::RegionChanged { view: view.clone() });
-        inner.changed.insert(view.descriptor.id);
+        self.inbox.region_changed(view);
     }
 
     fn region_gone(&self, region: RegionId) {
         let Some(_inner) = self.alive() else { return };
         self.cell.recorder.note(self.cell.number, GONE, &[region.0]);
         self.cell.recorder.observe(self.cell.store, Event::RegionGone { region });
+        self.inbox.region_gone(region);
     }
 
     fn leader_missing(&self, region: RegionId) {
-        self.give(Outgoing::LeaderMissing(region));
+        self.inbox.leader_missing(region);
     }
 
     fn replicas_differ(&self, found: &Inconsistency) {
         let Some(_inner) = self.alive() else { return };
         let (region, index) = (found.descriptor.id, found.index);
         self.cell.recorder.observe(self.cell.store, Event::ReplicasDiffer { region, index });
+        self.inbox.replicas_differ(found);
     }
 
     fn store_failed(&self, error: &StoreError) {

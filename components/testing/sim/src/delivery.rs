@@ -10,7 +10,7 @@ use types::{InstanceId, RequestError, RequestHeader, StoreId, WriteResponder, Wr
 
 use crate::call::{Call, CallId, RegionCall, RegionReply, Reply};
 use crate::cell::{Life, Outgoing, note_of};
-use crate::coordinating;
+use crate::coordinator_node;
 use crate::guests::Host;
 use crate::node::Process;
 use crate::observation::Event;
@@ -128,14 +128,13 @@ impl Simulation {
             }
             Cargo::Messages { ends, signals, messages } => self.messages(packet.from, at, ends, signals, messages),
             Cargo::Call { id, call } => self.called(at, id, *call),
-            Cargo::ToCoordinator { life, what } => self.run(at, true, |running, _| {
+            Cargo::ToCoordinator { store, what } => self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
-                    coordinating::take(coordinator, &running.life, life, *what);
+                    coordinator_node::take(coordinator, &running.life, store, *what);
                 }
             }),
-            Cargo::FromCoordinator(answer) => self.joined(at, answer),
+            Cargo::FromCoordinator(what) => self.hear_coordinator(at, *what),
             Cargo::Errand(errand) => self.run(at, true, |running, _| errand.run(&Host::of(running))),
-            Cargo::Word(word) => self.hear(at, *word),
             Cargo::Piece(piece) => self.take_piece(packet.from.0, at, *piece),
             Cargo::Reply { .. } => Ok(()),
         }
@@ -231,7 +230,7 @@ impl Simulation {
         let Call::Region { header, call, replica_read, .. } = call else {
             return self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
-                    coordinating::call(coordinator, &running.life, id, call);
+                    coordinator_node::call(coordinator, &running.life, id, call);
                 }
             });
         };

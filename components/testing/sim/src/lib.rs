@@ -11,12 +11,14 @@
 //! Invariants: the seed and the profile determine every event. This crate reads no clock, takes random numbers only
 //! from the seed, starts no thread, and iterates over no unordered map.
 //!
-//! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, join, work and end), `delivery`
+//! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, work and end), `joining`,
+//! `agent` and `coordinator_node` (stores and their coordinator), `delivery`
 //! and `wire` (the network), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`]; and
 //! [`cluster`] for tests of programs that embed a store.
 
 mod absence;
+mod agent;
 pub mod call;
 mod capacities;
 mod cell;
@@ -24,25 +26,27 @@ pub mod chance;
 pub mod check;
 mod clock;
 pub mod cluster;
-mod coordinating;
+mod coordinator_node;
 mod delivery;
+mod direct_moves;
 mod engines;
 mod faults;
 pub mod guests;
 mod health;
 pub mod history;
+mod joining;
 pub mod ledger;
 mod losses;
 mod missed_merges;
 mod moves;
 mod node;
 pub mod observation;
-mod orders;
 pub mod planted;
 mod probe;
 pub mod profile;
 mod races;
 mod recorder;
+mod reports;
 pub mod run;
 mod schedule;
 mod session;
@@ -51,7 +55,6 @@ pub mod shape;
 mod simulation;
 mod sleep;
 mod small_disks;
-mod splitting;
 mod stores;
 mod streams;
 mod trace;

@@ -1,7 +1,7 @@
 //! Moves: regions split and change their members, stores are emptied, and replicas are compared, under load and faults.
 //!
 //! The simulator sends some moves directly to leaders, with ids from the coordinator. Others are operators of the
-//! coordinator, whose orders the leaders obey. All ids come from the same source, so a store never creates a peer with
+//! coordinator, whose steps the leaders' agents carry out. All ids come from the same source, so a store never creates a peer with
 //! a smaller id than an earlier one.
 
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ use types::limits::MAX_SPLIT_REGIONS;
 use types::{MemberChangeKind, Peer, PeerRole, RegionId, Responder, StoreId};
 
 use crate::chance::Dice;
-use crate::coordinating::ToCoordinator;
+use crate::coordinator_node::ToCoordinator;
+use crate::direct_moves::{Wanted, WantedMove, keys_in};
 use crate::faults::Undo;
 use crate::node::Part;
-use crate::orders::{Wanted, keys_in};
 use crate::races::{Topic, Until};
 use crate::simulation::{Happening, Simulation, Wrong};
 
@@ -287,7 +287,7 @@ impl Simulation {
         let Some((at, source, target)) = choice.pick(&pairs) else { return Ok(()) };
         let newcomers = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
         let leavers = source.descriptor.peers.iter().filter(|peer| target.descriptor.peer_on(peer.store_id).is_none());
-        let wanted = newcomers.into_iter().map(|store| Wanted::newcomer(MemberChangeKind::Vote, store));
+        let wanted = newcomers.into_iter().map(|store| Wanted::new_peer(MemberChangeKind::Vote, store));
         let wanted = wanted.chain(leavers.map(|peer| Wanted::of(MemberChangeKind::Remove, *peer))).collect();
         let source = source.clone();
         self.ask_members(at, &source, wanted);
@@ -326,23 +326,28 @@ impl Simulation {
         chosen.sort_unstable();
         chosen.dedup();
         if !chosen.is_empty() {
-            let (store, region) = (self.nodes[at].store, Box::new((*view.descriptor).clone()));
-            self.ask_coordinator(at, ToCoordinator::Split { store, region, keys: chosen, right_derive });
+            let region = Box::new((*view.descriptor).clone());
+            self.ask_for_ids(at, WantedMove::Split { region, keys: chosen, right_derive });
         }
         Ok(())
     }
 
     /// Has a leader change its region's members, as soon as the coordinator has given ids for the newcomers.
     pub(crate) fn ask_members(&mut self, at: usize, view: &RegionView, changes: Vec<Wanted>) {
-        let (store, region, epoch) = (self.nodes[at].store, view.descriptor.id, view.descriptor.epoch);
-        self.ask_coordinator(at, ToCoordinator::Members { store, region, epoch, changes });
+        self.ask_for_ids(at, WantedMove::Members { region: view.descriptor.id, epoch: view.descriptor.epoch, changes });
+    }
+
+    fn ask_for_ids(&mut self, at: usize, wanted: WantedMove) {
+        if self.nodes[at].running().is_some() {
+            self.tell_coordinator(at, Duration::ZERO, ToCoordinator::Move(wanted));
+        }
     }
 
     fn add_member(&mut self, choice: u64, kind: MemberChangeKind) -> Result<(), Wrong> {
         let mut choice = Choice(choice);
         let Some((at, view)) = self.pick_led(&mut choice) else { return Ok(()) };
         if let Some(home) = choice.pick(&self.free_homes(&view)) {
-            self.ask_members(at, &view, vec![Wanted::newcomer(kind, home)]);
+            self.ask_members(at, &view, vec![Wanted::new_peer(kind, home)]);
         }
         Ok(())
     }
@@ -362,7 +367,7 @@ impl Simulation {
         let (peer, home) = (choice.pick(&view.descriptor.peers), choice.pick(&self.free_homes(&view)));
         if let Some((peer, home)) = peer.zip(home) {
             let leaves = Wanted::of(MemberChangeKind::Remove, peer);
-            self.ask_members(at, &view, vec![leaves, Wanted::newcomer(MemberChangeKind::Vote, home)]);
+            self.ask_members(at, &view, vec![leaves, Wanted::new_peer(MemberChangeKind::Vote, home)]);
         }
         Ok(())
     }
@@ -390,7 +395,7 @@ impl Simulation {
             missing = missing.saturating_sub(1);
             wanted.push(Wanted::of(kind, learner));
         }
-        let newcomer = |store| Wanted::newcomer(MemberChangeKind::Vote, store);
+        let newcomer = |store| Wanted::new_peer(MemberChangeKind::Vote, store);
         wanted.extend(self.free_homes(&view).into_iter().take(missing).map(newcomer));
         let extra = voters.len().saturating_sub(target);
         wanted.extend(voters.iter().rev().take(extra).map(|peer| Wanted::of(MemberChangeKind::Remove, *peer)));
@@ -425,7 +430,7 @@ impl Simulation {
         let led = self.led().into_iter().find(|(_, view)| view.descriptor.id == region);
         let Some((at, view)) = led.filter(|_| !self.moves.are_over) else { return };
         if view.descriptor.peers.len() < self.shape.replicas && self.free_homes(&view).contains(&store) {
-            self.ask_members(at, &view, vec![Wanted::newcomer(MemberChangeKind::Vote, store)]);
+            self.ask_members(at, &view, vec![Wanted::new_peer(MemberChangeKind::Vote, store)]);
         }
     }
 

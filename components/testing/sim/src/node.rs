@@ -7,6 +7,7 @@ use std::time::Duration;
 use coordinator::{Coordinator, StoreJournal, home_region};
 use engine::StoreIdent;
 use engine::memory::MemDisk;
+use node::agent::Join;
 use observe::{CoordinatorMetrics, Registry, StoreMetrics};
 use region::Role;
 use runtime::clock::Clock;
@@ -14,13 +15,12 @@ use store::{Engines, Stepper, Store, StoreConfig, StoreError, Surroundings};
 use types::seed::Seed;
 use types::{InstanceId, Instant, RegionDescriptor, StoreId};
 
+use crate::agent::{AgentDriver, Calls};
 use crate::cell::{Cell, Life};
 use crate::chance::Dice;
 use crate::clock::Timepiece;
-use crate::coordinating::{CoordinatorObserver, WatchedJournal};
-use crate::orders::Silences;
+use crate::coordinator_node::{CoordinatorObserver, WatchedJournal};
 use crate::session::Session;
-use crate::splitting::{AskedIds, OpenQuestions};
 use crate::streams::Streams;
 
 /// The store that holds the coordinator's region. Its id is of a space of its own in production; here it must be told
@@ -41,21 +41,13 @@ pub(crate) struct Turn {
     pub(crate) free_at: Instant,
 }
 
-/// How far a store that starts has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JoinStep {
-    Register,
-    Layout,
-    Confirm,
-}
-
 /// A process whose store is not open yet: it talks to the coordinator first.
 pub(crate) struct Joining {
     pub(crate) life: Life,
     pub(crate) engines: Engines,
     pub(crate) ident: StoreIdent,
-    pub(crate) step: JoinStep,
-    pub(crate) attempt: u64,
+    /// `None` in a process that asks no coordinator.
+    pub(crate) join: Option<Join>,
     pub(crate) bootstrapped: bool,
 }
 
@@ -72,9 +64,8 @@ pub(crate) struct Running {
     pub(crate) lifecycle: Turn,
     pub(crate) snapshots: Turn,
     pub(crate) streams: Streams,
-    pub(crate) silences: Silences,
-    /// What the store has asked the coordinator for, to split its regions by itself.
-    pub(crate) questions: OpenQuestions,
+    /// Only in a store of a cluster with a coordinator.
+    pub(crate) agent: Option<AgentDriver>,
     /// Connections to other stores, by the index of their node.
     pub(crate) sessions: BTreeMap<usize, Session>,
     /// Connections from other stores: which life of them opened the newest, and of which disk.
@@ -128,6 +119,8 @@ pub(crate) struct Node {
     pub(crate) is_starting: bool,
     /// What it set out to be before the coordinator had heard of it; on disk, beside the engines.
     pub(crate) intent: Option<StoreIdent>,
+    /// The calls of its process to the coordinator.
+    pub(crate) calls: Calls,
     /// The regions that it was born with, for the day when its disk is emptied.
     pub(crate) birth_regions: Vec<RegionDescriptor>,
     pub(crate) dice: Dice,
@@ -225,9 +218,6 @@ impl Node {
             observer.leadership.attach(&coordinator);
             coordinator
         });
-        if self.part == Part::Store {
-            store.handle().attach_split_ids(Arc::new(AskedIds(life.clone())));
-        }
         let mut stepper = store.into_stepper()?;
         if self.dice.one_in(2) {
             stepper.halve_apply_rounds();
@@ -245,8 +235,7 @@ impl Node {
             lifecycle: Turn::default(),
             snapshots: Turn::default(),
             streams: Streams::default(),
-            silences: Silences::default(),
-            questions: OpenQuestions::default(),
+            agent: None,
             sessions: BTreeMap::new(),
             accepted: BTreeMap::new(),
             stepper,

@@ -15,9 +15,9 @@ use store::RegionView;
 use types::{LogIndex, MemberChangeKind, Peer, RegionId, StoreId};
 
 use crate::absence::KeptLog;
+use crate::direct_moves::Wanted;
 use crate::moves::Choice;
 use crate::node::Part;
-use crate::orders::Wanted;
 use crate::simulation::{Happening, Simulation, Wrong};
 
 /// How often it is looked how far a held snapshot and its region are.
@@ -191,7 +191,7 @@ impl Simulation {
         if self.faults.are_over || !self.held.insert((region, home)) {
             return Ok(());
         }
-        self.ask_members(at, &view, vec![Wanted::newcomer(MemberChangeKind::Learn, home)]);
+        self.ask_members(at, &view, vec![Wanted::new_peer(MemberChangeKind::Learn, home)]);
         let held = HeldSnapshot { region, home, choice, cuts, right_derive, before: None, looks: 0 };
         self.plan(LOOK_INTERVAL, Happening::LookAtHeld(Box::new(held)));
         Ok(())
@@ -309,7 +309,7 @@ impl Simulation {
     fn replace(&mut self, leader: usize, view: &RegionView, store: StoreId) {
         let wanted = match view.descriptor.peer_on(store).copied() {
             Some(present) => Wanted::of(MemberChangeKind::Remove, present),
-            None => Wanted::newcomer(MemberChangeKind::Learn, store),
+            None => Wanted::new_peer(MemberChangeKind::Learn, store),
         };
         self.ask_members(leader, view, vec![wanted]);
     }

@@ -11,16 +11,15 @@ use region::{Inspector, RegionStatus};
 use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
-use crate::coordinating::serves;
+use crate::coordinator_node::serves;
 use crate::faults::Faults;
 use crate::guests::NoGuests;
 use crate::losses::keeps_majority;
 use crate::moves::Moves;
 use crate::profile::Profile;
 use crate::races::Topic;
-use crate::shape::{Shape, draw_workload};
+use crate::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
-use crate::splitting;
 use crate::workload::Workload;
 
 /// How long every region may take to serve after everything is healed. Generous against what it needs: a pause that
@@ -114,7 +113,7 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
     let mut shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
     shape.preempts_apply = settings.profile == Profile::Clock;
-    shape.store.split = splitting::draw(&mut Dice::fork(seed, "splitting", 0));
+    shape.store.split = draw_splits(&mut Dice::fork(seed, "splitting", 0));
     if is_idle {
         shape.store.region.sleep = true;
     } else {
@@ -184,6 +183,7 @@ impl Simulation {
         self.check_sleep(settings.profile)?;
         self.serve_clients()?;
         self.read_back()?;
+        self.check_reports()?;
         self.come_to_rest()?;
         // The coordinator may have had one more idea meanwhile.
         while self.what_is_open()?.is_some() {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator::CoordinatorConfig;
 use engine::memory::MemOptions;
+use node::agent::AgentConfig;
 use placement::PlacementConfig;
-use store::StoreConfig;
+use store::{SplitConfig, StoreConfig};
 use types::{ClusterId, PeerRole, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
@@ -45,6 +46,10 @@ pub(crate) struct Shape {
     pub(crate) preempts_apply: bool,
     /// A store that takes no beats until the disturbance ends, like an earlier release before its upgrade.
     pub(crate) old_store: Option<StoreId>,
+    /// How long a member must be silent until its leader reports it as down.
+    max_peer_down: Duration,
+    /// The time between two consistency checks of a store whose regions never sleep; zero for none.
+    consistency_interval: Duration,
 }
 
 impl Shape {
@@ -84,6 +89,8 @@ impl Shape {
             shuffles,
             preempts_apply: false,
             old_store: dice.one_in(8).then_some(StoreId(1)),
+            max_peer_down: dice.millis(1200, 10_000),
+            consistency_interval: if dice.one_in(2) { dice.millis(2000, 10_000) } else { Duration::ZERO },
         }
     }
 
@@ -105,6 +112,21 @@ impl Shape {
             placement: self.placement.clone(),
             capacities: self.store.region.capacities,
             ..CoordinatorConfig::new(CLUSTER)
+        }
+    }
+
+    /// The settings of an agent whose process starts at this time of day.
+    pub(crate) fn agent_config(&self, started_unix_s: u64) -> AgentConfig {
+        AgentConfig {
+            region_interval: Duration::from_secs(4),
+            store_interval: Duration::from_secs(10),
+            max_peer_down: self.max_peer_down,
+            // A check wakes its region, and the checker `sleep` waits for a still cluster.
+            consistency_interval: if self.store.region.sleep { Duration::ZERO } else { self.consistency_interval },
+            tick: self.store.tick,
+            election_ticks: self.store.region.election_ticks,
+            split: self.store.split,
+            started_unix_s,
         }
     }
 
@@ -139,6 +161,27 @@ pub(crate) fn draw_workload(shape: &Shape, dice: &mut Dice) -> WorkloadConfig {
     if shape.has_small_disks() {
         // A few of them would fill what is kept back.
         config.large_values_one_in = u64::MAX;
+    }
+    config
+}
+
+/// When stores split by themselves: in half of the runs, and as soon as a region has a few keys or is asked a little.
+pub(crate) fn draw_splits(dice: &mut Dice) -> SplitConfig {
+    let never = SplitConfig::default().never();
+    if dice.one_in(2) {
+        return never;
+    }
+    let mut config = SplitConfig { check_interval: dice.millis(100, 3000), check_diff_bytes: 1, ..never };
+    config.keys_per_split = dice.within(1, 4) as usize;
+    if dice.one_in(2) {
+        config = config.with_region_bytes(dice.within(256, 16 << 10));
+    }
+    if dice.one_in(2) {
+        config = config.with_region_keys(dice.within(2, 24));
+    }
+    if dice.one_in(2) {
+        config.busy_requests_per_second = dice.within(1, 40);
+        config.busy_checks = dice.within(1, 3) as u32;
     }
     config
 }
@@ -233,5 +276,15 @@ mod tests {
                 assert_eq!(shape.coordinator_config().validate(), Ok(()));
             }
         }
+    }
+
+    #[test]
+    fn some_runs_split_by_each_reason_and_some_by_none() {
+        let drawn: Vec<SplitConfig> = (0..64).map(|seed| draw_splits(&mut Dice::fork(seed, "splitting", 0))).collect();
+        let count = |holds: fn(&SplitConfig) -> bool| drawn.iter().filter(|config| holds(config)).count();
+        assert!(count(|config| config.max_region_bytes > 0) > 4);
+        assert!(count(|config| config.max_region_keys > 0) > 4);
+        assert!(count(|config| config.busy_requests_per_second > 0) > 4);
+        assert!(count(|config| *config == SplitConfig::default().never()) > 4);
     }
 }

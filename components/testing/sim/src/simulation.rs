@@ -9,12 +9,12 @@ use engine::memory::MemDisk;
 use runtime::clock::Clock;
 use types::{Instant, RegionId, StoreId};
 
+use crate::agent::Calls;
 use crate::call::{Call, CallId, ClientId, Reply, Wires};
 use crate::cell::{Cell, Outgoing};
 use crate::chance::Dice;
 use crate::check::{self, Watch};
 use crate::clock::Timepiece;
-use crate::coordinating::ToCoordinator;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
 use crate::health::HealthCheck;
@@ -43,13 +43,18 @@ pub(crate) enum Due {
     WriteRounds,
     /// A guest wants to go on.
     Guests,
-    /// Led regions and the store are reported.
-    Report,
-    StoreReport,
+    /// The agent's inbox has news.
+    AgentNews,
+    /// The agent's deadline, by the process's own clock.
+    AgentDeadline(Instant),
+    /// The agent's oldest job runs.
+    AgentJob,
+    /// This attempt of a call to the coordinator has had its time.
+    AttemptFailed(u64),
     /// The store looks whether a region is to be split.
     SplitCheck,
-    /// The step of joining with this number has had no answer.
-    JoinTimeout(u64),
+    /// The pause of a store that joins is over.
+    JoinPause,
     /// A Hello has had no answer.
     ConnectTimeout {
         to: usize,
@@ -228,6 +233,7 @@ impl Simulation {
                 is_away: false,
                 is_starting: false,
                 intent: None,
+                calls: Calls::default(),
                 birth_regions: Vec::new(),
                 dice,
             }
@@ -400,10 +406,12 @@ impl Simulation {
                 running.writer.is_planned = false;
             }),
             Due::Guests => self.run(at, true, |running, _| running.guests_at = None),
-            Due::Report => self.report_all(at, life),
-            Due::StoreReport => self.report_store(at, life),
+            Due::AgentNews => self.agent_news(at),
+            Due::AgentDeadline(deadline) => self.agent_deadline(at, deadline),
+            Due::AgentJob => self.agent_job(at),
+            Due::AttemptFailed(number) => self.attempt_failed(at, number),
             Due::SplitCheck => self.check_splits(at, life),
-            Due::JoinTimeout(attempt) => self.join_timeout(at, attempt),
+            Due::JoinPause => self.step_join(at, Ok(node::agent::Answer::Done)),
             Due::ConnectTimeout { to, attempt } => {
                 let connecting =
                     self.nodes[at].running_mut().is_some_and(|running| running.session(to).is_connecting(attempt));
@@ -514,20 +522,10 @@ impl Simulation {
                         self.send(after, Packet { from, to, cargo: Cargo::Errand(errand) });
                     }
                 }
-                Outgoing::Word(store, word) => {
-                    let (to, cargo) = (Place(store.0 as usize - 1), Cargo::Word(Box::new(word)));
-                    self.send(after, Packet { from: Place(at), to, cargo });
-                }
-                Outgoing::Status(status) => self.report_status(at, &status),
                 Outgoing::Shipment(shipment) => self.ship(at, *shipment, after),
-                Outgoing::WantIds(wanted) => self.want_ids(at, *wanted, after),
-                Outgoing::LeaderMissing(region) => {
-                    let store = self.nodes[at].store;
-                    self.ask_coordinator(at, ToCoordinator::WhoAreMembers { store, region });
-                }
+                Outgoing::Agent(output) => self.agent_output(at, output, after),
             }
         }
-        self.report_changed(at);
         self.wake_pollers(at);
         Ok(())
     }
@@ -568,6 +566,9 @@ impl Simulation {
         }
         if running.stepper.has_snapshot_work() {
             wake(&mut running.snapshots, Due::Snapshots, &mut self.dice);
+        }
+        if let Some(agent) = running.agent.as_mut().filter(|_| running.life.inbox.has_news()) {
+            wake(&mut agent.turn, Due::AgentNews, &mut self.dice);
         }
         let life = running.life.number;
         for (when, due) in planned {

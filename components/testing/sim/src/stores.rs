@@ -1,34 +1,21 @@
-//! How nodes start, join, work and end.
+//! How nodes start, work and end.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{CoordinatorError, LayoutAnswer, SplitSize, StoreStats};
 use engine::StoreIdent;
 use observe::metrics::store::Queue;
-use region::{RegionStatus, Role};
-use store::{Bystanders, DiskStatus, SplitConfig, StoreError};
+use proto::metapb;
+use store::{Bystanders, SplitConfig, StoreError};
 use types::RegionDescriptor;
 
 use crate::cell::{crash_disk, is_disk_trouble};
-use crate::coordinating::{FromCoordinator, JoinAnswer, ToCoordinator};
 use crate::engines;
 use crate::guests::Host;
-use crate::node::{JoinStep, Joining, Loss, Part, Process};
+use crate::node::{Joining, Loss, Part, Process};
 use crate::observation::{DiskContent, Event};
-use crate::orders::{self, Word};
 use crate::shape::CLUSTER;
 use crate::simulation::{Due, Happening, Simulation, Wrong};
-use crate::wire::{Cargo, Packet, Place};
-
-/// How long a store waits for the coordinator's answer before it asks again.
-const JOIN_TIMEOUT: Duration = Duration::from_millis(800);
-
-/// How often every led region is reported, changed or not.
-const REGION_INTERVAL: Duration = Duration::from_secs(4);
-
-/// How often a store is reported.
-const STORE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Most steps of apply and of the lifecycle within one round of raft.
 const MOST_TURNS_IN_A_ROUND: u64 = 4;
@@ -65,29 +52,24 @@ impl Simulation {
             Ok((engines, ident)) => {
                 let bootstrapped = ident.is_some();
                 let ident = ident.or(self.nodes[at].intent);
-                let ident = ident.unwrap_or_else(|| self.intend(at));
-                let joining = Joining { life, engines, ident, step: JoinStep::Register, attempt: 0, bootstrapped };
+                let ident = ident.unwrap_or_else(|| self.fresh_ident(at));
+                let joining = Joining { life, engines, ident, join: None, bootstrapped };
                 self.nodes[at].process = Process::Joining(Box::new(joining));
                 self.begin(at)
             }
         }
     }
 
-    /// Who a fresh node will be, written down.
-    fn intend(&mut self, at: usize) -> StoreIdent {
+    /// The ident that a node with an empty disk takes.
+    fn fresh_ident(&mut self, at: usize) -> StoreIdent {
         let instance = self.nodes[at].draw_instance();
-        let ident = StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance };
-        self.nodes[at].intent = Some(ident);
-        ident
+        StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance }
     }
 
     fn begin(&mut self, at: usize) -> Result<(), Wrong> {
         match (self.nodes[at].part, self.nodes[at].loss) {
-            (Part::Store, None) => {
-                self.ask(at);
-                Ok(())
-            }
-            // Whoever empties a disk and tells the store that this is its first start does not ask anybody.
+            (Part::Store, None) => self.begin_join(at),
+            // The operator has emptied the disk, and bootstraps it again without the coordinator.
             (Part::Store, Some(_)) => {
                 let regions = self.nodes[at].birth_regions.clone();
                 self.bootstrap_and_open(at, &regions)
@@ -96,101 +78,39 @@ impl Simulation {
         }
     }
 
-    /// Asks the coordinator what comes next.
-    fn ask(&mut self, at: usize) {
-        let Process::Joining(joining) = &mut self.nodes[at].process else { return };
-        joining.attempt += 1;
-        let (store, instance, attempt) = (joining.ident.store, joining.ident.instance, joining.attempt);
-        let what = match joining.step {
-            JoinStep::Register => ToCoordinator::Register { store, attempt },
-            JoinStep::Layout => ToCoordinator::Layout { store, instance, attempt },
-            JoinStep::Confirm => ToCoordinator::Confirm { store, instance, attempt },
-        };
-        let life = joining.life.number;
-        self.tell_coordinator(at, life, Duration::ZERO, what);
-        self.plan_by_own_clock(JOIN_TIMEOUT, at, life, Due::JoinTimeout(attempt));
-    }
-
-    pub(crate) fn tell_coordinator(&mut self, at: usize, life: u64, after: Duration, what: ToCoordinator) {
-        let cargo = Cargo::ToCoordinator { life, what: Box::new(what) };
-        self.send(after, Packet { from: Place(at), to: Place(self.home()), cargo });
-    }
-
-    pub(crate) fn join_timeout(&mut self, at: usize, attempt: u64) -> Result<(), Wrong> {
-        if let Process::Joining(joining) = &self.nodes[at].process
-            && joining.attempt == attempt
-        {
-            self.ask(at);
-        }
-        Ok(())
-    }
-
-    /// The coordinator answered a store that starts.
-    pub(crate) fn joined(&mut self, at: usize, answer: FromCoordinator) -> Result<(), Wrong> {
-        let Process::Joining(joining) = &mut self.nodes[at].process else { return Ok(()) };
-        if joining.life.number != answer.life || joining.attempt != answer.attempt {
-            return Ok(());
-        }
-        match answer.what {
-            Err(CoordinatorError::StoreTombstone { .. }) => {
-                // It has left for good: whoever runs it turns it off.
-                self.nodes[at].has_left = true;
-                self.kill(at, false);
-                self.nodes[at].loss = Some(Loss::Scrapped);
-                Ok(())
-            }
-            // It asks again when the time is over.
-            Err(_) | Ok(JoinAnswer::Layout(LayoutAnswer::Waiting { .. })) => Ok(()),
-            Ok(JoinAnswer::Registered) if !joining.bootstrapped => self.next_step(at, JoinStep::Layout),
-            Ok(JoinAnswer::Registered) if self.nodes[at].intent.is_some() => self.next_step(at, JoinStep::Confirm),
-            Ok(JoinAnswer::Registered) => self.bootstrap_and_open(at, &[]),
-            Ok(JoinAnswer::Layout(LayoutAnswer::Ready { regions })) => self.bootstrap(at, &regions),
-            Ok(JoinAnswer::Confirmed) => {
-                self.nodes[at].intent = None;
-                self.bootstrap_and_open(at, &[])
-            }
-        }
-    }
-
-    fn next_step(&mut self, at: usize, step: JoinStep) -> Result<(), Wrong> {
-        if let Process::Joining(joining) = &mut self.nodes[at].process {
-            joining.step = step;
-            self.ask(at);
-        }
-        Ok(())
-    }
-
-    /// Gives a fresh store its regions; the coordinator is told before the store serves.
-    fn bootstrap(&mut self, at: usize, regions: &[RegionDescriptor]) -> Result<(), Wrong> {
-        let shaped: Vec<_> = regions.iter().map(|region| self.shape.shaped(region.clone())).collect();
-        self.nodes[at].birth_regions.clone_from(&shaped);
-        if self.write_bootstrap(at, &shaped)? { self.next_step(at, JoinStep::Confirm) } else { Ok(()) }
-    }
-
     /// False when the process did not survive it.
-    fn write_bootstrap(&mut self, at: usize, regions: &[RegionDescriptor]) -> Result<bool, Wrong> {
+    pub(crate) fn write_bootstrap(
+        &mut self,
+        at: usize,
+        ident: StoreIdent,
+        regions: &[RegionDescriptor],
+    ) -> Result<bool, Wrong> {
         let now = self.now;
         let node = &mut self.nodes[at];
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
         let Process::Joining(joining) = &mut node.process else { return Ok(false) };
-        if let Err(error) = store::bootstrap(&joining.engines, joining.ident, regions) {
+        if let Err(error) = store::bootstrap(&joining.engines, ident, regions) {
             self.refused(at, &error)?;
             return Ok(false);
         }
-        joining.bootstrapped = true;
-        let ident = joining.ident;
+        (joining.ident, joining.bootstrapped) = (ident, true);
         joining.life.observe(|| Event::Bootstrapped { ident });
         self.take_up(at)?;
         Ok(matches!(self.nodes[at].process, Process::Joining(_)))
     }
 
-    /// Opens a store that has what it needs; makes it first where nobody is to be asked.
+    /// Opens a store that asks no coordinator; bootstraps it first, if necessary.
     fn bootstrap_and_open(&mut self, at: usize, regions: &[RegionDescriptor]) -> Result<(), Wrong> {
         let Process::Joining(joining) = &self.nodes[at].process else { return Ok(()) };
-        if !joining.bootstrapped && !self.write_bootstrap(at, regions)? {
+        if !joining.bootstrapped && !self.write_bootstrap(at, joining.ident, regions)? {
             return Ok(());
         }
+        self.open_store(at, None)
+    }
+
+    /// Opens a bootstrapped store. `unregistered` describes one whose start has not reached the coordinator.
+    pub(crate) fn open_store(&mut self, at: usize, unregistered: Option<metapb::Store>) -> Result<(), Wrong> {
         let coordinator = (self.nodes[at].part == Part::Coordinator).then(|| self.shape.coordinator_config());
         let (now, config) = (self.now, self.shape.store.clone());
         let node = &mut self.nodes[at];
@@ -207,7 +127,7 @@ impl Simulation {
                 node.process = Process::Running(Box::new(running));
                 self.take_up(at)?;
                 self.begin_work(at);
-                Ok(())
+                if self.nodes[at].part == Part::Store { self.start_agent(at, unregistered) } else { Ok(()) }
             }
         }
     }
@@ -221,12 +141,8 @@ impl Simulation {
         let (tick, upkeep) = (first(tick), first(upkeep));
         self.plan_by_own_clock(tick, at, life, Due::Tick);
         self.plan_by_own_clock(upkeep, at, life, Due::Upkeep);
-        if self.nodes[at].part == Part::Store {
-            self.plan_by_own_clock(Duration::ZERO, at, life, Due::StoreReport);
-            self.plan_by_own_clock(REGION_INTERVAL, at, life, Due::Report);
-            if self.shape.store.split != SplitConfig::default().never() {
-                self.plan_by_own_clock(self.shape.store.split.check_interval, at, life, Due::SplitCheck);
-            }
+        if self.nodes[at].part == Part::Store && self.shape.store.split != SplitConfig::default().never() {
+            self.plan_by_own_clock(self.shape.store.split.check_interval, at, life, Due::SplitCheck);
         }
     }
 
@@ -298,6 +214,7 @@ impl Simulation {
         let node = &mut self.nodes[at];
         node.cell.end_life();
         node.process = Process::Down;
+        node.calls.clear();
         let after = node.dice.millis(5, 3000);
         self.plan_start(after, at);
     }
@@ -315,6 +232,7 @@ impl Simulation {
         let node = &mut self.nodes[at];
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
+        drop(running.agent);
         let stopped = running.stepper.stop();
         drop(running.coordinator);
         let (store, crashed) = (node.store, node.cell.take_crash().is_some());
@@ -429,67 +347,13 @@ impl Simulation {
         })
     }
 
-    /// Reports the regions that changed and are led here.
-    pub(crate) fn report_changed(&mut self, at: usize) {
-        let changed = self.nodes[at].cell.take_changed();
-        if changed.is_empty() || self.nodes[at].part == Part::Coordinator {
-            return;
+    /// A store checks the regions that it leads for splits. No region splits at peace, or beyond a bound on their number.
+    pub(crate) fn check_splits(&mut self, at: usize, life: u64) -> Result<(), Wrong> {
+        self.plan_by_own_clock(self.shape.store.split.check_interval, at, life, Due::SplitCheck);
+        if self.moves.are_over || self.has_all_regions() {
+            return Ok(());
         }
-        let Some(running) = self.nodes[at].running() else { return };
-        let handle = running.stepper.handle();
-        for region in changed.into_iter().filter(|region| running.leads(*region)) {
-            orders::look(&running.life, &handle, region);
-        }
-    }
-
-    /// A leader told how its region is.
-    pub(crate) fn report_status(&mut self, at: usize, status: &RegionStatus) {
-        let now = self.local_now(at);
-        let Some(running) = self.nodes[at].running_mut().filter(|running| running.coordinator.is_none()) else {
-            return;
-        };
-        let report = running.silences.report(status, now);
-        self.ask_coordinator(at, ToCoordinator::Region(report));
-    }
-
-    /// A store asks the coordinator for something, or tells it.
-    pub(crate) fn ask_coordinator(&mut self, at: usize, what: ToCoordinator) {
-        let Some(running) = self.nodes[at].running() else { return };
-        self.tell_coordinator(at, running.life.number, Duration::ZERO, what);
-    }
-
-    /// The coordinator says something to a store.
-    pub(crate) fn hear(&mut self, at: usize, word: Word) -> Result<(), Wrong> {
-        let mut question = None;
-        self.run(at, true, |running, _| question = orders::obey(running, word))?;
-        if let Some(question) = question {
-            self.ask_coordinator(at, question);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn report_all(&mut self, at: usize, life: u64) -> Result<(), Wrong> {
-        self.plan_by_own_clock(REGION_INTERVAL, at, life, Due::Report);
-        self.run(at, true, |running, _| {
-            let handle = running.stepper.handle();
-            for view in handle.regions().iter().filter(|view| view.role == Role::Leader) {
-                orders::look(&running.life, &handle, view.descriptor.id);
-            }
-        })
-    }
-
-    pub(crate) fn report_store(&mut self, at: usize, life: u64) -> Result<(), Wrong> {
-        self.plan_by_own_clock(STORE_INTERVAL, at, life, Due::StoreReport);
-        let Some(running) = self.nodes[at].running() else { return Ok(()) };
-        // A store is empty when nothing of any peer is left on it, and not before.
-        let handle = running.stepper.handle();
-        let (store, region_count) = (running.ident.store, handle.counts().peers as u32);
-        let DiskStatus { capacity: capacity_bytes, available: available_bytes, .. } = handle.disk();
-        let merges = Some(SplitSize::default());
-        let stats =
-            StoreStats { store, region_count, capacity_bytes, available_bytes, merges, ..StoreStats::default() };
-        self.tell_coordinator(at, life, Duration::ZERO, ToCoordinator::Store(stats));
-        Ok(())
+        self.run(at, true, |running, _| running.stepper.run_split_check())
     }
 }
 

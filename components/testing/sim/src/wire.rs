@@ -9,9 +9,8 @@ use types::{InstanceId, Instant, StoreId};
 
 use crate::call::{Call, CallId, Reply};
 use crate::chance::Dice;
-use crate::coordinating::{FromCoordinator, ToCoordinator};
+use crate::coordinator_node::{FromCoordinator, ToCoordinator};
 use crate::guests::Errand;
-use crate::orders::Word;
 use crate::streams::Piece;
 
 /// A place that packets leave from and arrive at: a node by its index, or behind the last one all clients together.
@@ -39,13 +38,11 @@ pub(crate) enum Cargo {
     /// A client is answered.
     Reply { id: CallId, reply: Box<Reply> },
     /// A store asks the coordinator.
-    ToCoordinator { life: u64, what: Box<ToCoordinator> },
-    /// The coordinator answers a store.
-    FromCoordinator(FromCoordinator),
+    ToCoordinator { store: StoreId, what: Box<ToCoordinator> },
+    /// The coordinator answers a store, or sends it an operator step.
+    FromCoordinator(Box<FromCoordinator>),
     /// A guest of a store wants something done at another.
     Errand(Errand),
-    /// The coordinator tells a store what to do.
-    Word(Box<Word>),
     /// A part of a snapshot, or what is said of it.
     Piece(Box<Piece>),
 }
@@ -53,10 +50,10 @@ pub(crate) enum Cargo {
 impl Cargo {
     /// What a stream between stores carries may come twice when a connection is opened anew; a call never does.
     fn may_be_doubled(&self) -> bool {
-        matches!(
-            self,
-            Self::Messages { .. } | Self::Hello { .. } | Self::Welcome { .. } | Self::Word(_) | Self::Piece(_)
-        )
+        match self {
+            Self::FromCoordinator(what) => what.may_be_doubled(),
+            _ => matches!(self, Self::Messages { .. } | Self::Hello { .. } | Self::Welcome { .. } | Self::Piece(_)),
+        }
     }
 
     /// What is on a stream of its own comes in order, or not at all.

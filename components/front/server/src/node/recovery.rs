@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use types::StoreState;
 
 use super::error::NodeError;
-use crate::pd::store_description;
+use coordinator::convert::store_description;
 
 /// How long a store may take for its answer: it looks through all of its regions.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -20,10 +20,10 @@ use types::{ClusterId, RegionId};
 
 use super::bridge::Bridge;
 use super::call::{answer, check_cluster, header};
-use super::convert;
 use super::exchange::Exchange;
 use super::orders::{Binding, OrderStreams};
 use super::refusal::{Refusal, status};
+use coordinator::convert;
 
 /// How often a stream carries an answer without an order, so that both ends notice when the other is gone.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);

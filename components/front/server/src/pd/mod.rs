@@ -14,12 +14,11 @@
 //! What must never happen here: a wait on a thread of the runtime, a queue without a bound, a change of the
 //! coordinator's answers. Nothing is remembered but which heartbeat stream belongs to which store.
 //!
-//! Reading order: `services`, `bridge`, `refusal`, `call`, then the calls by subject, `convert` last.
+//! Reading order: `services`, `bridge`, `refusal`, `call`, then the calls by subject. The conversions are in [`coordinator::convert`].
 
 mod bridge;
 mod call;
 mod compat;
-mod convert;
 mod driver;
 mod exchange;
 mod heartbeat;
@@ -35,7 +34,6 @@ mod services;
 mod stores;
 mod timestamps;
 
-pub(crate) use convert::store_description;
 pub use heartbeat::KEEPALIVE_INTERVAL;
 pub use member::{Member, MemberError};
 pub use orders::{ORDERS_CAPACITY, OrderError, OrderStreams};

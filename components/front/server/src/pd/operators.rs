@@ -14,8 +14,8 @@ use types::{NewRegionIds, RegionDescriptor, RegionId, limits};
 
 use super::bridge::Bridge;
 use super::refusal::Refusal;
-use super::regions::detached;
 use super::stores::check_bootstrapped;
+use coordinator::convert::detached;
 
 /// Most keys of one call; each may cost an operator.
 pub(super) const MAX_SPLIT_KEYS: usize = 4096;

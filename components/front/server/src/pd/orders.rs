@@ -10,7 +10,7 @@ use proto::pdpb::RegionHeartbeatResponse;
 use tokio::sync::mpsc;
 use types::StoreId;
 
-use super::convert;
+use coordinator::convert;
 
 /// Most orders that wait for one store to read them.
 pub const ORDERS_CAPACITY: usize = 1024;

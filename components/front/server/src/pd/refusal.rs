@@ -4,6 +4,7 @@
 //! another member and try again. So what may go well elsewhere or later fails the call, and the rest is in the header.
 
 use coordinator::CoordinatorError;
+use coordinator::convert::header_type;
 use placement::PlacementError;
 use proto::convert::ConvertError;
 use proto::pdpb;
@@ -42,59 +43,6 @@ impl From<CoordinatorError> for Refusal {
 impl From<ConvertError> for Refusal {
     fn from(error: ConvertError) -> Self {
         Self::invalid(error)
-    }
-}
-
-/// The header's type for an error, or `None` for one that fails the call.
-fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
-    use CoordinatorError as E;
-    match error {
-        E::NotLeader | E::Busy { .. } | E::NotWritten(_) | E::Undetermined | E::Failed { .. } | E::Config { .. } => {
-            None
-        }
-        E::NotBootstrapped { .. } | E::BootstrapByStore { .. } => Some(ErrorType::NotBootstrapped),
-        E::AlreadyBootstrapped => Some(ErrorType::AlreadyBootstrapped),
-        E::StoreTombstone { .. } => Some(ErrorType::StoreTombstone),
-        E::IncompatibleVersion { .. } => Some(ErrorType::IncompatibleVersion),
-        E::DuplicateAddress { .. } => Some(ErrorType::DuplicatedEntry),
-        E::RangeNotCovered => Some(ErrorType::RegionsNotContainAllKeyRange),
-        E::Count { .. }
-        | E::InvalidStore { .. }
-        | E::InvalidRegion { .. }
-        | E::Invalid { .. }
-        | E::Setting(_)
-        | E::SafePointBehind { .. } => Some(ErrorType::InvalidValue),
-        E::Exhausted { .. }
-        | E::StoreNotFound { .. }
-        | E::InstanceMismatch { .. }
-        | E::StoreBootstrapped { .. }
-        | E::TooFewStores { .. }
-        | E::StoreNotSilent { .. }
-        | E::StoreNeeded { .. }
-        | E::RegionsUnheard { .. }
-        | E::SplitHalted
-        | E::StaleRegion { .. }
-        | E::TwoLeaders { .. } => Some(ErrorType::Unknown),
-        E::Placement(error) => placement_type(error),
-    }
-}
-
-fn placement_type(error: &PlacementError) -> Option<ErrorType> {
-    use PlacementError as P;
-    match error {
-        P::NoId | P::TooMany { .. } => None,
-        P::RegionUnknown { .. } | P::NoOperator { .. } => Some(ErrorType::RegionNotFound),
-        P::SplitKeys { .. } | P::NoMerge { .. } => Some(ErrorType::InvalidValue),
-        P::StoreUnknown { .. }
-        | P::StoreUnfit { .. }
-        | P::PeerExists { .. }
-        | P::PeerMissing { .. }
-        | P::Joint { .. }
-        | P::LosesQuorum { .. }
-        | P::LastVoter { .. }
-        | P::Occupied { .. }
-        | P::NoStore { .. }
-        | P::Nothing { .. } => Some(ErrorType::Unknown),
     }
 }
 

@@ -10,10 +10,10 @@ use types::{ClusterId, KeyRange, RegionId};
 
 use super::bridge::Bridge;
 use super::call::{answer, check_cluster};
-use super::convert;
 use super::exchange::Exchange;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
+use coordinator::convert;
 
 async fn find(
     bridge: &Bridge,
@@ -160,9 +160,4 @@ pub(super) async fn report_buckets(
         check_cluster(&report, cluster)?;
     }
     answer(cluster, Ok(ReportBucketsResponse::default()))
-}
-
-/// Copies what outlives the request: a field of a message keeps the whole message's buffer.
-pub(super) fn detached(field: &Bytes) -> Bytes {
-    Bytes::copy_from_slice(field)
 }

@@ -8,10 +8,10 @@ use coordinator::{Change, SafePoints, ServiceSafePoint, View};
 use proto::pdpb::*;
 
 use super::bridge::Bridge;
-use super::convert;
 use super::refusal::Refusal;
-use super::regions::detached;
 use super::stores::check_bootstrapped;
+use coordinator::convert;
+use coordinator::convert::detached;
 
 pub(super) async fn gc(bridge: Bridge, _: GetGcSafePointRequest) -> Result<GetGcSafePointResponse, Refusal> {
     let look = |view: View<'_>| {

@@ -7,8 +7,8 @@ use slog::info;
 use types::StoreId;
 
 use super::bridge::Bridge;
-use super::convert;
 use super::refusal::Refusal;
+use coordinator::convert;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
     let member = bridge.member().to_pd();
@@ -95,12 +95,7 @@ pub(super) async fn heartbeat(
     let stats = request.stats.ok_or_else(|| Refusal::invalid("the heartbeat has no statistics"))?;
     let stats = Box::new(convert::store_stats(&stats));
     let orders = bridge.ask(|reply| Request::StoreHeartbeat { stats, reply }).await?;
-    Ok(StoreHeartbeatResponse {
-        cluster_version: orders.cluster_version,
-        state: convert::node_state(orders.state).into(),
-        bounds: Some(orders.bounds.into()),
-        ..Default::default()
-    })
+    Ok(convert::store_answer(orders))
 }
 
 /// Nothing reads how far a store's transactions are resolved: there are no reads of old data on followers yet.

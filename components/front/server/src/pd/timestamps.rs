@@ -8,9 +8,9 @@ use types::ClusterId;
 
 use super::bridge::Bridge;
 use super::call::{check_cluster, header};
-use super::convert;
 use super::exchange::Exchange;
 use super::refusal::{Refusal, status};
+use coordinator::convert;
 
 async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError> {
     bridge.ask(|reply| Request::Timestamps { count, reply }).await

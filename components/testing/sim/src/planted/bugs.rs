@@ -161,6 +161,9 @@ bugs! {
     learners_promoted_too_early: "promoted-too-early", "a voter has caught up", Everything,
         "A learner is made a voter before it has caught up.",
         &[("promotion", "vote, its log ends at")];
+    sizes_that_are_measured_once: "size-measured-once", "reports follow the data", Calm,
+        "An agent measures a region when its range or leader changes, and not for its regular heartbeats.",
+        &[("reports", "keys in place of")];
     reads_of_a_parent_that_is_split: "split-serves-parent", "V2", Calm,
         "A region's data count as whole until its split is adopted, while apply has split them already.",
         &[("extents", "its state engine has made"), ("linearizability", ""), ("scans", "")];

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use proto::pdpb::RegionHeartbeatRequest;
 use region::{Inspector, RegionStatus, Role};
 use store::StoreHandle;
-use types::{Instant, RegionId};
+use types::{Instant, RegionId, planted};
 
 use super::flows::{RegionFlows, Traffic, queries};
 use super::health::{Health, Silence};
@@ -91,7 +91,9 @@ impl RegionReports {
         }
         let (store, mut due) = (&around.store, std::mem::take(&mut self.due));
         for region in self.turns.take(now, store) {
-            self.sizes.forget(region);
+            if !planted!("size-measured-once") {
+                self.sizes.forget(region);
+            }
             due.insert(region);
         }
         let mut asked = &due | &self.unhealthy.take(now);

@@ -1,24 +1,33 @@
-//! Between the messages of the wire and the coordinator's types.
+//! Between pdpb's messages and the coordinator's types, for each transport that carries these messages.
 
 use bytes::Bytes;
-use coordinator::{
-    DownPeer, Flow, RegionInfo, RegionReport, ServiceSafePoint, SplitSize, StoreDescription, StoreState, StoreStats,
-    StoreView, Timestamp,
-};
-use placement::{OrderKind, RegionLoad, RegionOrder, SplitPolicy};
+use placement::{OrderKind, PlacementError, RegionLoad, RegionOrder, SplitPolicy};
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
+use proto::pdpb::ErrorType;
 use proto::{eraftpb, metapb, pdpb};
 use types::{KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor};
 
-use super::regions::detached;
+use crate::error::CoordinatorError;
+use crate::request::StoreOrders;
+use crate::routing::{DownPeer, Flow, RegionInfo, RegionReport};
+use crate::safe_point::ServiceSafePoint;
+use crate::store_info::{SplitSize, StoreDescription, StoreState, StoreStats, StoreView};
+use crate::timestamp::Timestamp;
 
-pub(super) fn timestamp(timestamp: Timestamp) -> pdpb::Timestamp {
+/// Copies what outlives the request: a field of a message keeps the whole message's buffer.
+pub fn detached(field: &Bytes) -> Bytes {
+    Bytes::copy_from_slice(field)
+}
+
+/// A timestamp as clients get it.
+pub fn timestamp(timestamp: Timestamp) -> pdpb::Timestamp {
     let physical = i64::try_from(timestamp.physical_ms).expect("the coordinator keeps timestamps positive when signed");
     pdpb::Timestamp { physical, logical: timestamp.logical.into(), suffix_bits: 0 }
 }
 
-pub(crate) fn store_description(store: metapb::Store) -> StoreDescription {
+/// What a store says of itself when it registers.
+pub fn store_description(store: metapb::Store) -> StoreDescription {
     StoreDescription {
         id: store.id.into(),
         address: store.address,
@@ -32,7 +41,8 @@ pub(crate) fn store_description(store: metapb::Store) -> StoreDescription {
     }
 }
 
-pub(super) fn store(view: &StoreView<'_>) -> metapb::Store {
+/// A store as clients get it.
+pub fn store(view: &StoreView<'_>) -> metapb::Store {
     let description = &view.record.description;
     let label = |(key, value): (&String, &String)| metapb::StoreLabel { key: key.clone(), value: value.clone() };
     metapb::Store {
@@ -61,7 +71,17 @@ fn store_state(state: StoreState) -> metapb::StoreState {
     }
 }
 
-pub(super) fn node_state(state: StoreState) -> metapb::NodeState {
+/// The answer to a store's heartbeat.
+pub fn store_answer(orders: StoreOrders) -> pdpb::StoreHeartbeatResponse {
+    pdpb::StoreHeartbeatResponse {
+        cluster_version: orders.cluster_version,
+        state: node_state(orders.state).into(),
+        bounds: Some(orders.bounds.into()),
+        ..Default::default()
+    }
+}
+
+fn node_state(state: StoreState) -> metapb::NodeState {
     match state {
         StoreState::Up => metapb::NodeState::Serving,
         StoreState::Offline => metapb::NodeState::Removing,
@@ -69,7 +89,8 @@ pub(super) fn node_state(state: StoreState) -> metapb::NodeState {
     }
 }
 
-pub(super) fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
+/// The figures of a store's heartbeat.
+pub fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
     let interval = stats.interval.unwrap_or_default();
     StoreStats {
         store: stats.store_id.into(),
@@ -101,7 +122,8 @@ pub(super) fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
     }
 }
 
-pub(super) fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
+/// The figures of a store's last heartbeat as clients get them.
+pub fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
     let (start_timestamp, end_timestamp) = stats.interval_s;
     pdpb::StoreStats {
         store_id: stats.store.0,
@@ -134,7 +156,10 @@ pub(super) fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
 
 /// What a region's leader reports. Its keys are copied: the routing table keeps them for long, and a field of a message
 /// keeps the whole message's buffer.
-pub(super) fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionReport, ConvertError> {
+///
+/// # Errors
+/// When a part of the message is missing or invalid.
+pub fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionReport, ConvertError> {
     const MESSAGE: &str = "RegionHeartbeatRequest";
     let load = region_load(&message);
     let region = message.region.ok_or(ConvertError::Missing { message: MESSAGE, field: "region" })?;
@@ -173,7 +198,7 @@ fn down_peer(stats: pdpb::PeerStats) -> Result<DownPeer, ConvertError> {
 }
 
 /// An order as a region's leader gets it.
-pub(super) fn region_order(order: RegionOrder) -> pdpb::RegionHeartbeatResponse {
+pub fn region_order(order: RegionOrder) -> pdpb::RegionHeartbeatResponse {
     let answer = pdpb::RegionHeartbeatResponse {
         region_id: order.region.0,
         region_epoch: Some(order.epoch.into()),
@@ -224,7 +249,7 @@ fn split_region(policy: SplitPolicy) -> pdpb::SplitRegion {
 }
 
 /// A region as scans give it.
-pub(super) fn region(info: &RegionInfo) -> pdpb::Region {
+pub fn region(info: &RegionInfo) -> pdpb::Region {
     let down_peer = |down: &DownPeer| pdpb::PeerStats { peer: Some(down.peer.into()), down_seconds: down.down_seconds };
     pdpb::Region {
         region: Some(metapb::Region::from(&*info.descriptor)),
@@ -236,19 +261,19 @@ pub(super) fn region(info: &RegionInfo) -> pdpb::Region {
 }
 
 /// A region as a look-up by key or id gives it.
-pub(super) fn region_answer(info: &RegionInfo) -> pdpb::GetRegionResponse {
+pub fn region_answer(info: &RegionInfo) -> pdpb::GetRegionResponse {
     let pdpb::Region { region, leader, down_peers, pending_peers, buckets } = region(info);
     pdpb::GetRegionResponse { header: None, region, leader, down_peers, pending_peers, buckets }
 }
 
 /// A region as the stream of look-ups gives it.
-pub(super) fn region_by_id(info: &RegionInfo) -> pdpb::RegionResponse {
+pub fn region_by_id(info: &RegionInfo) -> pdpb::RegionResponse {
     let pdpb::Region { region, leader, down_peers, pending_peers, buckets } = region(info);
     pdpb::RegionResponse { region, leader, down_peers, pending_peers, buckets }
 }
 
 /// A service's safe point as a barrier; `None` for one that has lapsed.
-pub(super) fn gc_barrier(service: &Bytes, point: ServiceSafePoint, unix_ms: u64) -> Option<pdpb::GcBarrierInfo> {
+pub fn gc_barrier(service: &Bytes, point: ServiceSafePoint, unix_ms: u64) -> Option<pdpb::GcBarrierInfo> {
     let ttl_seconds = match point.expires_unix_ms {
         u64::MAX => i64::MAX,
         expires if expires <= unix_ms => return None,
@@ -256,6 +281,59 @@ pub(super) fn gc_barrier(service: &Bytes, point: ServiceSafePoint, unix_ms: u64)
     };
     let barrier_id = String::from_utf8_lossy(service).into_owned();
     Some(pdpb::GcBarrierInfo { barrier_id, barrier_ts: point.safe_point, ttl_seconds })
+}
+
+/// The header's type for an error, or `None` for one that fails the call.
+pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
+    use CoordinatorError as E;
+    match error {
+        E::NotLeader | E::Busy { .. } | E::NotWritten(_) | E::Undetermined | E::Failed { .. } | E::Config { .. } => {
+            None
+        }
+        E::NotBootstrapped { .. } | E::BootstrapByStore { .. } => Some(ErrorType::NotBootstrapped),
+        E::AlreadyBootstrapped => Some(ErrorType::AlreadyBootstrapped),
+        E::StoreTombstone { .. } => Some(ErrorType::StoreTombstone),
+        E::IncompatibleVersion { .. } => Some(ErrorType::IncompatibleVersion),
+        E::DuplicateAddress { .. } => Some(ErrorType::DuplicatedEntry),
+        E::RangeNotCovered => Some(ErrorType::RegionsNotContainAllKeyRange),
+        E::Count { .. }
+        | E::InvalidStore { .. }
+        | E::InvalidRegion { .. }
+        | E::Invalid { .. }
+        | E::Setting(_)
+        | E::SafePointBehind { .. } => Some(ErrorType::InvalidValue),
+        E::Exhausted { .. }
+        | E::StoreNotFound { .. }
+        | E::InstanceMismatch { .. }
+        | E::StoreBootstrapped { .. }
+        | E::TooFewStores { .. }
+        | E::StoreNotSilent { .. }
+        | E::StoreNeeded { .. }
+        | E::RegionsUnheard { .. }
+        | E::SplitHalted
+        | E::StaleRegion { .. }
+        | E::TwoLeaders { .. } => Some(ErrorType::Unknown),
+        E::Placement(error) => placement_type(error),
+    }
+}
+
+fn placement_type(error: &PlacementError) -> Option<ErrorType> {
+    use PlacementError as P;
+    match error {
+        P::NoId | P::TooMany { .. } => None,
+        P::RegionUnknown { .. } | P::NoOperator { .. } => Some(ErrorType::RegionNotFound),
+        P::SplitKeys { .. } | P::NoMerge { .. } => Some(ErrorType::InvalidValue),
+        P::StoreUnknown { .. }
+        | P::StoreUnfit { .. }
+        | P::PeerExists { .. }
+        | P::PeerMissing { .. }
+        | P::Joint { .. }
+        | P::LosesQuorum { .. }
+        | P::LastVoter { .. }
+        | P::Occupied { .. }
+        | P::NoStore { .. }
+        | P::Nothing { .. } => Some(ErrorType::Unknown),
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,279 @@
+//! The coordinator's process: what stores and clients say to it, and what it answers.
+//!
+//! Stores speak pdpb as in production, through the coordinator's own conversions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use coordinator::journal::{LoadDone, WriteDone};
+use coordinator::record::RecordWrite;
+use coordinator::{
+    Change, Coordinator, CoordinatorError, IdBatch, Journal, LayoutAnswer, Leadership, OrderSink, Reply, Request,
+    StoreJournal, View, convert,
+};
+use node::agent::{self, Answer, CallError, CallErrorKind, Outcome};
+use placement::RegionOrder;
+use proto::log::Command;
+use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
+use store::{RegionView, StoreError, StoreObserver};
+use types::{ColumnFamily, NewRegionIds, RegionId, StoreId, Term};
+
+use crate::call::{self, Call, CallId, Route};
+use crate::cell::{Life, Outgoing};
+use crate::direct_moves::{ReadyMove, WantedMove};
+use crate::observation::Event;
+
+/// A store's message to the coordinator.
+#[derive(Clone, Debug)]
+pub(crate) enum ToCoordinator {
+    /// One attempt of a call.
+    Call { number: u64, call: agent::Call },
+    /// A heartbeat on the stream to this life of the coordinator's process.
+    RegionHeartbeat { stream: u64, heartbeat: Box<RegionHeartbeatRequest> },
+    /// A move of the simulator needs ids.
+    Move(WantedMove),
+}
+
+/// The coordinator's message to a store.
+#[derive(Clone, Debug)]
+pub(crate) enum FromCoordinator {
+    /// The end of an attempt. `Unreachable` means that a later attempt may succeed.
+    Outcome { number: u64, outcome: Outcome },
+    /// The store's stream has ended with an earlier process, and is open to this life now.
+    StreamOpened(u64),
+    /// A step of an operator, as the answer to a heartbeat or on its own.
+    OperatorStep(Box<RegionHeartbeatResponse>),
+    /// A move of the simulator has its ids.
+    Move(ReadyMove),
+}
+
+impl FromCoordinator {
+    /// Whether the network may deliver it twice.
+    pub(crate) fn may_be_doubled(&self) -> bool {
+        matches!(self, Self::OperatorStep(_) | Self::Move(_))
+    }
+}
+
+impl Life {
+    pub(crate) fn tell_store(&self, store: StoreId, what: FromCoordinator) {
+        self.give(Outgoing::ToStore(store, Box::new(what)));
+    }
+}
+
+impl OrderSink for Life {
+    fn order(&self, order: RegionOrder) {
+        self.tell_store(order.leader.store_id, FromCoordinator::OperatorStep(Box::new(convert::region_order(order))));
+    }
+}
+
+/// Tells the coordinator who leads its region, and the simulation what happens in its store.
+pub(crate) struct CoordinatorObserver {
+    pub(crate) leadership: Leadership,
+    pub(crate) life: Life,
+}
+
+impl StoreObserver for CoordinatorObserver {
+    fn region_changed(&self, view: &RegionView) {
+        self.life.region_changed(view);
+        self.leadership.region_changed(view);
+    }
+
+    fn region_gone(&self, region: RegionId) {
+        self.life.region_gone(region);
+    }
+
+    fn store_failed(&self, error: &StoreError) {
+        self.life.store_failed(error);
+        self.leadership.store_failed(error);
+    }
+}
+
+/// The coordinator's journal, watched: what it asks of its store is taken down like what clients ask of theirs.
+pub(crate) struct WatchedJournal {
+    pub(crate) inner: StoreJournal,
+    pub(crate) life: Life,
+}
+
+impl WatchedJournal {
+    /// Takes a question down; gives what is to be called with the answer.
+    fn ask(&self, command: Option<Command>) -> impl FnOnce(bool) + Send + 'static {
+        let (life, region) = (self.life.clone(), self.inner.region());
+        let number = life.cell.recorder.number_request();
+        // The requests of a dead process are not recorded.
+        let was_asked = life.is_alive();
+        life.observe(|| Event::Asked { number, region, command: command.map(Arc::new) });
+        move |applied| {
+            if was_asked {
+                let applied = applied && life.is_alive();
+                life.cell.recorder.observe(life.cell.store, Event::Answered { number, applied });
+            }
+        }
+    }
+}
+
+impl Journal for WatchedJournal {
+    fn write(&self, term: Term, writes: Vec<RecordWrite>, done: WriteDone) {
+        let family = ColumnFamily::Default;
+        let operation = |write: &RecordWrite| match write.clone() {
+            RecordWrite::Put(key, value) => apply::build::put(family, key, value),
+            RecordWrite::Delete(key) => apply::build::delete(family, key),
+        };
+        let answered = self.ask(Some(apply::build::batch(writes.iter().map(operation).collect())));
+        let done = WriteDone::new(move |result| {
+            answered(result.is_ok());
+            done.respond(result);
+        });
+        self.inner.write(term, writes, done);
+    }
+
+    fn load(&self, done: LoadDone) {
+        let answered = self.ask(None);
+        let done = LoadDone::new(move |result| {
+            answered(false);
+            done.respond(result);
+        });
+        self.inner.load(done);
+    }
+}
+
+/// Whether it serves.
+pub(crate) fn serves(coordinator: &Coordinator) -> bool {
+    let serves = Arc::new(AtomicBool::new(false));
+    let seen = Arc::clone(&serves);
+    coordinator.query(move |view| seen.store(view.is_ok(), Ordering::Relaxed));
+    serves.load(Ordering::Relaxed)
+}
+
+/// Hands a store's message to the coordinator; the answer goes back over the network.
+pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what: ToCoordinator) {
+    let life = life.clone();
+    match what {
+        ToCoordinator::Call { number, call } => serve_store(coordinator, Attempt { life, store, number }, call),
+        ToCoordinator::RegionHeartbeat { stream, heartbeat } if stream == life.number => {
+            let report = Box::new(convert::region_report(*heartbeat).expect("an agent's heartbeat is valid"));
+            let reply = Reply::new(move |result: Result<Option<RegionOrder>, _>| {
+                if let Ok(Some(order)) = result {
+                    life.order(order);
+                }
+            });
+            coordinator.request(Request::RegionHeartbeat { report, reply });
+        }
+        ToCoordinator::RegionHeartbeat { .. } => {
+            if serves(coordinator) {
+                life.tell_store(store, FromCoordinator::StreamOpened(life.number));
+            }
+        }
+        ToCoordinator::Move(wanted) => wanted.take_ids(coordinator, life, store),
+    }
+}
+
+/// One attempt of a store's call, in the coordinator's process.
+struct Attempt {
+    life: Life,
+    store: StoreId,
+    number: u64,
+}
+
+impl Attempt {
+    fn end(self, result: Result<Answer, CoordinatorError>) {
+        let kind = |error: &CoordinatorError| {
+            convert::header_type(error).map_or(CallErrorKind::Unreachable, CallErrorKind::Refused)
+        };
+        let outcome = result.map_err(|error| CallError::new(kind(&error), error));
+        self.life.tell_store(self.store, FromCoordinator::Outcome { number: self.number, outcome });
+    }
+
+    fn reply<T: Send + 'static>(self, answer: impl FnOnce(T) -> Answer + Send + 'static) -> Reply<T> {
+        Reply::new(move |result: Result<T, _>| self.end(result.map(answer)))
+    }
+}
+
+fn serve_store(coordinator: &Coordinator, attempt: Attempt, call: agent::Call) {
+    let done = |()| Answer::Done;
+    match call {
+        agent::Call::PutStore { store, .. } => {
+            let store = Box::new(convert::store_description(*store));
+            coordinator.request(Change::PutStore { store, reply: attempt.reply(done) });
+        }
+        agent::Call::GetLayout(store, instance) => {
+            let reply = attempt.reply(|layout| match layout {
+                LayoutAnswer::Ready { regions } => Answer::Layout(regions),
+                LayoutAnswer::Waiting { joined, expected } => {
+                    Answer::TooFewStores { joined: joined as u32, needed: expected as u32 }
+                }
+            });
+            coordinator.request(Change::GetLayout { store, instance, reply });
+        }
+        agent::Call::ConfirmBootstrap(store, instance) => {
+            coordinator.request(Change::ConfirmBootstrap { store, instance, reply: attempt.reply(done) });
+        }
+        agent::Call::StoreHeartbeat { stats, .. } => {
+            let reply = attempt.reply(|orders| Answer::StoreHeartbeat(Box::new(convert::store_answer(orders))));
+            coordinator.request(Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
+        }
+        agent::Call::GetRegionById(region) => coordinator.query(move |view| {
+            let known = |view: View<'_>| view.region(region).map(|info| (*info.descriptor).clone());
+            attempt.end(view.map(known).map(Answer::Region));
+        }),
+        agent::Call::AskSplit { region, count, .. } => {
+            let life = attempt.life.clone();
+            let reply = attempt.reply(move |ids: Vec<NewRegionIds>| {
+                note_split(&life, &ids);
+                Answer::SplitIds(ids)
+            });
+            coordinator.request(Change::AskSplit { region: Box::new(region), count, reply });
+        }
+        agent::Call::CancelOperator(region) => {
+            coordinator.request(Request::CancelOperator { region, reply: attempt.reply(done) });
+        }
+        agent::Call::AllocId | agent::Call::Bootstrap { .. } | agent::Call::GetRegion(_) => {
+            unreachable!("only a store that founds the cluster calls {call:?}")
+        }
+    }
+}
+
+/// Records the ids that the coordinator gives for a split.
+pub(crate) fn note_split(life: &Life, ids: &[NewRegionIds]) {
+    let given = ids.iter().flat_map(|ids| ids.peers.iter().map(|peer| peer.0).chain([ids.region.0]));
+    let given = given.map(|id| (id, id)).collect();
+    life.observe(|| Event::IdsGiven { ids: given });
+}
+
+/// Records a batch of ids that the coordinator gives.
+pub(crate) fn note_batch<E>(life: &Life, result: &Result<IdBatch, E>) {
+    if let Ok(IdBatch { last, count }) = result {
+        let first = last + 1 - u64::from(*count);
+        life.observe(|| Event::IdsGiven { ids: vec![(first, *last)] });
+    }
+}
+
+/// Hands a client's call to the coordinator.
+pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Call) {
+    let (life, noted) = (life.clone(), life.clone());
+    let give = move |reply: Result<call::Reply, CoordinatorError>| {
+        let reply = reply.unwrap_or_else(|error| call::Reply::Refused(error.to_string()));
+        life.give(Outgoing::Reply(id, reply));
+    };
+    match call {
+        Call::Route { key } => coordinator.query(move |view| {
+            give(view.map(|view| call::Reply::Route(route(view, &key))));
+        }),
+        Call::Timestamps { count } => {
+            let reply = Reply::new(move |result: Result<_, _>| give(result.map(call::Reply::Timestamps)));
+            coordinator.request(Request::Timestamps { count, reply });
+        }
+        Call::Ids { count } => {
+            let reply = Reply::new(move |result: Result<IdBatch, _>| {
+                note_batch(&noted, &result);
+                give(result.map(|ids| call::Reply::Ids(ids.last)));
+            });
+            coordinator.request(Change::AllocateIds { count, reply });
+        }
+        Call::Region { .. } => unreachable!("a region's call goes to a store"),
+    }
+}
+
+fn route(view: View<'_>, key: &[u8]) -> Option<Route> {
+    let info = view.region_at(key)?;
+    Some(Route { region: (*info.descriptor).clone(), leader: info.leader })
+}

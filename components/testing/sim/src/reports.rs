@@ -1,0 +1,69 @@
+//! The checker `reports`: in a cluster at peace, the coordinator soon knows each region as it is. Checkers and schedulers decide by
+//! these reports alone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::RegionInfo;
+use parking_lot::Mutex;
+use store::RegionView;
+
+use crate::simulation::{Simulation, Wrong};
+
+/// How long the reports may take. Many regular heartbeats of each region, because the coordinator may still move regions.
+const BOUND: Duration = Duration::from_secs(120);
+
+/// The time between two comparisons.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+impl Simulation {
+    /// Runs on a settled cluster without clients.
+    pub(crate) fn check_reports(&mut self) -> Result<(), Wrong> {
+        let deadline = self.now + BOUND;
+        while let Some(wrong) = self.wrong_report() {
+            if self.now > deadline {
+                return Err(format!("reports: after {} simulated seconds of peace {wrong}", BOUND.as_secs()));
+            }
+            let end = self.now + INTERVAL;
+            while self.now < end {
+                self.step()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The coordinator's table of regions; empty while the coordinator does not serve.
+    fn reported_regions(&self) -> Vec<RegionInfo> {
+        let regions = Arc::new(Mutex::new(Vec::new()));
+        if let Some(coordinator) = self.nodes[self.home()].running().and_then(|running| running.coordinator.as_ref()) {
+            let regions = Arc::clone(&regions);
+            coordinator.query(move |view| regions.lock().extend(view.iter().flat_map(|view| view.regions()).cloned()));
+        }
+        std::mem::take(&mut regions.lock())
+    }
+
+    fn wrong_report(&self) -> Option<String> {
+        let reported = self.reported_regions();
+        self.led().iter().find_map(|(_, view)| {
+            let region = view.descriptor.id;
+            let known = reported.iter().find(|known| known.descriptor.id == region);
+            let difference = known.map_or(Some("no report".to_owned()), |known| self.difference(view, known))?;
+            Some(format!("the coordinator has {difference} for region {region}"))
+        })
+    }
+
+    fn difference(&self, leader: &RegionView, known: &RegionInfo) -> Option<String> {
+        let account = self.stores_watch.ledger().store(leader.peer.store_id)?;
+        // An empty region reports one key, because zero means "unknown".
+        let keys = account.state.pairs(&leader.descriptor.range).count().max(1) as u64;
+        if known.descriptor != leader.descriptor {
+            Some(format!("{:?} in place of {:?}", known.descriptor, leader.descriptor))
+        } else if known.leader != Some(leader.peer) {
+            Some(format!("the leader {:?} in place of {:?}", known.leader, leader.peer))
+        } else if !known.down_peers.is_empty() || !known.pending_peers.is_empty() {
+            Some(format!("the down peers {:?} and the pending peers {:?}", known.down_peers, known.pending_peers))
+        } else {
+            (known.approximate_keys != keys).then(|| format!("{} keys in place of {keys}", known.approximate_keys))
+        }
+    }
+}
