@@ -167,7 +167,7 @@ pub fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionRepo
     let mut descriptor = RegionDescriptor::try_from(region)?;
     descriptor.range = KeyRange { start: detached(&descriptor.range.start), end: detached(&descriptor.range.end) };
     Ok(RegionReport {
-        descriptor,
+        descriptor: descriptor.into(),
         leader: leader.try_into()?,
         term: message.term.into(),
         down_peers: message.down_peers.into_iter().map(down_peer).collect::<Result<_, _>>()?,
@@ -252,10 +252,10 @@ fn split_region(policy: SplitPolicy) -> pdpb::SplitRegion {
 pub fn region(info: &RegionInfo) -> pdpb::Region {
     let down_peer = |down: &DownPeer| pdpb::PeerStats { peer: Some(down.peer.into()), down_seconds: down.down_seconds };
     pdpb::Region {
-        region: Some(metapb::Region::from(&*info.descriptor)),
-        leader: info.leader.map(metapb::Peer::from),
-        down_peers: info.down_peers.iter().map(down_peer).collect(),
-        pending_peers: info.pending_peers.iter().copied().map(metapb::Peer::from).collect(),
+        region: Some(metapb::Region::from(info.descriptor())),
+        leader: info.leader().map(metapb::Peer::from),
+        down_peers: info.report.down_peers.iter().map(down_peer).collect(),
+        pending_peers: info.report.pending_peers.iter().copied().map(metapb::Peer::from).collect(),
         buckets: None,
     }
 }

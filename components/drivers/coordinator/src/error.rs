@@ -1,6 +1,6 @@
 //! Why the coordinator refused something.
 
-use placement::{ConfigError, PlacementError};
+use placement::{ConfigError, PlacementError, ReportError};
 use types::codec::DecodeError;
 use types::{ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term};
 
@@ -242,6 +242,17 @@ pub enum CoordinatorError {
 }
 
 impl CoordinatorError {
+    /// The error for a report or descriptor of `region` that the table of regions refuses.
+    pub(crate) fn of_report(region: RegionId, error: ReportError) -> Self {
+        match error {
+            ReportError::Invalid(reason) => Self::InvalidRegion { region, reason },
+            ReportError::Stale { holder, what, reported, known } => {
+                Self::StaleRegion { region, holder, what, reported, known }
+            }
+            ReportError::TwoLeaders(term) => Self::TwoLeaders { region, term },
+        }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {

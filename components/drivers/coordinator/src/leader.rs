@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Drain, Obstacle, OperatorId, Placement, RegionLoad, RegionOrder, StoreLoad, StoreMerges};
+use placement::{
+    Command, Drain, Obstacle, OperatorId, Placement, RegionLoad, RegionOrder, RegionReport, RegionTable, StoreLoad,
+    StoreMerges,
+};
 use types::{Bounds, Instant, PeerId, RegionId, StoreId, Term, planted};
 
 use crate::config::CoordinatorConfig;
@@ -16,7 +19,6 @@ use crate::meta::Meta;
 use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreOrders};
-use crate::routing::{RegionInfo, RegionReport, RoutingTable};
 use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
 
@@ -53,7 +55,6 @@ pub(crate) struct Plan {
 pub(crate) struct Leader {
     pub(crate) term: Term,
     pub(crate) meta: Meta,
-    pub(crate) regions: RoutingTable,
     pub(crate) heard: BTreeMap<StoreId, Heard>,
     /// When it began: stores that have not reported since count as heard of then.
     pub(crate) since: Instant,
@@ -101,13 +102,13 @@ impl Leader {
                 created_unix_ms: at.unix_ms,
             })
         });
+        let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
         let mut leader = Self {
             term,
-            regions: RoutingTable::with_stale_routes(config.capacities.stale_routes),
             heard: BTreeMap::new(),
             since: at.now,
             totals: Totals::default(),
-            placement: Placement::new(meta.placement(config)?, at.now),
+            placement: Placement::with_table(meta.placement(config)?, at.now, table),
             orders: Vec::new(),
             stalled: Vec::new(),
             unplaced: BTreeMap::new(),
@@ -123,7 +124,7 @@ impl Leader {
             meta,
         };
         if let Some(layout) = &leader.meta.layout {
-            leader.regions.seed(&layout.regions);
+            leader.placement.seed(&layout.regions);
         }
         for store in leader.meta.live_stores() {
             leader.placement.set_store(at.now, store.description.id, &store.description.labels, store.is_leaving());
@@ -268,15 +269,11 @@ impl Leader {
             return Err(self.meta.not_bootstrapped(config));
         }
         self.meta.live_store(report.leader.store_id)?;
-        let id = report.descriptor.id;
-        for gone in self.regions.report(report, at.now)? {
-            self.placement.forget_region(gone);
-        }
-        let state = self.regions.region(id).and_then(RegionInfo::placement_state);
-        let state = Arc::new(state.expect("its leader has just reported"));
+        let region = report.id();
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
-        Ok(self.placement.region_heartbeat(at.now, state, &mut take, &mut self.orders))
+        let order = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.orders);
+        order.map_err(|error| CoordinatorError::of_report(region, error))
     }
 
     fn command(
@@ -336,7 +333,7 @@ impl Leader {
             .heard
             .get(&store)
             .is_some_and(|heard| heard.stats.region_count > 0 && at.now.since(heard.at.now) <= DISCONNECTED_AFTER);
-        !holds && self.placement.is_vacant(store) && self.regions.is_complete()
+        !holds && self.placement.is_vacant(store) && self.placement.table().is_complete()
     }
 
     fn is_being_buried(&self, id: StoreId) -> bool {
@@ -360,7 +357,6 @@ impl Leader {
             config,
             ids: &mut self.ids,
             id_ceiling,
-            regions: &self.regions,
             placement: &self.placement,
             meta: self.meta.clone(),
             writes: Vec::new(),
@@ -384,7 +380,7 @@ impl Leader {
         assert!(meta.timestamp_bound_ms >= self.meta.timestamp_bound_ms, "the bound of the timestamps only grows");
         assert!(meta.id_bound >= self.meta.id_bound, "the bound of the ids only grows");
         if let (None, Some(layout)) = (&self.meta.layout, &meta.layout) {
-            self.regions.seed(&layout.regions);
+            self.placement.seed(&layout.regions);
         }
         self.totals.timestamp_windows += u64::from(meta.timestamp_bound_ms > self.meta.timestamp_bound_ms);
         self.tell_placement(config, now, &meta);

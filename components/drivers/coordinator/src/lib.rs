@@ -23,16 +23,14 @@
 //!   has confirmed its bootstrap.
 //! - A leaving store is gone only when every key is in a region that has sent a report, and none of these regions is on
 //!   the store.
-//! - The routing table never holds two regions with a key in common, and never goes back to an older epoch or term. A
-//!   key that was in a region always has a route: until another region reports the key, the route leads to the last
-//!   one.
+//! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
 //!
 //! The region has only one member so far. With several members, an old leader that does not know its successor could
 //! still give timestamps below its bound. These would be unique, but older than the successor's. To prevent this, each
 //! batch of timestamps would first need a read index.
 //!
 //! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
-//! `stale_routes`, [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
+//! [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
 
 pub mod borders;
 pub mod config;
@@ -52,7 +50,6 @@ pub mod recovery;
 pub mod request;
 pub mod routing;
 pub mod safe_point;
-mod stale_routes;
 pub mod store_info;
 pub mod timestamp;
 pub mod version;
@@ -65,9 +62,9 @@ pub use journal::{Journal, StoreJournal};
 pub use layout::LayoutAnswer;
 pub use leadership::{Leadership, home_region};
 pub use machine::{Effect, Input, Machine};
+pub use placement::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
 pub use request::{Change, IdBatch, Moment, Reply, Request, StoreOrders};
-pub use routing::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use safe_point::{SafePoints, ServiceAnswer, ServiceSafePoint, TxnAdvance};
 pub use store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreState, StoreStats, StoreView};
 pub use timestamp::Timestamp;

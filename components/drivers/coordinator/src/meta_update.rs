@@ -16,7 +16,6 @@ use crate::machine::Totals;
 use crate::meta::Meta;
 use crate::record::{Record, RecordWrite, service_key};
 use crate::request::{Change, Held, IdBatch, Moment};
-use crate::routing::{RegionInfo, RoutingTable};
 use crate::safe_point::{COLLECTOR, MAX_SERVICE_ID_BYTES, MAX_SERVICES, ServiceAnswer, ServiceSafePoint, TxnAdvance};
 use crate::store_info::{StoreDescription, StoreRecord, StoreState};
 use crate::version::Version;
@@ -36,7 +35,6 @@ pub(crate) struct MetaUpdate<'a> {
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.
     pub(crate) id_ceiling: u64,
-    pub(crate) regions: &'a RoutingTable,
     pub(crate) placement: &'a Placement,
     /// The state after the changes.
     pub(crate) meta: Meta,
@@ -203,13 +201,18 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::StoreNotSilent { store });
         }
         let counts = |peer: &Peer| reports(peer.store_id) && self.meta.live_store(peer.store_id).is_ok();
-        let held = self.regions.regions().map(|info| &info.descriptor).filter(|region| region.peer_on(store).is_some());
+        let held = self
+            .placement
+            .table()
+            .regions()
+            .map(|info| info.descriptor())
+            .filter(|region| region.peer_on(store).is_some());
         let mut needy = held.filter(|region| !Members::of(region).has_quorum(counts));
         if let Some(first) = needy.next() {
             return Err(CoordinatorError::StoreNeeded { store, regions: 1 + needy.count(), first: first.id });
         }
         // A region that has not reported to this coordinator may have any members.
-        if self.meta.layout.is_some() && !self.regions.is_complete() {
+        if self.meta.layout.is_some() && !self.placement.table().is_complete() {
             return Err(CoordinatorError::RegionsUnheard { store });
         }
         self.set_store(StoreRecord { state: StoreState::Tombstone, ..record });
@@ -226,8 +229,7 @@ impl MetaUpdate<'_> {
 
     /// Whether no region can have a peer on a store. As long as a key is in no region that has reported, one might.
     fn is_empty(&self, store: StoreId) -> bool {
-        let holds = |info: &RegionInfo| info.descriptor.peer_on(store).is_some();
-        self.placement.is_vacant(store) && self.regions.is_complete() && !self.regions.regions().any(holds)
+        self.placement.is_vacant(store) && self.placement.table().is_complete()
     }
 
     fn restore_store(&mut self, store: StoreId) -> Result<(), CoordinatorError> {
@@ -266,8 +268,8 @@ impl MetaUpdate<'_> {
         if !(1..=MAX_SPLIT_PEERS).contains(&region.peers.len()) {
             return Err(CoordinatorError::InvalidRegion { region: region.id, reason: "it must name its peers" });
         }
-        self.regions.region(region.id).ok_or(PlacementError::RegionUnknown { region: region.id })?;
-        self.regions.check_epoch(region)?;
+        self.placement.table().region(region.id).ok_or(PlacementError::RegionUnknown { region: region.id })?;
+        self.placement.table().check_epoch(region).map_err(|error| CoordinatorError::of_report(region.id, error))?;
         let needed = u64::from(count) * (1 + region.peers.len() as u64);
         let last = self.take_ids(needed)?;
         self.totals.ids += needed;

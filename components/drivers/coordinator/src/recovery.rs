@@ -19,14 +19,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use engine::Told;
-use placement::Members;
+use placement::{Members, RegionTable};
 use types::range::HexKey;
 use types::{Bounds, ClusterId, ErrorCode, InstanceId, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::MAX_INITIAL_REGIONS;
 use crate::ids::{LAST_BOUND, blocks_behind};
 use crate::record::{ClusterRecord, RawRecord, Record};
-use crate::routing::{RegionInfo, RoutingTable};
 use crate::store_info::{StoreDescription, StoreRecord};
 use crate::timestamp::{believed, bound_behind};
 
@@ -229,7 +228,7 @@ fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>,
 }
 
 /// The regions as the replicas know them that have come furthest.
-fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RoutingTable {
+fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTable {
     let age = |region: &RegionDescriptor| (region.epoch.version, region.epoch.conf_ver);
     let mut newest: BTreeMap<RegionId, &RegionDescriptor> = BTreeMap::new();
     for region in regions {
@@ -240,19 +239,19 @@ fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RoutingTab
     }
     let mut newest: Vec<&RegionDescriptor> = newest.into_values().collect();
     newest.sort_by_key(|region| (Reverse(age(region)), region.id));
-    let mut table = RoutingTable::default();
+    let mut table = RegionTable::default();
     for region in newest {
         // What shares a key with a newer one is known by a replica alone that has yet to apply a split.
         if table.overlapping(&region.range).next().is_none() {
-            table.insert(RegionInfo::unheard(region.clone()));
+            table.seed(region.clone());
         }
     }
     table
 }
 
 /// The stores that regions name and that did not answer, as far as others know them; without an address where none does.
-fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RoutingTable) -> Vec<StoreDescription> {
-    let named = regions.regions().flat_map(|info| info.descriptor.peers.iter().map(|peer| peer.store_id));
+fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> Vec<StoreDescription> {
+    let named = regions.regions().flat_map(|info| info.descriptor().peers.iter().map(|peer| peer.store_id));
     let missing: BTreeSet<StoreId> = named.filter(|store| !surveys.contains_key(store)).collect();
     let describe = |store: StoreId| {
         let told = surveys.values().flat_map(|survey| &survey.others).filter(|other| other.id == store);
@@ -268,17 +267,17 @@ fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RoutingTable) -> 
 
 /// What cannot be known because stores are missing; `None` when most replicas of each region, and a region for each key, were
 /// found.
-fn lack(roll: &Roll, regions: &RoutingTable) -> Option<String> {
+fn lack(roll: &Roll, regions: &RegionTable) -> Option<String> {
     let is_found = |store: StoreId| roll.found.contains_key(&store);
     let is_lost = |region: &RegionDescriptor| !Members::of(region).has_quorum(|peer| is_found(peer.store_id));
     let lost: Vec<RegionId> =
-        regions.regions().filter(|info| is_lost(&info.descriptor)).map(|info| info.descriptor.id).collect();
+        regions.regions().filter(|info| is_lost(info.descriptor())).map(|info| info.descriptor().id).collect();
     if let Some(first) = lost.first() {
         return Some(format!("they hold no majority of {} regions, such as region {first}", lost.len()));
     }
     let mut covered = Some(Bytes::new());
     for info in regions.regions() {
-        let range = &info.descriptor.range;
+        let range = &info.descriptor().range;
         let from = covered.filter(|covered| *covered == range.start);
         if from.is_none() {
             return Some(format!("no region was found right before key {}", HexKey(&range.start)));
@@ -301,10 +300,10 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
 }
 
 /// As many replicas as most regions have.
-fn replicas(regions: &RoutingTable) -> u32 {
+fn replicas(regions: &RegionTable) -> u32 {
     let mut counts = BTreeMap::new();
     for info in regions.regions() {
-        let voters = info.descriptor.peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32;
+        let voters = info.descriptor().peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32;
         *counts.entry(voters.max(1)).or_insert(0) += 1;
     }
     counts.into_iter().max_by_key(|(_, regions): &(u32, u32)| *regions).map_or(1, |(voters, _)| voters)
@@ -312,10 +311,10 @@ fn replicas(regions: &RoutingTable) -> u32 {
 
 /// The regions that route clients until the leaders send reports. They have the same form as a cluster's first layout:
 /// together they have every key, and any report is newer. The layout has no member, so no store ever gets a part of it.
-fn layout(regions: &RoutingTable) -> Vec<RegionDescriptor> {
+fn layout(regions: &RegionTable) -> Vec<RegionDescriptor> {
     let every = regions.counts().known.div_ceil(MAX_INITIAL_REGIONS).max(1);
     let mut layout: Vec<RegionDescriptor> =
-        regions.regions().step_by(every).map(|info| (*info.descriptor).clone()).collect();
+        regions.regions().step_by(every).map(|info| info.descriptor().clone()).collect();
     let mut end = Bytes::new();
     for region in layout.iter_mut().rev() {
         region.epoch = RegionEpoch::INITIAL;

@@ -1,14 +1,13 @@
 //! What can be asked of the coordinator, and the promise that each request is answered exactly once.
 
 use bytes::Bytes;
-use placement::{Command, OperatorId, RegionOrder};
+use placement::{Command, OperatorId, RegionOrder, RegionReport};
 use types::request::Unanswered;
 use types::{Bounds, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, StoreId};
 
 use crate::error::CoordinatorError;
 use crate::layout::LayoutAnswer;
 use crate::machine::Answer;
-use crate::routing::RegionReport;
 use crate::safe_point::{ServiceAnswer, TxnAdvance};
 use crate::store_info::{StoreDescription, StoreState, StoreStats};
 use crate::timestamp::Timestamp;

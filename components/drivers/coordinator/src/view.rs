@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use placement::{Drain, Placement, StoreCounts};
+use placement::{Drain, Placement, RegionCounts, RegionInfo, Route, StoreCounts};
 use types::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::leader::Leader;
-use crate::routing::{RegionCounts, RegionInfo, Route, clamp_limit};
+use crate::routing::{clamp_limit, scan_ranges};
 use crate::safe_point::{SafePoints, ServiceSafePoint};
 use crate::store_info::{StoreHealth, StoreRecord, StoreView};
 use crate::version::Version;
@@ -135,43 +135,43 @@ impl<'a> View<'a> {
 
     /// A region by its id.
     pub fn region(&self, region: RegionId) -> Option<&'a RegionInfo> {
-        self.leader.regions.region(region)
+        self.placement().table().region(region)
     }
 
     /// The region that holds a key.
     pub fn region_at(&self, key: &[u8]) -> Option<&'a RegionInfo> {
-        self.leader.regions.region_at(key)
+        self.placement().table().region_at(key)
     }
 
     /// The route for a key: the region that holds the key. If no region reports the key at the moment, the last region
     /// that did, with the rest of its range; its store knows the present one. `None` if no region ever had the key.
     pub fn route_at(&self, key: &[u8]) -> Option<&'a RegionInfo> {
-        self.leader.regions.route_at(key).map(Route::info)
+        self.placement().table().route_at(key).map(Route::info)
     }
 
     /// Where a client is sent with the keys right before those of [`route_at`](Self::route_at).
     pub fn route_before(&self, key: &[u8]) -> Option<&'a RegionInfo> {
-        self.leader.regions.route_before(key).map(Route::info)
+        self.placement().table().route_before(key).map(Route::info)
     }
 
     /// How many regions are known.
     pub fn region_counts(&self) -> RegionCounts {
-        self.leader.regions.counts()
+        self.placement().table().counts()
     }
 
     /// All regions, ordered by start key.
     pub fn regions(&self) -> impl Iterator<Item = &'a RegionInfo> {
-        self.leader.regions.regions()
+        self.placement().table().regions()
     }
 
     /// The regions that share a key with a range, ordered by start key, at most `limit` (0 for as many as allowed).
     pub fn scan_regions(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
-        self.leader.regions.overlapping(range).take(clamp_limit(limit)).collect()
+        self.placement().table().overlapping(range).take(clamp_limit(limit)).collect()
     }
 
     /// Where a client is sent with the keys of a range, ordered by start key, at most `limit` (0 for as many as allowed).
     pub fn scan_routes(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
-        self.leader.regions.routes(range).take(clamp_limit(limit)).collect()
+        self.placement().table().routes(range).take(clamp_limit(limit)).collect()
     }
 
     /// Where a client is sent with the keys of several ascending ranges, each once, at most `limit` (0 for as many as
@@ -185,7 +185,7 @@ impl<'a> View<'a> {
         limit: usize,
         contain_all: bool,
     ) -> Result<Vec<&'a RegionInfo>, CoordinatorError> {
-        self.leader.regions.scan_ranges(ranges, limit, contain_all)
+        scan_ranges(self.placement().table(), ranges, limit, contain_all)
     }
 
     /// Many look-ups at once, all of one moment.
@@ -208,24 +208,24 @@ impl<'a> View<'a> {
         let mut note = |route: Option<Route<'a>>| {
             let info = route?.info();
             match route? {
-                Route::Region(info) => drop(regions.insert(info.descriptor.id, info)),
-                Route::StaleRoute(stale_route) => stale_routes.push(stale_route),
+                Route::Region(info) => drop(regions.insert(info.descriptor().id, info)),
+                Route::Stale(stale_route) => stale_routes.push(stale_route),
             }
-            Some(info.descriptor.id)
+            Some(info.descriptor().id)
         };
-        let table = &self.leader.regions;
+        let table = self.placement().table();
         let by_key = keys.iter().map(|key| note(table.route_at(key))).collect();
         let by_previous_key = previous_keys.iter().map(|key| note(table.route_before(key))).collect();
         for stale_route in stale_routes {
             // An answer has one place for each region. Where several parts of it are asked for, as it was it had them all.
             regions
-                .entry(stale_route.left.descriptor.id)
+                .entry(stale_route.part.descriptor().id)
                 .and_modify(|known| {
-                    if known.start() != stale_route.left.start() {
+                    if known.start() != stale_route.part.start() {
                         *known = &stale_route.whole;
                     }
                 })
-                .or_insert(&stale_route.left);
+                .or_insert(&stale_route.part);
         }
         Ok(RegionAnswers { by_key, by_previous_key, regions })
     }

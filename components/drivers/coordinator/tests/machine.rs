@@ -237,8 +237,8 @@ fn the_layout_takes_its_ids_from_the_same_space() {
     bench.lay_out();
     let view = bench.machine.view(bench.at).unwrap();
     let ids = view.regions().flat_map(|info| {
-        let peers = info.descriptor.peers.iter().map(|peer| peer.id.0);
-        peers.chain([info.descriptor.id.0]).collect::<Vec<_>>()
+        let peers = info.descriptor().peers.iter().map(|peer| peer.id.0);
+        peers.chain([info.descriptor().id.0]).collect::<Vec<_>>()
     });
     let mut ids: Vec<u64> = ids.collect();
     ids.sort_unstable();
@@ -378,7 +378,7 @@ fn a_changed_configuration_cannot_lay_out_fewer_replicas() {
 
 fn report(region: &RegionDescriptor, store: u64, term: u64) -> RegionReport {
     let leader = *region.peer_on(StoreId(store)).unwrap();
-    RegionReport { descriptor: region.clone(), leader, term: Term(term), ..RegionReport::default() }
+    RegionReport { descriptor: region.clone().into(), leader, term: Term(term), ..RegionReport::default() }
 }
 
 fn region_heartbeat(bench: &mut Bench, report: RegionReport) -> Result<(), CoordinatorError> {
@@ -389,8 +389,8 @@ fn region_heartbeat(bench: &mut Bench, report: RegionReport) -> Result<(), Coord
 fn routes_come_from_the_layout_and_leaders_from_heartbeats() {
     let mut bench = Bench::serving();
     bench.lay_out();
-    let middle = (*bench.machine.view(bench.at).unwrap().region_at(b"k").unwrap().descriptor).clone();
-    assert_eq!(bench.machine.view(bench.at).unwrap().region_at(b"k").unwrap().leader, None);
+    let middle = bench.machine.view(bench.at).unwrap().region_at(b"k").unwrap().descriptor().clone();
+    assert_eq!(bench.machine.view(bench.at).unwrap().region_at(b"k").unwrap().leader(), None);
     let before = bench.writes;
     region_heartbeat(&mut bench, report(&middle, 2, 6)).unwrap();
     region_heartbeat(&mut bench, report(&middle, 3, 7)).unwrap();
@@ -401,11 +401,11 @@ fn routes_come_from_the_layout_and_leaders_from_heartbeats() {
     let view = bench.machine.view(bench.at).unwrap();
     let keys = |keys: &[&'static str]| keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect::<Vec<_>>();
     let answers = view.query_regions(&[middle.id, RegionId(99_999)], &keys(&["a", "k"]), &keys(&["a", "k"])).unwrap();
-    let first = view.region_at(b"a").unwrap().descriptor.id;
+    let first = view.region_at(b"a").unwrap().descriptor().id;
     assert_eq!(answers.by_key, [Some(first), Some(middle.id)]);
     assert_eq!(answers.by_previous_key, [None, Some(first)]);
     assert_eq!(answers.regions.keys().copied().collect::<Vec<_>>(), [first, middle.id]);
-    assert_eq!(answers.regions[&middle.id].leader, middle.peer_on(StoreId(3)).copied());
+    assert_eq!(answers.regions[&middle.id].leader(), middle.peer_on(StoreId(3)).copied());
     assert_eq!(view.scan_regions(&KeyRange::new("k", "z"), 0).len(), 2);
     assert_eq!(view.batch_scan_routes(&[KeyRange::all()], 0, true).unwrap().len(), 3);
 }
@@ -414,12 +414,12 @@ fn routes_come_from_the_layout_and_leaders_from_heartbeats() {
 fn what_was_learnt_is_forgotten_with_the_leadership() {
     let mut bench = Bench::serving();
     bench.lay_out();
-    let region = (*bench.machine.view(bench.at).unwrap().region_at(b"a").unwrap().descriptor).clone();
+    let region = bench.machine.view(bench.at).unwrap().region_at(b"a").unwrap().descriptor().clone();
     region_heartbeat(&mut bench, report(&region, 1, 6)).unwrap();
     bench.depose();
     bench.elect();
     bench.settle();
-    assert_eq!(bench.machine.view(bench.at).unwrap().region(region.id).unwrap().leader, None);
+    assert_eq!(bench.machine.view(bench.at).unwrap().region(region.id).unwrap().leader(), None);
 }
 
 #[test]
@@ -509,7 +509,7 @@ fn damaged_records_stop_it_for_good() {
 fn a_layout_with_a_missing_region_stops_it() {
     let mut bench = Bench::serving();
     bench.lay_out();
-    let region = (*bench.machine.view(bench.at).unwrap().region_at(b"a").unwrap().descriptor).clone();
+    let region = bench.machine.view(bench.at).unwrap().region_at(b"a").unwrap().descriptor().clone();
     bench.crash(false);
     assert!(bench.durable.remove(&Record::LayoutRegion(region).key()).is_some());
     bench.elect();

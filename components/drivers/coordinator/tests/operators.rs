@@ -27,11 +27,16 @@ fn bench() -> Bench {
 }
 
 fn regions(bench: &Bench) -> Vec<RegionDescriptor> {
-    bench.machine.view(bench.at).unwrap().regions().map(|info| (*info.descriptor).clone()).collect()
+    bench.machine.view(bench.at).unwrap().regions().map(|info| info.descriptor().clone()).collect()
 }
 
 fn report(region: &RegionDescriptor, leader: usize, term: u64) -> RegionReport {
-    RegionReport { descriptor: region.clone(), leader: region.peers[leader], term: Term(term), ..Default::default() }
+    RegionReport {
+        descriptor: region.clone().into(),
+        leader: region.peers[leader],
+        term: Term(term),
+        ..Default::default()
+    }
 }
 
 fn region_heartbeat(

@@ -82,7 +82,7 @@ fn the_cluster_is_the_one_that_it_was() {
     let first = view.store(StoreId(1)).unwrap().record;
     assert_eq!((first.instance, first.description.labels["zone"].as_str()), (Some(InstanceId(11)), "a"));
     assert!(view.store(StoreId(3)).unwrap().record.is_leaving() && first.state == StoreState::Up);
-    assert_eq!(view.route_at(b"x").unwrap().descriptor.id.0, 21, "before any leader has reported");
+    assert_eq!(view.route_at(b"x").unwrap().descriptor().id.0, 21, "before any leader has reported");
     assert_eq!((view.safe_points().gc, view.safe_points().txn), (0, 0));
 
     // Stores that restart are who they were, and nothing is made twice: neither by them nor by one that is new.
@@ -97,10 +97,10 @@ fn the_cluster_is_the_one_that_it_was() {
     // Whatever leaders report is newer than what was found.
     let split = region(20, ("", "c"), 3, &[1, 2, 3]);
     let leader = split.peers[0];
-    let report = RegionReport { descriptor: split, leader, term: Term(6), ..RegionReport::default() };
+    let report = RegionReport { descriptor: split.into(), leader, term: Term(6), ..RegionReport::default() };
     bench.ask(|reply| Request::RegionHeartbeat { report: Box::new(report), reply }).unwrap();
     let view = bench.machine.view(bench.at).unwrap();
-    assert_eq!(view.region_at(b"a").unwrap().leader, Some(leader));
+    assert_eq!(view.region_at(b"a").unwrap().leader(), Some(leader));
 }
 
 /// The last coordinator may have begun one more block, and no second one, since it was heard of.
@@ -271,6 +271,6 @@ fn the_replica_that_has_come_furthest_is_believed() {
     stores[0].regions = vec![region(21, ("", ""), 1, &[1, 2, 3])];
     let bench = serving(&recover(stores, NOW_MS, false).unwrap());
     let view = bench.machine.view(bench.at).unwrap();
-    let routes: Vec<_> = view.regions().map(|info| (info.descriptor.id.0, info.descriptor.range.clone())).collect();
+    let routes: Vec<_> = view.regions().map(|info| (info.descriptor().id.0, info.descriptor().range.clone())).collect();
     assert_eq!(routes, [(20, KeyRange::new("", "m")), (21, KeyRange::new("m", ""))]);
 }

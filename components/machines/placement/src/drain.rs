@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use types::{Instant, PeerId, StoreId};
 
+use crate::checker::obstacle::Obstacle;
 use crate::checker::{self, Verdict};
 use crate::machine::Placement;
-use crate::obstacle::Obstacle;
-use crate::region::RegionState;
+use crate::table::RegionReport;
 
 /// Most regions that are looked at for one answer: what holds up so many holds up the others, too.
 pub const MAX_LOOKS: usize = 1024;
@@ -51,7 +51,7 @@ impl Placement {
     }
 
     /// What keeps the checkers from a region that has no operator; nothing when they have nothing to do, or are about to.
-    fn obstacle(&self, now: Instant, region: &RegionState) -> Option<Obstacle> {
+    fn obstacle(&self, now: Instant, region: &RegionReport) -> Option<Obstacle> {
         let idle = [(self.config().halt_scheduling, Obstacle::Halted), (!self.is_prepared(), Obstacle::Unprepared)];
         if let Some((_, obstacle)) = idle.into_iter().find(|(is_so, _)| *is_so) {
             return Some(obstacle);

@@ -23,45 +23,36 @@
 //! There are no schedulers that balance load yet. They will use [`Cluster`]'s counts and propose operators in the same
 //! way as the checkers.
 //!
-//! Reading order: [`region`], [`store`], [`members`], [`step`], [`operator`], `plan`, [`controller`], [`obstacle`],
-//! `checker`, [`merges`], [`machine`], [`drain`], `repairs`.
+//! Reading order, which is also the direction of the imports:
+//! 1. [`table`]: what is known of regions and stores. The coordinator routes clients from the same table.
+//! 2. [`operator`]: steps, the orders that carry them out, and the operators under way with their limits.
+//! 3. `plan`: which store is fit for a peer, and which steps lead from one membership to another.
+//! 4. `checker` and [`command`]: the two sources of operators.
+//! 5. [`machine`], then [`drain`] and `repairs`, which tell people how the work goes.
 
-mod candidates;
 mod checker;
-pub mod cluster;
 pub mod command;
 pub mod config;
-pub mod controller;
 pub mod drain;
-pub mod error;
-mod limits;
 pub mod machine;
-pub mod members;
-pub mod merges;
-pub mod obstacle;
 pub mod operator;
-pub mod order;
 mod plan;
-pub mod region;
 mod repairs;
-mod scatter;
-mod score;
-pub mod step;
-pub mod store;
+pub mod table;
 
-pub use candidates::Unfit;
-pub use cluster::{Cluster, StoreCounts};
+pub use checker::obstacle::Obstacle;
 pub use command::Command;
 pub use config::{ConfigError, PlacementConfig};
-pub use controller::{OperatorRecord, Totals};
 pub use drain::Drain;
-pub use error::PlacementError;
 pub use machine::Placement;
-pub use members::Members;
-pub use merges::StoreMerges;
-pub use obstacle::Obstacle;
+pub use operator::controller::{OperatorRecord, Totals};
+pub use operator::error::PlacementError;
+pub use operator::members::Members;
+pub use operator::order::{OrderKind, RegionOrder, SplitPolicy};
+pub use operator::step::Step;
 pub use operator::{Ending, Operator, OperatorId, Origin, Priority};
-pub use order::{OrderKind, RegionOrder, SplitPolicy};
-pub use region::{DownPeer, RegionLoad, RegionState};
-pub use step::Step;
-pub use store::{StoreLoad, StoreState};
+pub use plan::candidates::Unfit;
+pub use table::{
+    Cluster, DownPeer, Flow, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable, ReportError, Route,
+    StoreCounts, StoreLoad, StoreMerges, StoreState,
+};

@@ -1,25 +1,21 @@
 //! The machine: what it is told, and the orders that follow.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Instant, PeerId, RegionId, StoreId};
+use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId};
 
-use crate::candidates::{Scene, Unfit};
+use crate::checker::obstacle::Obstacle;
 use crate::checker::{self, PeerIds, Verdict};
-use crate::cluster::Cluster;
+use crate::command::scatter::Scatterer;
 use crate::command::{self, Command};
 use crate::config::PlacementConfig;
-use crate::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
-use crate::error::PlacementError;
-use crate::merges::StoreMerges;
-use crate::obstacle::Obstacle;
+use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
+use crate::operator::error::PlacementError;
+use crate::operator::order::RegionOrder;
 use crate::operator::{Ending, Operator, OperatorId, Priority};
-use crate::order::RegionOrder;
-use crate::region::RegionState;
-use crate::scatter::Scatterer;
-use crate::store::{StoreLoad, StoreState};
+use crate::plan::candidates::{Scene, Unfit};
+use crate::table::{Cluster, RegionReport, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
 
 /// Checkers act after that time even when not all regions have reported.
 pub const PREPARE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -56,9 +52,14 @@ pub type TakePeerId<'a> = &'a mut dyn FnMut() -> Option<PeerId>;
 impl Placement {
     /// Placement that knows nothing yet.
     pub fn new(config: PlacementConfig, now: Instant) -> Self {
+        Self::with_table(config, now, RegionTable::default())
+    }
+
+    /// Placement that knows no store yet, and keeps its regions in the given table.
+    pub fn with_table(config: PlacementConfig, now: Instant, table: RegionTable) -> Self {
         Self {
             config,
-            cluster: Cluster::default(),
+            cluster: Cluster::new(table),
             controller: Controller::default(),
             scatterer: Scatterer::default(),
             merges: StoreMerges::default(),
@@ -78,6 +79,11 @@ impl Placement {
     /// What is known.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
+    }
+
+    /// The table of regions.
+    pub fn table(&self) -> &RegionTable {
+        self.cluster.table()
     }
 
     /// The operators under way, by region.
@@ -164,10 +170,18 @@ impl Placement {
         self.controller.forget_store(store);
     }
 
-    /// A region is not there any more, or not known to be. Its operator goes on when it reports again, or times out.
-    /// A merge is done when the neighbour reports that has the region's keys: forget the region before that.
+    /// Puts the cluster's first layout into the table, so that clients have routes before the first reports.
+    ///
+    /// # Panics
+    /// When the table has a region already.
+    pub fn seed(&mut self, regions: &[RegionDescriptor]) {
+        assert_eq!(self.table().counts().known, 0, "only an empty table is seeded");
+        regions.iter().for_each(|region| self.cluster.table_mut().seed(region.clone()));
+    }
+
+    /// A region is gone, or its keys are in other regions. Its operator goes on when it reports again, or times out.
     pub fn forget_region(&mut self, region: RegionId) {
-        self.cluster.remove_region(region);
+        self.cluster.table_mut().forget(region);
         self.waiting.remove(&region);
         self.unplaced.remove(&region);
     }
@@ -195,19 +209,28 @@ impl Placement {
         self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, orders);
     }
 
-    /// A region's leader reports. Gives the order for it; orders for other regions, for which it made room, are pushed.
+    /// A region's leader reports. Returns the order for this region. Orders for other regions, which waited for the end of
+    /// its operator, are pushed.
+    ///
+    /// # Errors
+    /// [`ReportError`]; nothing has changed then.
     pub fn region_heartbeat(
         &mut self,
         now: Instant,
-        region: Arc<RegionState>,
+        report: RegionReport,
         ids: TakePeerId<'_>,
         orders: &mut Vec<RegionOrder>,
-    ) -> Option<RegionOrder> {
-        self.cluster.set_region(now, Arc::clone(&region));
+    ) -> Result<Option<RegionOrder>, ReportError> {
+        let id = report.id();
+        // The replaced regions go first: a merge is finished only when its source is gone.
+        for replaced in self.cluster.table_mut().report(report, now)? {
+            self.forget_region(replaced);
+        }
+        let region = self.cluster.region(id).expect("its leader has just reported").clone();
         let merged = self.controller.heard_target(now, &self.cluster, &region);
         self.waiting.extend(merged);
         let has_ended = match self.controller.heard(&self.config, now, &region) {
-            Reaction::UnderWay(order) => return order,
+            Reaction::UnderWay(order) => return Ok(order),
             Reaction::Idle => merged.is_some(),
             Reaction::Ended => true,
         };
@@ -215,7 +238,7 @@ impl Placement {
         if has_ended {
             self.patrol(now, PATROL_ON_END, ids, orders);
         }
-        order
+        Ok(order)
     }
 
     /// People want something done. Pushes the first order.
@@ -288,7 +311,7 @@ impl Placement {
     }
 
     /// Lets checkers look at a region without an operator. Gives the first order of what they make of it.
-    fn consider(&mut self, now: Instant, region: &RegionState, ids: PeerIds<'_>) -> Option<RegionOrder> {
+    fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionOrder> {
         self.unplaced.remove(&region.id());
         if self.config.halt_scheduling || !self.is_prepared {
             return None;
@@ -318,7 +341,7 @@ impl Placement {
         }
     }
 
-    fn begin(&mut self, now: Instant, region: &RegionState, proposal: Proposal) -> (OperatorId, Option<RegionOrder>) {
+    fn begin(&mut self, now: Instant, region: &RegionReport, proposal: Proposal) -> (OperatorId, Option<RegionOrder>) {
         let id = self.controller.begin(&self.config, now, region, proposal);
         match self.controller.heard(&self.config, now, region) {
             Reaction::UnderWay(order) => (id, order),

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use types::{Instant, StoreId};
 
-use crate::candidates::Unfit;
+use crate::checker::obstacle::Obstacle;
 use crate::drain::Drain;
 use crate::machine::Placement;
-use crate::obstacle::Obstacle;
 use crate::operator::{Ending, Operator};
+use crate::plan::candidates::Unfit;
 
 /// An operator that is made so soon after another one timed out is a new try of the same work. A region reports once a minute.
 const RETRY_WITHIN: Duration = Duration::from_secs(120);

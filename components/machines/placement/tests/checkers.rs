@@ -514,7 +514,7 @@ fn a_region_that_is_forgotten_and_comes_back_goes_on() {
 #[test]
 fn shared_state_is_not_copied() {
     let mut bench = bench(3);
-    let state = Arc::new(bench.regions[&1.into()].clone());
-    bench.placement.region_heartbeat(bench.now, Arc::clone(&state), &mut || None, &mut Vec::new());
-    assert!(Arc::ptr_eq(bench.placement.cluster().region(1.into()).unwrap(), &state));
+    let report = bench.report(1);
+    bench.hear_without_ids(report.clone());
+    assert!(Arc::ptr_eq(&bench.placement.cluster().region(1.into()).unwrap().descriptor, &report.descriptor));
 }

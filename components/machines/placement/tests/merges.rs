@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Ending, PlacementConfig, RegionLoad, RegionState, StoreMerges};
+use placement::{Command, Ending, PlacementConfig, RegionLoad, RegionReport, StoreMerges};
 use types::{Peer, PeerRole};
 
 use crate::common::{Bench, line, region};
@@ -16,8 +16,8 @@ const MERGES: StoreMerges = StoreMerges {
     busy: RegionLoad { requests_per_second: 3_000, bytes_per_second: 30 * MIB },
 };
 
-fn sized(id: u64, stores: &[u64], mib: u64) -> RegionState {
-    RegionState { approximate_bytes: mib * MIB, ..region(id, stores) }
+fn sized(id: u64, stores: &[u64], mib: u64) -> RegionReport {
+    RegionReport { approximate_bytes: mib * MIB, ..region(id, stores) }
 }
 
 /// Five stores. Region 1 is small, its only neighbour 2 is not, and both are older than an hour.
@@ -112,8 +112,8 @@ fn a_region_stays_when() {
         spoil(&mut bench);
         if bench.placement.cluster().region(2.into()).is_some() && bench.placement.operator(2.into()).is_none() {
             // Whatever is done to the neighbour is not what is looked at.
-            let neighbour = Arc::new(bench.regions[&2.into()].clone());
-            bench.placement.region_heartbeat(bench.now, neighbour, &mut || None, &mut Vec::new());
+            let neighbour = bench.report(2);
+            bench.hear_without_ids(neighbour);
         }
         bench.placement.drain_totals();
         assert_eq!(bench.hear(1), None, "{why}");
@@ -188,7 +188,7 @@ fn nothing_merges_for_a_while_after_a_start_or_a_split() {
 
 #[test]
 fn the_smaller_neighbour_is_preferred_and_then_the_nearer_one() {
-    let merges_into = |left: RegionState, right: RegionState| {
+    let merges_into = |left: RegionReport, right: RegionReport| {
         let mut bench = young();
         bench.set(left);
         bench.set(sized(2, &[1, 2, 3], 10));
@@ -340,14 +340,15 @@ fn another_change_of_either_region_ends_the_operator() {
     }
 }
 
-/// The keys alone do not say it: the region may have reported since.
+/// The keys alone do not say it: the region may have reported other keys since.
 #[test]
 fn a_merge_is_done_when_the_region_is_gone() {
     let mut bench = bench();
     let order = bench.hear(1).unwrap();
-    let source = Arc::new(bench.regions[&1.into()].clone());
+    let mut source = bench.report(1);
+    Arc::make_mut(&mut source.descriptor).range = types::KeyRange::new(vec![0], vec![1]);
     bench.obey(&order);
-    bench.placement.region_heartbeat(bench.now, source, &mut || None, &mut Vec::new());
+    bench.hear_without_ids(source);
     bench.hear(2);
     assert_eq!(bench.placement.operators().len(), 1);
     bench.placement.forget_region(1.into());

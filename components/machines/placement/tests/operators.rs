@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use placement::controller::MAX_RECORDS;
+use placement::operator::controller::MAX_RECORDS;
 use placement::{Command, Ending, OrderKind, PlacementConfig, PlacementError, SplitPolicy, StoreLoad};
 use types::{Peer, PeerRole, StoreId};
 
@@ -312,8 +312,8 @@ fn no_id_means_try_again_and_nothing_else() {
     let refused = bench.placement.command(now, 1.into(), &move_peer(3, 4), &mut || None, &mut orders);
     assert_eq!(refused, Err(PlacementError::NoId));
     bench.leave(3, &[]);
-    let state = Arc::new(bench.regions[&1.into()].clone());
-    assert_eq!(bench.placement.region_heartbeat(now, state, &mut || None, &mut orders), None);
+    let report = bench.report(1);
+    assert_eq!(bench.hear_without_ids(report), None);
     assert_eq!((bench.placement.operators().len(), bench.placement.waiting()), (0, 1));
     bench.hear_stores();
     assert_eq!(line(&bench.pushed[0]), "learner 4", "the patrol comes back to it");

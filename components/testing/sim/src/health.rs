@@ -150,11 +150,11 @@ fn of_coordinator(view: View<'_>) -> Told {
     let peer =
         |peer: &types::Peer| Peer { id: peer.id.0, store_id: peer.store_id.0, role_name: format!("{:?}", peer.role) };
     let region = |info: &RegionInfo| Region {
-        id: info.descriptor.id.0,
-        start_key: HexBytes(info.descriptor.range.start.clone()),
-        end_key: HexBytes(info.descriptor.range.end.clone()),
-        peers: info.descriptor.peers.iter().map(peer).collect(),
-        leader: info.leader.as_ref().map(peer),
+        id: info.descriptor().id.0,
+        start_key: HexBytes(info.descriptor().range.start.clone()),
+        end_key: HexBytes(info.descriptor().range.end.clone()),
+        peers: info.descriptor().peers.iter().map(peer).collect(),
+        leader: info.leader().as_ref().map(peer),
         ..Region::default()
     };
     Told {

@@ -169,10 +169,10 @@ async fn begins_at(bridge: &Bridge, keys: BTreeSet<Bytes>) -> Result<Found, Coor
         let mut found = Found { begun: BTreeSet::new(), inside: BTreeMap::new() };
         for key in keys {
             let Some(info) = view.region_at(&key) else { continue };
-            if info.descriptor.range.start == key {
-                found.begun.insert(info.descriptor.id);
+            if info.descriptor().range.start == key {
+                found.begun.insert(info.descriptor().id);
             } else {
-                found.inside.entry(info.descriptor.id).or_default().push(key);
+                found.inside.entry(info.descriptor().id).or_default().push(key);
             }
         }
         Ok(found)

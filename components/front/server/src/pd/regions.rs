@@ -64,7 +64,7 @@ where
         let page = bridge.look(look).await?;
         let is_whole = page.len() < MAX_SCAN_REGIONS || page.len() == wanted;
         found.extend(page);
-        let rest = found.last().map(|last| behind(&ranges, &last.descriptor.range.end)).unwrap_or_default();
+        let rest = found.last().map(|last| behind(&ranges, &last.descriptor().range.end)).unwrap_or_default();
         if is_whole || rest.is_empty() || rest == ranges {
             return Ok(found);
         }
@@ -140,7 +140,7 @@ async fn query(bridge: &Bridge, request: QueryRegionRequest) -> Result<QueryRegi
     };
     let (by_key, by_previous_key, regions) = bridge.look(look).await?;
     let numbers = |ids: Vec<Option<RegionId>>| ids.into_iter().map(|id| id.map_or(0, RegionId::get)).collect();
-    let by_id = |info: &RegionInfo| (info.descriptor.id.0, convert::region_by_id(info));
+    let by_id = |info: &RegionInfo| (info.descriptor().id.0, convert::region_by_id(info));
     Ok(QueryRegionResponse {
         key_id_map: numbers(by_key),
         prev_key_id_map: numbers(by_previous_key),

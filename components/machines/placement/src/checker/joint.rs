@@ -3,15 +3,15 @@
 use types::PeerRole;
 
 use super::Verdict;
-use crate::candidates::Scene;
-use crate::obstacle::Obstacle;
+use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
-use crate::region::RegionState;
-use crate::step::Step;
+use crate::operator::step::Step;
+use crate::plan::candidates::Scene;
+use crate::table::RegionReport;
 
 /// A region that was left in between, by an operator that ended or a placement driver that stopped. A leader that is
 /// being demoted cannot make its demotion final: it hands over first.
-pub(super) fn check(scene: Scene<'_>, region: &RegionState) -> Verdict {
+pub(super) fn check(scene: Scene<'_>, region: &RegionReport) -> Verdict {
     if !scene.controller.has_room(scene.config, false) {
         return Verdict::Waits(Obstacle::Operators);
     }

@@ -3,15 +3,15 @@
 use types::StoreId;
 
 use super::{PeerIds, Verdict};
-use crate::candidates::Scene;
-use crate::obstacle::Obstacle;
+use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
 use crate::plan::Wish;
-use crate::region::RegionState;
-use crate::score::isolation;
+use crate::plan::candidates::Scene;
+use crate::plan::score::isolation;
+use crate::table::RegionReport;
 
 /// The worst isolated peer moves if that isolates it better. Each move makes the sum larger, so it ends.
-pub(super) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
+pub(super) fn check(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     let labels = &scene.config.location_labels;
     if labels.is_empty() || !scene.config.enable_location_replacement {
         return Verdict::Fine;

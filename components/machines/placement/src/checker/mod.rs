@@ -12,19 +12,20 @@
 mod joint;
 mod location;
 mod merge;
+pub mod obstacle;
 mod replica;
 
 pub(crate) use merge::merge_wish;
 use types::{Peer, PeerId, StoreId};
 
-use crate::candidates::{Scene, Unfit};
-use crate::controller::Proposal;
-use crate::error::PlacementError;
-use crate::obstacle::Obstacle;
+use crate::checker::obstacle::Obstacle;
+use crate::operator::controller::Proposal;
+use crate::operator::error::PlacementError;
+use crate::operator::step::Stage;
 use crate::operator::{Origin, Priority};
 use crate::plan::Wish;
-use crate::region::RegionState;
-use crate::step::Stage;
+use crate::plan::candidates::{Scene, Unfit};
+use crate::table::RegionReport;
 
 /// What a checker thinks of a region.
 #[derive(Debug)]
@@ -41,7 +42,7 @@ pub(crate) enum Verdict {
 pub(crate) type PeerIds<'a> = &'a mut dyn FnMut() -> Option<PeerId>;
 
 /// Looks at a region that has no operator of its own.
-pub(crate) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn check(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     match mend(scene, region, ids) {
         Verdict::Fine => merge::check(scene, region, ids),
         verdict => verdict,
@@ -49,7 +50,7 @@ pub(crate) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) ->
 }
 
 /// Looks at a region's members.
-pub(crate) fn mend(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn mend(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
         return joint::check(scene, region);
     }
@@ -70,21 +71,21 @@ impl Scene<'_> {
     }
 
     /// A new peer on the best store, given the stores whose peers stay.
-    fn new_peer(self, region: &RegionState, kept: &[StoreId], ids: PeerIds<'_>) -> Result<Peer, Verdict> {
+    fn new_peer(self, region: &RegionReport, kept: &[StoreId], ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
         let store = self.best_store(region, kept).map_err(unfit)?.id;
         self.bring_peer(region, store, ids)
     }
 
     /// A new peer on a store that was not chosen among others.
-    fn new_peer_on(self, region: &RegionState, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
+    fn new_peer_on(self, region: &RegionReport, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
         let known = self.cluster.store(store).ok_or(unfit(Unfit::Leaving))?;
         self.check_candidate(known, region.bytes()).map_err(unfit)?;
         self.bring_peer(region, store, ids)
     }
 
-    fn bring_peer(self, region: &RegionState, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
+    fn bring_peer(self, region: &RegionReport, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let source = region.leader.store_id;
         let load = self.cluster.store(source).and_then(|store| store.load).unwrap_or_default();
         if load.sending_snapshots.max(self.controller.influence(source).sending) >= self.config.max_snapshot_count {
@@ -94,7 +95,7 @@ impl Scene<'_> {
     }
 
     /// An operator that takes a peer away.
-    fn remove(self, region: &RegionState, peer: Peer, name: &'static str, priority: Priority) -> Verdict {
+    fn remove(self, region: &RegionReport, peer: Peer, name: &'static str, priority: Priority) -> Verdict {
         let is_heard = self.cluster.store(peer.store_id).is_some_and(|store| store.is_connected(self.now));
         if !self.controller.has_room(self.config, false) {
             return Verdict::Waits(Obstacle::Operators);

@@ -3,13 +3,13 @@
 use types::{Peer, StoreId};
 
 use super::{PeerIds, Verdict};
-use crate::candidates::Scene;
-use crate::members::Members;
-use crate::obstacle::Obstacle;
+use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
+use crate::operator::members::Members;
+use crate::operator::step::Step;
 use crate::plan::Wish;
-use crate::region::RegionState;
-use crate::step::Step;
+use crate::plan::candidates::Scene;
+use crate::table::RegionReport;
 
 /// Why a peer has no future.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ enum Doom {
 }
 
 /// Looks at a region that is not between two memberships.
-pub(super) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) -> Verdict {
+pub(super) fn check(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     let doomed = |peer: &Peer| doom(scene, region, *peer);
     let voters: Vec<Peer> = region.voters().collect();
     let learners: Vec<Peer> = region.learners().collect();
@@ -51,7 +51,7 @@ pub(super) fn check(scene: Scene<'_>, region: &RegionState, ids: PeerIds<'_>) ->
     }
 }
 
-fn doom(scene: Scene<'_>, region: &RegionState, peer: Peer) -> Option<Doom> {
+fn doom(scene: Scene<'_>, region: &RegionReport, peer: Peer) -> Option<Doom> {
     let max_down = scene.config.max_store_down_time;
     let store = scene.cluster.store(peer.store_id);
     // Its region misses it, and either has for long enough, or the store is silent everywhere. A store that only we do
@@ -67,7 +67,7 @@ fn doom(scene: Scene<'_>, region: &RegionState, peer: Peer) -> Option<Doom> {
 }
 
 /// `None` if no peer can take the leadership. Then the peers move first.
-fn move_leader(scene: Scene<'_>, region: &RegionState) -> Option<Verdict> {
+fn move_leader(scene: Scene<'_>, region: &RegionReport) -> Option<Verdict> {
     let others = region.voters().filter(|peer| peer.id != region.leader.id);
     let to = scene.leader_candidates(region, others);
     if to.is_empty() {
@@ -83,7 +83,7 @@ fn move_leader(scene: Scene<'_>, region: &RegionState) -> Option<Verdict> {
 /// One more voter: a learner that has caught up, or a new peer. It takes the place of `lost`, if there is one.
 fn fill_up(
     scene: Scene<'_>,
-    region: &RegionState,
+    region: &RegionReport,
     lost: Option<Peer>,
     name: &'static str,
     ids: PeerIds<'_>,
@@ -118,9 +118,9 @@ fn fill_up(
 }
 
 /// A learner that an earlier operator left is waited for, but not for ever: another store may do better.
-fn wait_for(scene: Scene<'_>, region: &RegionState, learner: Peer) -> Verdict {
+fn wait_for(scene: Scene<'_>, region: &RegionReport, learner: Peer) -> Verdict {
     let step = Step::AddLearner { peer: learner };
-    let since = scene.cluster.pending_since(region.id(), learner.id).unwrap_or(scene.now);
+    let since = scene.cluster.table().pending_since(region.id(), learner.id).unwrap_or(scene.now);
     if scene.now.since(since) > step.timeout(scene.config, region.bytes()) {
         return scene.remove(region, learner, "remove-stuck-learner", Priority::Medium);
     }
@@ -128,7 +128,7 @@ fn wait_for(scene: Scene<'_>, region: &RegionState, learner: Peer) -> Verdict {
 }
 
 /// Unnecessary learners go first. They are left over from a failed operator.
-fn too_many(scene: Scene<'_>, region: &RegionState, voters: &[Peer], learners: &[Peer]) -> Verdict {
+fn too_many(scene: Scene<'_>, region: &RegionReport, voters: &[Peer], learners: &[Peer]) -> Verdict {
     if let Some(learner) = scene.worst_peer(learners) {
         return scene.remove(region, learner, "remove-extra-learner", Priority::Medium);
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use placement::{
     Command, DownPeer, Ending, OperatorId, OrderKind, Placement, PlacementConfig, PlacementError, RegionOrder,
-    RegionState, StoreLoad,
+    RegionReport, StoreLoad,
 };
 use types::{
-    Instant, KeyRange, MemberChangeKind, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId,
+    Instant, KeyRange, MemberChangeKind, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term,
 };
 
 pub const GIB: u64 = 1 << 30;
@@ -18,8 +18,9 @@ pub struct Bench {
     pub placement: Placement,
     pub now: Instant,
     pub next_id: u64,
+    term: Term,
     pub stores: BTreeMap<StoreId, StoreLoad>,
-    pub regions: BTreeMap<RegionId, RegionState>,
+    pub regions: BTreeMap<RegionId, RegionReport>,
     /// Orders for other regions than the one that reported.
     pub pushed: Vec<RegionOrder>,
 }
@@ -28,18 +29,17 @@ pub fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-pub fn region(id: u64, stores: &[u64]) -> RegionState {
+pub fn region(id: u64, stores: &[u64]) -> RegionReport {
     let peers: Vec<Peer> = stores.iter().map(|store| Peer::voter((id * 100 + store).into(), (*store).into())).collect();
     let range = KeyRange::new(vec![id as u8], vec![id as u8 + 1]);
     let descriptor = RegionDescriptor { id: id.into(), range, epoch: RegionEpoch::INITIAL, peers: peers.clone() };
-    RegionState {
+    RegionReport {
         descriptor: Arc::new(descriptor),
         leader: peers[0],
-        down_peers: Vec::new(),
-        pending_peers: Vec::new(),
         approximate_bytes: 64 << 20,
         approximate_keys: 1000,
         load: Some(placement::RegionLoad::default()),
+        ..RegionReport::default()
     }
 }
 
@@ -50,6 +50,7 @@ impl Bench {
             placement: Placement::new(config, Instant::ORIGIN),
             now: Instant::ORIGIN,
             next_id: 10_000,
+            term: Term(0),
             stores: BTreeMap::new(),
             regions: BTreeMap::new(),
             pushed: Vec::new(),
@@ -90,12 +91,23 @@ impl Bench {
 
     /// A region reports as it is.
     pub fn hear(&mut self, id: u64) -> Option<RegionOrder> {
-        let region = Arc::new(self.regions[&RegionId(id)].clone());
+        let region = self.report(id);
         let Self { placement, now, next_id, pushed, .. } = self;
-        placement.region_heartbeat(*now, region, &mut || take(next_id), pushed)
+        placement.region_heartbeat(*now, region, &mut || take(next_id), pushed).unwrap()
     }
 
-    pub fn set(&mut self, region: RegionState) -> Option<RegionOrder> {
+    /// A region reports while no id for a new peer is at hand.
+    pub fn hear_without_ids(&mut self, region: RegionReport) -> Option<RegionOrder> {
+        self.placement.region_heartbeat(self.now, region, &mut || None, &mut Vec::new()).unwrap()
+    }
+
+    /// A region's next report. Each report has a new term, so tests may change the leader freely.
+    pub fn report(&mut self, id: u64) -> RegionReport {
+        self.term.0 += 1;
+        RegionReport { term: self.term, ..self.regions[&RegionId(id)].clone() }
+    }
+
+    pub fn set(&mut self, region: RegionReport) -> Option<RegionOrder> {
         let id = region.id();
         self.regions.insert(id, region);
         self.hear(id.0)
@@ -113,7 +125,7 @@ impl Bench {
         Ok((operator, self.pushed.pop()))
     }
 
-    pub fn region_mut(&mut self, id: u64) -> &mut RegionState {
+    pub fn region_mut(&mut self, id: u64) -> &mut RegionReport {
         self.regions.get_mut(&RegionId(id)).unwrap()
     }
 
@@ -147,7 +159,7 @@ impl Bench {
     pub fn merge(&mut self, source: RegionId, target: RegionId) {
         let source = self.regions.remove(&source).unwrap();
         let target = self.regions.get_mut(&target).unwrap();
-        let stores = |region: &RegionState| region.stores().collect::<BTreeSet<_>>();
+        let stores = |region: &RegionReport| region.stores().collect::<BTreeSet<_>>();
         assert_eq!(stores(&source), stores(target), "members on the same stores");
         target.approximate_bytes += source.approximate_bytes;
         target.approximate_keys += source.approximate_keys;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::{
-    Command, DownPeer, Members, OrderKind, Origin, Placement, PlacementConfig, RegionOrder, RegionState, Step,
-    StoreLoad, StoreMerges,
+    Command, DownPeer, Members, OrderKind, Origin, Placement, PlacementConfig, RegionOrder, RegionReport, ReportError,
+    Step, StoreLoad, StoreMerges,
 };
 use types::MemberChangeKind;
 use types::seed::Rng;
-use types::{Instant, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId};
+use types::{Instant, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term};
 
 use crate::common::{Change, change_peers, take_over};
 
@@ -47,7 +47,7 @@ struct Region {
 
 #[derive(Clone, Debug)]
 enum Event {
-    Report(u64, RegionState),
+    Report(RegionReport),
     Order(RegionOrder),
 }
 
@@ -79,8 +79,6 @@ pub struct Model {
     next_region: u64,
     pub placement: Placement,
     merges: StoreMerges,
-    /// What the driver's routing knows: term, epoch and range of what it took over.
-    known: BTreeMap<RegionId, (u64, RegionEpoch, KeyRange)>,
     dead_since: BTreeMap<StoreId, u64>,
     /// Everything that happened, as one number.
     pub trace: u64,
@@ -104,7 +102,6 @@ impl Model {
             next_id: 1000,
             next_region: regions,
             merges: StoreMerges::default(),
-            known: BTreeMap::new(),
             dead_since: BTreeMap::new(),
             trace: seed,
             created: 0,
@@ -211,7 +208,6 @@ impl Model {
     pub fn restart_driver(&mut self) {
         self.placement = Placement::new(self.config.clone(), self.now());
         self.placement.set_merges(self.now(), self.merges);
-        self.known.clear();
         let stores: Vec<StoreId> = self.stores.keys().copied().collect();
         stores.into_iter().for_each(|store| self.tell_store(store));
     }
@@ -269,7 +265,7 @@ impl Model {
         self.now_s += 1;
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= self.now_s) {
             match entry.remove() {
-                Event::Report(term, state) => self.deliver_report(term, state),
+                Event::Report(state) => self.deliver_report(state),
                 Event::Order(order) => self.deliver_order(&order),
             }
         }
@@ -355,7 +351,7 @@ impl Model {
         }
     }
 
-    fn state(&self, id: RegionId) -> RegionState {
+    fn state(&self, id: RegionId) -> RegionReport {
         let region = &self.regions[&id];
         let down = |peer: &Peer| {
             let since = self.dead_since.get(&peer.store_id)?;
@@ -363,14 +359,15 @@ impl Model {
             (down_seconds >= 30).then_some(DownPeer { peer: *peer, down_seconds })
         };
         let pending = |peer: &&Peer| region.behind_until.contains_key(&peer.id);
-        RegionState {
+        RegionReport {
             descriptor: Arc::new(region.descriptor.clone()),
             leader: *region.descriptor.peer(region.leader.id).unwrap(),
             down_peers: region.descriptor.peers.iter().filter_map(down).collect(),
             pending_peers: region.descriptor.peers.iter().filter(pending).copied().collect(),
             approximate_bytes: region.bytes,
             approximate_keys: region.bytes >> 16,
-            load: None,
+            term: Term(region.term),
+            ..RegionReport::default()
         }
     }
 
@@ -378,35 +375,22 @@ impl Model {
     fn report(&mut self, id: RegionId) {
         let region = self.regions.get_mut(&id).unwrap();
         region.next_heartbeat = self.now_s + HEARTBEAT_S;
-        let term = region.term;
         let state = self.state(id);
-        self.post(Event::Report(term, state));
+        self.post(Event::Report(state));
     }
 
-    fn deliver_report(&mut self, term: u64, state: RegionState) {
-        // What the driver's routing refuses: whoever hands heartbeats to placement has to.
-        let (id, epoch, range) = (state.id(), state.descriptor.epoch, state.descriptor.range.clone());
-        if let Some((known_term, known, _)) = self.known.get(&id)
-            && (term < *known_term || epoch.version < known.version || epoch.conf_ver < known.conf_ver)
-        {
-            return;
-        }
-        let others = || self.known.iter().filter(|(other, (_, _, keys))| **other != id && keys.overlaps(&range));
-        if others().any(|(_, (_, known, _))| epoch.version < known.version) {
-            return;
-        }
-        for gone in others().map(|(other, _)| *other).collect::<Vec<_>>() {
-            self.known.remove(&gone);
-            self.placement.forget_region(gone);
-        }
-        self.known.insert(id, (term, epoch, range));
+    fn deliver_report(&mut self, state: RegionReport) {
         let mut pushed = Vec::new();
         let (now, next_id) = (self.now(), &mut self.next_id);
         let mut ids = || {
             *next_id += 1;
             Some(PeerId(*next_id))
         };
-        let order = self.placement.region_heartbeat(now, Arc::new(state), &mut ids, &mut pushed);
+        let order = match self.placement.region_heartbeat(now, state, &mut ids, &mut pushed) {
+            // A newer report has overtaken this one.
+            Err(ReportError::Stale { .. }) => return,
+            answer => answer.unwrap(),
+        };
         pushed.into_iter().chain(order).for_each(|order| self.post(Event::Order(order)));
     }
 

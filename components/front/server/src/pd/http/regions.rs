@@ -62,7 +62,7 @@ pub(super) async fn count(State(bridge): State<Bridge>) -> Answer {
 
 pub(super) async fn on_store(State(bridge): State<Bridge>, store: Result<Path<u64>, PathRejection>) -> Answer {
     let store = StoreId(store?.0);
-    let is_there = move |info: &&RegionInfo| info.descriptor.peer_on(store).is_some();
+    let is_there = move |info: &&RegionInfo| info.descriptor().peer_on(store).is_some();
     many(&bridge.look(move |view| Ok(view.regions().filter(is_there).cloned().collect::<Vec<_>>())).await?)
 }
 
@@ -73,18 +73,18 @@ pub(super) async fn top(
     page: Result<Query<Page>, QueryRejection>,
 ) -> Answer {
     let measure: fn(&RegionInfo) -> u64 = match measure?.0.as_str() {
-        "size" => |info| info.approximate_bytes,
-        "keys" => |info| info.approximate_keys,
-        "writeflow" => |info| info.flow.bytes_written,
-        "readflow" => |info| info.flow.bytes_read,
-        "confver" => |info| info.descriptor.epoch.conf_ver,
-        "version" => |info| info.descriptor.epoch.version,
+        "size" => |info| info.report.approximate_bytes,
+        "keys" => |info| info.report.approximate_keys,
+        "writeflow" => |info| info.report.flow.bytes_written,
+        "readflow" => |info| info.report.flow.bytes_read,
+        "confver" => |info| info.descriptor().epoch.conf_ver,
+        "version" => |info| info.descriptor().epoch.version,
         _ => return Err(no_path()),
     };
     let limit = page?.0.limit.unwrap_or(FEW);
     let look = move |view: View<'_>| {
         let mut regions: Vec<&RegionInfo> = view.regions().collect();
-        let order = |info: &&RegionInfo| (Reverse(measure(info)), info.descriptor.id);
+        let order = |info: &&RegionInfo| (Reverse(measure(info)), info.descriptor().id);
         if limit < regions.len() {
             regions.select_nth_unstable_by_key(limit, order);
             regions.truncate(limit);
@@ -127,17 +127,17 @@ pub(super) async fn by_key(
 
 fn to_json(info: &RegionInfo) -> Value {
     let down = |down: &DownPeer| json!({ "peer": peer(&down.peer), "down_seconds": down.down_seconds });
-    let mut shown = descriptor(&info.descriptor, peer);
+    let mut shown = descriptor(info.descriptor(), peer);
     let reported = json!({
-        "leader": info.leader.as_ref().map(peer),
-        "down_peers": info.down_peers.iter().map(down).collect::<Vec<_>>(),
-        "pending_peers": info.pending_peers.iter().map(peer).collect::<Vec<_>>(),
-        "written_bytes": info.flow.bytes_written,
-        "read_bytes": info.flow.bytes_read,
-        "written_keys": info.flow.keys_written,
-        "read_keys": info.flow.keys_read,
-        "approximate_size": info.approximate_bytes.div_ceil(1 << 20),
-        "approximate_keys": info.approximate_keys,
+        "leader": info.leader().as_ref().map(peer),
+        "down_peers": info.report.down_peers.iter().map(down).collect::<Vec<_>>(),
+        "pending_peers": info.report.pending_peers.iter().map(peer).collect::<Vec<_>>(),
+        "written_bytes": info.report.flow.bytes_written,
+        "read_bytes": info.report.flow.bytes_read,
+        "written_keys": info.report.flow.keys_written,
+        "read_keys": info.report.flow.keys_read,
+        "approximate_size": info.report.approximate_bytes.div_ceil(1 << 20),
+        "approximate_keys": info.report.approximate_keys,
     });
     if let (Value::Object(shown), Value::Object(reported)) = (&mut shown, reported) {
         shown.extend(reported);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use types::{MemberChange, Peer, PeerRole, RegionDescriptor, RegionEpoch};
 
 use crate::config::PlacementConfig;
-use crate::members::{Members, Misfit};
-use crate::order::{OrderKind, SplitPolicy};
-use crate::region::RegionState;
+use crate::operator::members::{Members, Misfit};
+use crate::operator::order::{OrderKind, SplitPolicy};
+use crate::table::RegionReport;
 
 /// How many bytes a second a snapshot moves at the least; a region has time accordingly.
 const SLOWEST_SNAPSHOT_BYTES_PER_SECOND: u64 = 1 << 20;
@@ -171,7 +171,7 @@ pub(crate) fn stages(start: Members, steps: Vec<Step>) -> Result<Vec<Stage>, Mis
 impl Stage {
     /// Where the step stands in a region, given the steps behind it: a leader that goes ahead by itself (it leaves joint
     /// configurations and promotes learners) is as good as one that obeys.
-    pub(crate) fn progress(&self, region: &RegionState, later: &[Self]) -> Progress {
+    pub(crate) fn progress(&self, region: &RegionReport, later: &[Self]) -> Progress {
         let now = Members::of(&region.descriptor);
         let is_at = |members: &Members| *members == now;
         if let Step::Split { version, .. } = self.step {
@@ -222,7 +222,7 @@ impl Stage {
     }
 
     /// The region reports, so it is still there. That it is gone, its neighbour says.
-    fn merge_progress(&self, source: &RegionDescriptor, region: &RegionState) -> Progress {
+    fn merge_progress(&self, source: &RegionDescriptor, region: &RegionReport) -> Progress {
         let now = &region.descriptor;
         let before = RegionEpoch { conf_ver: self.before.conf_ver(), version: source.epoch.version };
         // Stores that have begun to merge raise both halves by one, and the rest stays as it was.
@@ -236,7 +236,7 @@ impl Stage {
         }
     }
 
-    fn transfer_progress(&self, region: &RegionState) -> Progress {
+    fn transfer_progress(&self, region: &RegionReport) -> Progress {
         let Step::TransferLeader { to } = &self.step else { return Progress::Finished };
         if to.iter().any(|peer| peer.id == region.leader.id) {
             return Progress::Finished;

@@ -1,17 +1,19 @@
 //! What people can ask for.
 
+pub(crate) mod scatter;
+
 use bytes::Bytes;
 use types::{Peer, PeerRole, RegionId, StoreId};
 
-use crate::candidates::Scene;
 use crate::checker::{PeerIds, merge_wish};
-use crate::controller::Proposal;
-use crate::error::PlacementError;
+use crate::operator::controller::Proposal;
+use crate::operator::error::PlacementError;
+use crate::operator::order::SplitPolicy;
+use crate::operator::step::{Stage, Step};
 use crate::operator::{Origin, Priority};
-use crate::order::SplitPolicy;
 use crate::plan::Wish;
-use crate::region::RegionState;
-use crate::step::{Stage, Step};
+use crate::plan::candidates::Scene;
+use crate::table::RegionReport;
 
 /// Most keys of one split.
 pub const MAX_SPLIT_KEYS: usize = 1024;
@@ -82,7 +84,7 @@ impl Command {
 /// An operator for a command, all but for `Scatter`, which needs to know the region's group.
 pub(crate) fn propose(
     scene: Scene<'_>,
-    region: &RegionState,
+    region: &RegionReport,
     command: &Command,
     ids: PeerIds<'_>,
 ) -> Result<Proposal, PlacementError> {
@@ -114,16 +116,16 @@ pub(crate) fn propose(
     Ok(Proposal { name: command.name(), origin: Origin::People, priority: Priority::Urgent, stages })
 }
 
-fn member(region: &RegionState, store: StoreId) -> Result<Peer, PlacementError> {
+fn member(region: &RegionReport, store: StoreId) -> Result<Peer, PlacementError> {
     region.peer_on(store).ok_or(PlacementError::PeerMissing { region: region.id(), store, what: "peer" })
 }
 
-fn voter(region: &RegionState, store: StoreId) -> Result<Peer, PlacementError> {
+fn voter(region: &RegionReport, store: StoreId) -> Result<Peer, PlacementError> {
     let voter = region.voters().find(|peer| peer.store_id == store && peer.role != PeerRole::DemotingVoter);
     voter.ok_or(PlacementError::PeerMissing { region: region.id(), store, what: "voter" })
 }
 
-fn check_absent(region: &RegionState, store: StoreId) -> Result<(), PlacementError> {
+fn check_absent(region: &RegionReport, store: StoreId) -> Result<(), PlacementError> {
     match region.peer_on(store) {
         Some(_) => Err(PlacementError::PeerExists { region: region.id(), store }),
         None => Ok(()),
@@ -131,7 +133,7 @@ fn check_absent(region: &RegionState, store: StoreId) -> Result<(), PlacementErr
 }
 
 /// The learner on a store that will vote, or a new peer there.
-fn newcomer(scene: Scene<'_>, region: &RegionState, to: StoreId, ids: PeerIds<'_>) -> Result<Peer, PlacementError> {
+fn newcomer(scene: Scene<'_>, region: &RegionReport, to: StoreId, ids: PeerIds<'_>) -> Result<Peer, PlacementError> {
     if region.is_joint() {
         return Err(PlacementError::Joint { region: region.id() });
     }
@@ -144,7 +146,7 @@ fn newcomer(scene: Scene<'_>, region: &RegionState, to: StoreId, ids: PeerIds<'_
     ids().map(|id| Peer::voter(id, to)).ok_or(PlacementError::NoId)
 }
 
-fn transfer_leader(scene: Scene<'_>, region: &RegionState, to: StoreId) -> Result<Vec<Stage>, PlacementError> {
+fn transfer_leader(scene: Scene<'_>, region: &RegionReport, to: StoreId) -> Result<Vec<Stage>, PlacementError> {
     let peer = voter(region, to)?;
     if peer.id == region.leader.id {
         return Err(PlacementError::Nothing { region: region.id() });
@@ -157,7 +159,7 @@ fn transfer_leader(scene: Scene<'_>, region: &RegionState, to: StoreId) -> Resul
 
 fn merge(
     scene: Scene<'_>,
-    region: &RegionState,
+    region: &RegionReport,
     into: RegionId,
     ids: PeerIds<'_>,
 ) -> Result<Vec<Stage>, PlacementError> {
@@ -180,7 +182,7 @@ fn merge(
     scene.plan(region, merge_wish(region, target, add))
 }
 
-fn split(scene: Scene<'_>, region: &RegionState, policy: &SplitPolicy) -> Result<Vec<Stage>, PlacementError> {
+fn split(scene: Scene<'_>, region: &RegionReport, policy: &SplitPolicy) -> Result<Vec<Stage>, PlacementError> {
     if let SplitPolicy::Keys(keys) = policy {
         let range = &region.descriptor.range;
         let is_inside = |key: &Bytes| *key > range.start && range.is_below_end(key);

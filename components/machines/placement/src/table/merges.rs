@@ -1,6 +1,6 @@
 //! What the stores say of merges.
 
-use crate::region::RegionLoad;
+use super::report::RegionLoad;
 
 /// What the stores say of merges. Nothing is merged before every store understands merges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

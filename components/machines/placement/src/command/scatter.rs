@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use types::{Peer, StoreId};
 
-use crate::candidates::Scene;
 use crate::checker::PeerIds;
-use crate::controller::Proposal;
-use crate::error::PlacementError;
+use crate::operator::controller::Proposal;
+use crate::operator::error::PlacementError;
 use crate::operator::{Origin, Priority};
 use crate::plan::Wish;
-use crate::region::RegionState;
-use crate::score::isolation;
+use crate::plan::candidates::Scene;
+use crate::plan::score::isolation;
+use crate::table::RegionReport;
 
 /// Most groups that are remembered; the oldest is forgotten first.
 const MAX_GROUPS: usize = 64;
@@ -43,7 +43,7 @@ impl Scatterer {
     pub(crate) fn propose(
         &mut self,
         scene: Scene<'_>,
-        region: &RegionState,
+        region: &RegionReport,
         group: &str,
         ids: PeerIds<'_>,
     ) -> Result<Proposal, PlacementError> {
@@ -74,7 +74,7 @@ impl Scatterer {
     fn better_store(
         &self,
         scene: Scene<'_>,
-        region: &RegionState,
+        region: &RegionReport,
         group: &str,
         stores: &[StoreId],
         from: StoreId,
@@ -82,7 +82,7 @@ impl Scatterer {
         let labels = &scene.config.location_labels;
         let others = || stores.iter().filter(|store| **store != from).filter_map(|store| scene.cluster.store(*store));
         let now = isolation(labels, scene.cluster.store(from)?, others());
-        let is_fit = |store: &&crate::store::StoreState| {
+        let is_fit = |store: &&crate::table::StoreState| {
             let is_free = !stores.contains(&store.id) && region.peer_on(store.id).is_none();
             is_free
                 && !store.is_exclusive()
@@ -94,7 +94,7 @@ impl Scatterer {
         (self.chosen(group, best).peers < self.chosen(group, from).peers).then_some(best)
     }
 
-    fn least_leading(&self, region: &RegionState, group: &str, wish: &Wish) -> Option<Peer> {
+    fn least_leading(&self, region: &RegionReport, group: &str, wish: &Wish) -> Option<Peer> {
         let stays = |peer: &Peer| region.keeps_up(peer.id) && !wish.remove.iter().any(|gone| gone.id == peer.id);
         let staying = region.voters().filter(stays);
         let rank =

@@ -1,8 +1,9 @@
 //! A region as its leader reports it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use types::{Peer, PeerId, PeerRole, RegionDescriptor, RegionId, StoreId};
+use types::{Peer, PeerId, PeerRole, RegionDescriptor, RegionId, StoreId, Term};
 
 /// A region that claims to be larger counts as that large, so that sums stay sums.
 const LARGEST_REGION_BYTES: u64 = 1 << 40;
@@ -44,13 +45,28 @@ impl RegionLoad {
     }
 }
 
-/// The last report of a region's leader. The caller has already refused outdated reports.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegionState {
+/// The traffic of a region since the report before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flow {
+    /// Bytes written.
+    pub bytes_written: u64,
+    /// Keys written.
+    pub keys_written: u64,
+    /// Bytes read.
+    pub bytes_read: u64,
+    /// Keys read.
+    pub keys_read: u64,
+}
+
+/// What the leader of a region reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegionReport {
     /// The region.
     pub descriptor: Arc<RegionDescriptor>,
     /// The leader.
     pub leader: Peer,
+    /// Its term.
+    pub term: Term,
     /// Peers that do not answer.
     pub down_peers: Vec<DownPeer>,
     /// Peers that have not caught up.
@@ -59,11 +75,13 @@ pub struct RegionState {
     pub approximate_bytes: u64,
     /// About how many keys it holds; zero when unknown.
     pub approximate_keys: u64,
-    /// Its load, as measured last; `None` until a leader has measured it.
+    /// The traffic since the report before.
+    pub flow: Flow,
+    /// The load; `None` when the report is about too short a time.
     pub load: Option<RegionLoad>,
 }
 
-impl RegionState {
+impl RegionReport {
     /// The region's id.
     pub fn id(&self) -> RegionId {
         self.descriptor.id
@@ -113,5 +131,32 @@ impl RegionState {
     /// Whether a member answers and has caught up.
     pub fn keeps_up(&self, peer: PeerId) -> bool {
         !self.is_pending(peer) && self.down_seconds(peer).is_none()
+    }
+
+    /// Why no leader can have sent this report; `None` if it is well formed.
+    pub(super) fn defect(&self) -> Option<&'static str> {
+        let RegionDescriptor { id, range, epoch, peers } = &*self.descriptor;
+        let checks = [
+            (*id == RegionId(0), "its id must not be 0"),
+            (range.is_empty(), "its range must hold a key"),
+            (epoch.version == 0 || epoch.conf_ver == 0, "its epoch must begin at 1"),
+            (self.stores().collect::<BTreeSet<_>>().len() != peers.len(), "it must have one peer on a store at most"),
+            (
+                self.peer_on(self.leader.store_id).is_none_or(|peer| peer.id != self.leader.id),
+                "its leader must be one of its peers",
+            ),
+        ];
+        checks.into_iter().find_map(|(is_so, reason)| is_so.then_some(reason))
+    }
+
+    /// Leaves only members in the lists of down and pending peers, and each member once.
+    pub(super) fn retain_members(&mut self) {
+        if self.pending_peers.is_empty() && self.down_peers.is_empty() {
+            return;
+        }
+        let members: BTreeSet<PeerId> = self.descriptor.peers.iter().map(|peer| peer.id).collect();
+        let (mut not_pending, mut not_down) = (members.clone(), members);
+        self.pending_peers.retain(|peer| not_pending.remove(&peer.id));
+        self.down_peers.retain(|down| not_down.remove(&down.peer.id));
     }
 }

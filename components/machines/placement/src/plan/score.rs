@@ -1,7 +1,6 @@
 //! How well places isolate replicas from each other, and how full stores are.
 
-use crate::cluster::StoreCounts;
-use crate::store::StoreState;
+use crate::table::{StoreCounts, StoreState};
 
 /// A difference at one level outweighs this many at the next.
 const LEVEL_BASE: u64 = 100;

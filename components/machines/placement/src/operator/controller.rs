@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use types::{Instant, Peer, RegionId, StoreId};
 
-use crate::cluster::Cluster;
 use crate::config::PlacementConfig;
-use crate::error::PlacementError;
-use crate::limits::{Charge, StoreLimits};
+use crate::operator::error::PlacementError;
+use crate::operator::limits::{Charge, StoreLimits};
+use crate::operator::order::RegionOrder;
+use crate::operator::step::{Progress, Stage, Step, target_progress};
 use crate::operator::{Advance, Ending, Operator, OperatorId, Origin, Priority};
-use crate::order::RegionOrder;
-use crate::region::RegionState;
-use crate::step::{Progress, Stage, Step, target_progress};
+use crate::table::{Cluster, RegionReport};
 
 /// Most operators under way, people's included.
 pub const MAX_OPERATORS: usize = 4096;
@@ -164,7 +163,7 @@ impl Controller {
         &mut self,
         config: &PlacementConfig,
         now: Instant,
-        region: &RegionState,
+        region: &RegionReport,
         proposal: Proposal,
     ) -> OperatorId {
         let Proposal { name, origin, priority, stages } = proposal;
@@ -210,7 +209,7 @@ impl Controller {
     }
 
     /// Takes what a region reports.
-    pub(crate) fn heard(&mut self, config: &PlacementConfig, now: Instant, region: &RegionState) -> Reaction {
+    pub(crate) fn heard(&mut self, config: &PlacementConfig, now: Instant, region: &RegionReport) -> Reaction {
         let Some(operator) = self.running.get_mut(&region.id()) else { return Reaction::Idle };
         count(&mut self.influence, operator, |count, less| *count -= less);
         let advance = operator.advance(config, now, region);
@@ -231,7 +230,7 @@ impl Controller {
     }
 
     /// Takes what a region reports that a neighbour merges into. Gives the neighbour when that ended its operator.
-    pub(crate) fn heard_target(&mut self, now: Instant, cluster: &Cluster, region: &RegionState) -> Option<RegionId> {
+    pub(crate) fn heard_target(&mut self, now: Instant, cluster: &Cluster, region: &RegionReport) -> Option<RegionId> {
         let source = *self.merging.get(&region.id())?;
         let (before, target) = self.running.get(&source)?.merge()?;
         let ending = match target_progress(before, target, &region.descriptor, cluster.region(source).is_none()) {

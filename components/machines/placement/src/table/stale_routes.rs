@@ -10,22 +10,22 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{Capacities, KeyRange, RegionDescriptor};
+use types::{Capacities, KeyRange};
 
-use crate::routing::RegionInfo;
+use super::info::RegionInfo;
 
-/// What is left of a region that reported another range since, or made way for others.
-#[derive(Debug)]
-pub(crate) struct StaleRoute {
+/// The route to a region that has reported another range since, or was replaced by other regions.
+#[derive(Clone, Debug)]
+pub struct StaleRoute {
     /// The last region of these keys, with the part of its range that no region claims.
-    pub(crate) left: RegionInfo,
+    pub part: RegionInfo,
     /// The region as it was.
-    pub(crate) whole: RegionInfo,
+    pub whole: RegionInfo,
 }
 
-/// Remnants by the first key that is left of them. They share no key with each other, nor with any region.
-#[derive(Debug)]
-pub(crate) struct StaleRoutes {
+/// Stale routes by their first keys. They share no key with each other, nor with any region.
+#[derive(Clone, Debug)]
+pub(super) struct StaleRoutes {
     kept: BTreeMap<Bytes, StaleRoute>,
     most: usize,
 }
@@ -37,51 +37,51 @@ impl Default for StaleRoutes {
 }
 
 impl StaleRoutes {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(super) fn new(most: usize) -> Self {
         Self { kept: BTreeMap::new(), most }
     }
 
     /// A region claims a range.
-    pub(crate) fn claim(&mut self, range: &KeyRange) {
-        let starts: Vec<Bytes> = self.overlapping(range).map(|stale_route| stale_route.left.start().clone()).collect();
+    pub(super) fn claim(&mut self, range: &KeyRange) {
+        let starts: Vec<Bytes> = self.overlapping(range).map(|stale_route| stale_route.part.start().clone()).collect();
         for start in starts {
             let stale_route = self.kept.remove(&start).expect("it was just found");
-            self.keep(&stale_route.whole, &stale_route.left.descriptor.range, range);
+            self.keep(&stale_route.whole, &stale_route.part.descriptor().range, range);
         }
     }
 
-    /// Keeps what a region had of `range` and `claimed` leaves of it.
-    pub(crate) fn keep(&mut self, whole: &RegionInfo, range: &KeyRange, claimed: &KeyRange) {
+    /// Keeps a route to a region for the keys of `range` that are outside of `claimed`.
+    pub(super) fn keep(&mut self, whole: &RegionInfo, range: &KeyRange, claimed: &KeyRange) {
         for range in outside(range, claimed).into_iter().filter(|range| !range.is_empty()) {
             if self.kept.len() >= self.most {
                 return;
             }
-            let descriptor = Arc::new(RegionDescriptor { range, ..(*whole.descriptor).clone() });
-            let left = RegionInfo { descriptor, ..whole.clone() };
-            self.kept.insert(left.start().clone(), StaleRoute { left, whole: whole.clone() });
+            let mut part = whole.clone();
+            Arc::make_mut(&mut part.report.descriptor).range = range;
+            self.kept.insert(part.start().clone(), StaleRoute { part, whole: whole.clone() });
         }
     }
 
-    /// The one that holds a key.
-    pub(crate) fn at(&self, key: &[u8]) -> Option<&StaleRoute> {
+    /// The route that holds a key.
+    pub(super) fn at(&self, key: &[u8]) -> Option<&StaleRoute> {
         let (_, stale_route) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        Some(stale_route).filter(|stale_route| stale_route.left.descriptor.range.contains(key))
+        Some(stale_route).filter(|stale_route| stale_route.part.descriptor().range.contains(key))
     }
 
-    /// The one that ends right before a key.
-    pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&StaleRoute> {
+    /// The route that ends right before a key.
+    pub(super) fn ending_at(&self, key: &[u8]) -> Option<&StaleRoute> {
         let (_, stale_route) = self.kept.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
-        Some(stale_route).filter(|stale_route| stale_route.left.descriptor.range.end == *key)
+        Some(stale_route).filter(|stale_route| stale_route.part.descriptor().range.end == *key)
     }
 
-    /// Those that share a key with a range, by their first keys.
-    pub(crate) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a StaleRoute> {
-        let first = self.at(&range.start).map_or_else(|| range.start.clone(), |found| found.left.start().clone());
+    /// The routes that share a key with a range, by their first keys.
+    pub(super) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a StaleRoute> {
+        let first = self.at(&range.start).map_or_else(|| range.start.clone(), |found| found.part.start().clone());
         let range = range.clone();
         let behind = self.kept.range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded));
         behind
             .map(|(_, stale_route)| stale_route)
-            .take_while(move |found| !range.is_empty() && range.is_below_end(found.left.start()))
+            .take_while(move |found| !range.is_empty() && range.is_below_end(found.part.start()))
     }
 }
 
@@ -107,6 +107,8 @@ fn outside(range: &KeyRange, other: &KeyRange) -> [KeyRange; 2] {
 
 #[cfg(test)]
 mod tests {
+    use types::RegionDescriptor;
+
     use super::*;
 
     fn range(text: &str) -> KeyRange {
@@ -115,13 +117,13 @@ mod tests {
     }
 
     fn info(text: &str) -> RegionInfo {
-        RegionInfo::unheard(RegionDescriptor { id: 1.into(), range: range(text), ..RegionDescriptor::default() })
+        RegionInfo::unreported(RegionDescriptor { id: 1.into(), range: range(text), ..RegionDescriptor::default() })
     }
 
     fn show(stale_routes: &StaleRoutes) -> String {
         let all = KeyRange::all();
         let ranges = stale_routes.overlapping(&all).map(|stale_route| {
-            let range = &stale_route.left.descriptor.range;
+            let range = &stale_route.part.descriptor().range;
             format!("{}-{}", range.start.escape_ascii(), range.end.escape_ascii())
         });
         ranges.collect::<Vec<_>>().join(" ")
@@ -146,7 +148,7 @@ mod tests {
         for (had, claimed, left) in cases {
             let mut stale_routes = StaleRoutes::default();
             let whole = info(had);
-            stale_routes.keep(&whole, &whole.descriptor.range, &range(claimed));
+            stale_routes.keep(&whole, &whole.descriptor().range, &range(claimed));
             assert_eq!(show(&stale_routes), left, "{had} without {claimed}");
         }
     }
@@ -159,7 +161,7 @@ mod tests {
         assert_eq!(show(&stale_routes), "b-bb e-f");
         assert_eq!(stale_routes.at(b"ee").map(|found| found.whole.clone()), Some(info("b-f")));
         assert_eq!((stale_routes.at(b"c").is_none(), stale_routes.at(b"f").is_none()), (true, true));
-        assert_eq!(stale_routes.ending_at(b"bb").map(|found| found.left.start().clone()), Some("b".into()));
+        assert_eq!(stale_routes.ending_at(b"bb").map(|found| found.part.start().clone()), Some("b".into()));
         assert!(stale_routes.ending_at(b"c").is_none() && stale_routes.ending_at(b"").is_none());
         stale_routes.claim(&range("-"));
         assert_eq!(show(&stale_routes), "");

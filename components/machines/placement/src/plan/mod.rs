@@ -1,14 +1,17 @@
 //! From what a region is to what it should be, step by step.
 
+pub(crate) mod candidates;
+pub(crate) mod score;
+
 use std::sync::Arc;
 
 use types::{Peer, PeerRole, RegionDescriptor};
 
-use crate::candidates::Scene;
-use crate::error::PlacementError;
-use crate::members::Members;
-use crate::region::RegionState;
-use crate::step::{Stage, Step, stages};
+use crate::operator::error::PlacementError;
+use crate::operator::members::Members;
+use crate::operator::step::{Stage, Step, stages};
+use crate::plan::candidates::Scene;
+use crate::table::RegionReport;
 
 /// What should become of a region.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +30,7 @@ pub(crate) struct Wish {
 
 impl Wish {
     /// A peer takes another's place. `newcomer` is new, or a learner.
-    pub(crate) fn replace(region: &RegionState, newcomer: Peer, leaving: Peer) -> Self {
+    pub(crate) fn replace(region: &RegionReport, newcomer: Peer, leaving: Peer) -> Self {
         let is_new = region.peer_on(newcomer.store_id).is_none();
         Self {
             add: is_new.then_some(newcomer).into_iter().collect(),
@@ -43,7 +46,7 @@ impl Scene<'_> {
     ///
     /// # Errors
     /// `Joint`, `LastVoter`, `LosesQuorum`, and `StoreUnfit` if no peer can take the leadership from a leaving one.
-    pub(crate) fn plan(&self, region: &RegionState, wish: Wish) -> Result<Vec<Stage>, PlacementError> {
+    pub(crate) fn plan(&self, region: &RegionReport, wish: Wish) -> Result<Vec<Stage>, PlacementError> {
         let id = region.id();
         if region.is_joint() {
             return Err(PlacementError::Joint { region: id });
@@ -94,7 +97,7 @@ impl Scene<'_> {
     }
 
     /// Checks steps against what the region is.
-    pub(crate) fn check(&self, region: &RegionState, steps: Vec<Step>) -> Result<Vec<Stage>, PlacementError> {
+    pub(crate) fn check(&self, region: &RegionReport, steps: Vec<Step>) -> Result<Vec<Stage>, PlacementError> {
         let id = region.id();
         let stages =
             stages(Members::of(&region.descriptor), steps).map_err(|_| PlacementError::Nothing { region: id })?;

@@ -1,14 +1,21 @@
 //! A plan for one region, on its way.
 
+pub mod controller;
+pub mod error;
+mod limits;
+pub mod members;
+pub mod order;
+pub mod step;
+
 use std::fmt;
 use std::time::Duration;
 
 use types::{Instant, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
-use crate::order::RegionOrder;
-use crate::region::RegionState;
-use crate::step::{Progress, Stage, Step};
+use crate::operator::order::RegionOrder;
+use crate::operator::step::{Progress, Stage, Step};
+use crate::table::RegionReport;
 
 /// Numbers operators, from one on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -180,7 +187,7 @@ impl Operator {
     }
 
     /// Takes what its region reports.
-    pub(crate) fn advance(&mut self, config: &PlacementConfig, now: Instant, region: &RegionState) -> Advance {
+    pub(crate) fn advance(&mut self, config: &PlacementConfig, now: Instant, region: &RegionReport) -> Advance {
         while let Some(stage) = self.stages.get(self.current) {
             match stage.progress(region, &self.stages[self.current + 1..]) {
                 Progress::Finished => {
@@ -194,7 +201,7 @@ impl Operator {
         Advance::Ended(Ending::Finished)
     }
 
-    fn go_on(&self, config: &PlacementConfig, now: Instant, region: &RegionState, order: bool) -> Advance {
+    fn go_on(&self, config: &PlacementConfig, now: Instant, region: &RegionReport, order: bool) -> Advance {
         let step = &self.stages[self.current].step;
         if let Some(ending) = self.overdue(config, now) {
             return Advance::Ended(ending);

@@ -1,6 +1,6 @@
 //! Why what is to be done with a region is not done now.
 
-use crate::candidates::Unfit;
+use crate::plan::candidates::Unfit;
 
 /// Why a checker that has something to do with a region does not do it now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,13 +4,10 @@ use std::cmp::Reverse;
 
 use types::{Instant, Peer, StoreId};
 
-use crate::cluster::{Cluster, StoreCounts};
 use crate::config::PlacementConfig;
-use crate::controller::Controller;
-use crate::merges::StoreMerges;
-use crate::region::RegionState;
-use crate::score::{fill, is_isolated, isolation};
-use crate::store::StoreState;
+use crate::operator::controller::Controller;
+use crate::plan::score::{fill, is_isolated, isolation};
+use crate::table::{Cluster, RegionReport, StoreCounts, StoreMerges, StoreState};
 
 /// Everything that a decision looks at.
 #[derive(Clone, Copy)]
@@ -138,7 +135,7 @@ impl<'a> Scene<'a> {
     ///
     /// # Errors
     /// What stands in the way of the stores that are nearest to be fit.
-    pub(crate) fn best_store(&self, region: &RegionState, kept: &[StoreId]) -> Result<&'a StoreState, Unfit> {
+    pub(crate) fn best_store(&self, region: &RegionReport, kept: &[StoreId]) -> Result<&'a StoreState, Unfit> {
         let others: Vec<&StoreState> = kept.iter().filter_map(|store| self.cluster.store(*store)).collect();
         let labels = &self.config.location_labels;
         let mut nearest = Unfit::Absent;
@@ -170,13 +167,13 @@ impl<'a> Scene<'a> {
     }
 
     /// Whether a member can be counted on.
-    pub(crate) fn is_healthy(&self, region: &RegionState, peer: Peer) -> bool {
+    pub(crate) fn is_healthy(&self, region: &RegionReport, peer: Peer) -> bool {
         let is_connected = self.cluster.store(peer.store_id).is_some_and(|store| store.is_connected(self.now));
         region.keeps_up(peer.id) && is_connected
     }
 
     /// Voters among `peers` that may lead, best first: those on stores that lead least.
-    pub(crate) fn leader_candidates(&self, region: &RegionState, peers: impl Iterator<Item = Peer>) -> Vec<Peer> {
+    pub(crate) fn leader_candidates(&self, region: &RegionReport, peers: impl Iterator<Item = Peer>) -> Vec<Peer> {
         let may_lead = |peer: &Peer| {
             let store = self.cluster.store(peer.store_id);
             let stays = store.is_some_and(|store| {

@@ -1,0 +1,31 @@
+//! What is known of regions and stores. Clients get their routes from here, and checkers their facts.
+//!
+//! Invariants:
+//! - A region has one record, a [`RegionInfo`], which holds its leader's last [`RegionReport`].
+//! - No two regions have a key in common. A region never goes back to an older epoch or term.
+//! - A key that was in a region keeps a [`Route`]: until another region reports the key, the route leads to the last one.
+//! - The indexes by key and by store, and the counts of each store, agree with the records after every call.
+//! - The cost of a report grows with the logarithm of the number of regions. A report of an unchanged descriptor changes
+//!   no index.
+//!
+//! This folder knows no other folder of the crate.
+
+mod cluster;
+mod info;
+mod merges;
+mod regions;
+mod report;
+mod stale_routes;
+pub mod store;
+mod store_index;
+#[cfg(test)]
+mod tests;
+
+pub use cluster::Cluster;
+pub use info::RegionInfo;
+pub use merges::StoreMerges;
+pub use regions::{RegionCounts, RegionTable, ReportError, Route};
+pub use report::{DownPeer, Flow, RegionLoad, RegionReport};
+pub use stale_routes::StaleRoute;
+pub use store::{StoreLoad, StoreState};
+pub use store_index::StoreCounts;

@@ -1,0 +1,343 @@
+//! The table of regions: by id, by key and by store.
+
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use types::{Instant, KeyRange, PeerId, RegionDescriptor, RegionId, Term};
+
+use super::info::RegionInfo;
+use super::report::{RegionLoad, RegionReport};
+use super::stale_routes::{StaleRoute, StaleRoutes};
+use super::store_index::StoreIndex;
+
+/// Why the table refuses a report. Nothing has changed then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportError {
+    /// No leader can have sent it; the reason.
+    Invalid(&'static str),
+    /// The table knows a newer state.
+    Stale {
+        /// The region that is newer: the same one, or one that overlaps it.
+        holder: RegionId,
+        /// The term, conf_ver or version.
+        what: &'static str,
+        /// The number in the report.
+        reported: u64,
+        /// The number in the table.
+        known: u64,
+    },
+    /// Another peer has reported as the leader of this term.
+    TwoLeaders(Term),
+}
+
+/// How many regions are known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RegionCounts {
+    /// All of them.
+    pub known: usize,
+    /// Those whose leader has reported.
+    pub with_leader: usize,
+}
+
+/// Where a client is sent with a key.
+#[derive(Clone, Copy, Debug)]
+pub enum Route<'a> {
+    /// To the region that claims it.
+    Region(&'a RegionInfo),
+    /// To the last region that had the key, because no region claims it at the moment.
+    Stale(&'a StaleRoute),
+}
+
+impl<'a> Route<'a> {
+    /// The region, or the part of it that no other region claims.
+    pub fn info(self) -> &'a RegionInfo {
+        match self {
+            Self::Region(info) => info,
+            Self::Stale(stale_route) => &stale_route.part,
+        }
+    }
+}
+
+/// A descriptor, ordered by its first key. It costs the index one pointer, and no copy of the key.
+#[derive(Clone, Debug)]
+struct ByStart(Arc<RegionDescriptor>);
+
+impl Borrow<[u8]> for ByStart {
+    fn borrow(&self) -> &[u8] {
+        &self.0.range.start
+    }
+}
+
+impl Ord for ByStart {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.range.start.cmp(&other.0.range.start)
+    }
+}
+
+impl PartialOrd for ByStart {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ByStart {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for ByStart {}
+
+/// Regions that share no key.
+#[derive(Clone, Debug, Default)]
+pub struct RegionTable {
+    /// The records are boxed, because the nodes of a tree are up to half empty.
+    by_id: BTreeMap<RegionId, Box<RegionInfo>>,
+    by_key: BTreeSet<ByStart>,
+    by_store: StoreIndex,
+    /// Since when members have been pending without a break; only for regions that have such members.
+    pending: BTreeMap<RegionId, Vec<(PeerId, Instant)>>,
+    stale_routes: StaleRoutes,
+    with_leader: usize,
+}
+
+/// Changes.
+impl RegionTable {
+    /// An empty table that keeps at most so many stale routes.
+    pub fn with_stale_routes(most: usize) -> Self {
+        Self { stale_routes: StaleRoutes::new(most), ..Self::default() }
+    }
+
+    /// Adds a region that no leader has reported, so that clients have a route before the first report.
+    ///
+    /// # Panics
+    /// When a leader has reported to this table, or the table has a region with the same id or first key.
+    pub fn seed(&mut self, region: RegionDescriptor) {
+        assert_eq!(self.with_leader, 0, "a table is seeded before the first report");
+        self.insert(RegionInfo::unreported(region));
+    }
+
+    /// Takes the report of a leader. Removes the older regions that share a key with it, and returns their ids.
+    ///
+    /// # Errors
+    /// [`ReportError`].
+    pub fn report(&mut self, mut report: RegionReport, now: Instant) -> Result<Vec<RegionId>, ReportError> {
+        if let Some(reason) = report.defect() {
+            return Err(ReportError::Invalid(reason));
+        }
+        self.check_term(&report)?;
+        report.retain_members();
+        let id = report.id();
+        let unchanged =
+            |known: &&mut Box<RegionInfo>| known.heard.is_some() && known.report.descriptor == report.descriptor;
+        let removed = if let Some(known) = self.by_id.get_mut(&id).filter(unchanged) {
+            // The index by key points to the old descriptor. So the old one stays, and its equal is freed.
+            report.descriptor = Arc::clone(&known.report.descriptor);
+            report.load = report.load.or(known.report.load);
+            self.by_store.update(&known.report, &report);
+            (known.report, known.heard) = (report, Some(now));
+            Vec::new()
+        } else {
+            self.replace(report, now)?
+        };
+        self.note_pending(id, now);
+        Ok(removed)
+    }
+
+    /// Removes a region without leaving a route for its keys.
+    pub(crate) fn forget(&mut self, region: RegionId) {
+        self.remove(region);
+        self.pending.remove(&region);
+    }
+
+    /// Takes a region's first report, or one with another range, epoch or membership.
+    fn replace(&mut self, mut report: RegionReport, now: Instant) -> Result<Vec<RegionId>, ReportError> {
+        let descriptor = Arc::clone(&report.descriptor);
+        let RegionDescriptor { id, range, epoch, .. } = &*descriptor;
+        // All checks stand before the first change, so a refused report leaves the table as it was.
+        self.check_epoch(&descriptor)?;
+        let mut removed = Vec::new();
+        for other in self.overlapping(range).map(RegionInfo::descriptor).filter(|other| other.id != *id) {
+            check_not_older(other.id, "version", epoch.version, other.epoch.version)?;
+            removed.push(other.id);
+        }
+
+        let before = self.remove(*id);
+        let others: Vec<RegionInfo> = removed.iter().filter_map(|other| self.remove(*other)).collect();
+        removed.iter().for_each(|other| drop(self.pending.remove(other)));
+        // A region that has just absorbed others has not measured their load yet.
+        let absorbed = others.iter().filter(|other| range.encloses(&other.descriptor().range));
+        let own = report.load.or(before.as_ref().and_then(|before| before.report.load));
+        report.load = absorbed.fold(own, |load, other| RegionLoad::sum(load, other.report.load));
+        let unsplit =
+            before.as_ref().filter(|before| before.heard.is_some() && range.encloses(&before.descriptor().range));
+        self.insert(RegionInfo { report, heard: Some(now), split: unsplit.map_or(now, |before| before.split) });
+
+        // The claim comes first: it frees places among the stale routes, whose number is bounded.
+        self.stale_routes.claim(range);
+        before.iter().chain(&others).for_each(|had| self.stale_routes.keep(had, &had.descriptor().range, range));
+        Ok(removed)
+    }
+
+    fn note_pending(&mut self, region: RegionId, now: Instant) {
+        let since = |peer| (peer, self.pending_since(region, peer).unwrap_or(now));
+        let pending: Vec<_> = self.record(region).report.pending_peers.iter().map(|peer| since(peer.id)).collect();
+        if pending.is_empty() {
+            self.pending.remove(&region);
+        } else {
+            self.pending.insert(region, pending);
+        }
+    }
+
+    fn insert(&mut self, info: RegionInfo) {
+        debug_assert!(self.overlapping(&info.descriptor().range).next().is_none(), "regions share no key");
+        let is_new = self.by_key.insert(ByStart(Arc::clone(&info.report.descriptor)));
+        assert!(is_new, "a region with the same first key was removed before");
+        if let Some(report) = info.reported() {
+            self.by_store.add(report);
+            self.with_leader += 1;
+        }
+        let before = self.by_id.insert(info.descriptor().id, Box::new(info));
+        assert!(before.is_none(), "a region with the same id was removed before");
+    }
+
+    fn remove(&mut self, region: RegionId) -> Option<RegionInfo> {
+        let info = self.by_id.remove(&region)?;
+        let indexed = self.by_key.take(&info.start()[..]).map(|indexed| indexed.0.id);
+        assert_eq!(indexed, Some(region), "the index by key holds each region");
+        if let Some(report) = info.reported() {
+            self.by_store.remove(report);
+            self.with_leader -= 1;
+        }
+        Some(*info)
+    }
+}
+
+/// Questions.
+impl RegionTable {
+    /// Refuses a descriptor whose range or members are older than those in the table.
+    ///
+    /// # Errors
+    /// `Stale`.
+    pub fn check_epoch(&self, region: &RegionDescriptor) -> Result<(), ReportError> {
+        let Some(known) = self.region(region.id).map(|known| known.descriptor().epoch) else { return Ok(()) };
+        check_not_older(region.id, "version", region.epoch.version, known.version)?;
+        check_not_older(region.id, "conf_ver", region.epoch.conf_ver, known.conf_ver)
+    }
+
+    fn check_term(&self, report: &RegionReport) -> Result<(), ReportError> {
+        let Some(known) = self.region(report.id()).and_then(RegionInfo::reported) else { return Ok(()) };
+        check_not_older(report.id(), "term", report.term.0, known.term.0)?;
+        if known.term == report.term && known.leader.id != report.leader.id {
+            // A report that is also out of date is refused as such.
+            self.check_epoch(&report.descriptor)?;
+            return Err(ReportError::TwoLeaders(report.term));
+        }
+        Ok(())
+    }
+
+    /// Whether every key is in a region whose leader has reported. Walks the whole table.
+    pub fn is_complete(&self) -> bool {
+        let mut ranges = self.by_key.iter().map(|region| &region.0.range);
+        // The key at which the next region must begin; `None` behind the last key.
+        let next = ranges.try_fold(Some(&[][..]), |next, range| {
+            (next == Some(&range.start[..])).then(|| Some(&range.end[..]).filter(|end| !end.is_empty()))
+        });
+        self.with_leader == self.by_id.len() && next == Some(None)
+    }
+
+    /// How many regions the table holds.
+    pub fn counts(&self) -> RegionCounts {
+        RegionCounts { known: self.by_id.len(), with_leader: self.with_leader }
+    }
+
+    /// A region by its id.
+    pub fn region(&self, id: RegionId) -> Option<&RegionInfo> {
+        self.by_id.get(&id).map(Box::as_ref)
+    }
+
+    /// The region that holds a key.
+    pub fn region_at(&self, key: &[u8]) -> Option<&RegionInfo> {
+        self.last_start(Bound::Included(key))
+            .filter(|found| found.range.contains(key))
+            .map(|found| self.record(found.id))
+    }
+
+    /// The region that ends right before a key.
+    pub(super) fn region_ending_at(&self, key: &[u8]) -> Option<&RegionInfo> {
+        self.last_start(Bound::Excluded(key)).filter(|found| found.range.end == *key).map(|found| self.record(found.id))
+    }
+
+    /// All regions, ordered by start key.
+    pub fn regions(&self) -> impl Iterator<Item = &RegionInfo> {
+        self.by_key.iter().map(|region| self.record(region.0.id))
+    }
+
+    /// The regions that share a key with a range, ordered by start key.
+    pub fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a RegionInfo> {
+        let holder = self.last_start(Bound::Included(&range.start)).filter(|found| found.range.contains(&range.start));
+        let first = holder.map_or(&range.start, |holder| &holder.range.start);
+        self.by_key
+            .range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded))
+            .take_while(move |found| !range.is_empty() && range.is_below_end(&found.0.range.start))
+            .map(|found| self.record(found.0.id))
+    }
+
+    /// Where a client is sent with a key; nowhere when no region ever had it.
+    pub fn route_at(&self, key: &[u8]) -> Option<Route<'_>> {
+        self.region_at(key).map(Route::Region).or_else(|| self.stale_routes.at(key).map(Route::Stale))
+    }
+
+    /// The route that ends where the route of a key begins.
+    pub fn route_before(&self, key: &[u8]) -> Option<Route<'_>> {
+        let start = self.route_at(key)?.info().start();
+        self.region_ending_at(start).map(Route::Region).or_else(|| self.stale_routes.ending_at(start).map(Route::Stale))
+    }
+
+    /// The routes for the keys of a range, ordered by start key. A region with unclaimed keys may be there more than
+    /// once, with the rest of its range.
+    pub fn routes<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a RegionInfo> {
+        let mut regions = self.overlapping(range).peekable();
+        let mut stale_routes = self.stale_routes.overlapping(range).map(|stale_route| &stale_route.part).peekable();
+        std::iter::from_fn(move || match (regions.peek(), stale_routes.peek()) {
+            (Some(region), Some(stale_route)) if stale_route.start() < region.start() => stale_routes.next(),
+            (None, _) => stale_routes.next(),
+            _ => regions.next(),
+        })
+    }
+
+    /// When a region was split last; at the earliest, when its first report came.
+    pub(crate) fn last_split(&self, region: RegionId) -> Option<Instant> {
+        self.region(region).filter(|info| info.heard.is_some()).map(|info| info.split)
+    }
+
+    /// Since when a member has been pending without a break.
+    pub(crate) fn pending_since(&self, region: RegionId, peer: PeerId) -> Option<Instant> {
+        self.pending.get(&region)?.iter().find(|(pending, _)| *pending == peer).map(|(_, since)| *since)
+    }
+
+    /// All regions, ordered by id.
+    pub(super) fn records(&self) -> impl Iterator<Item = &RegionInfo> {
+        self.by_id.values().map(Box::as_ref)
+    }
+
+    pub(super) fn by_store(&self) -> &StoreIndex {
+        &self.by_store
+    }
+
+    fn record(&self, id: RegionId) -> &RegionInfo {
+        self.region(id).expect("each region of an index has a record")
+    }
+
+    /// The last region whose first key is within a bound.
+    fn last_start(&self, bound: Bound<&[u8]>) -> Option<&RegionDescriptor> {
+        self.by_key.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|found| &*found.0)
+    }
+}
+
+fn check_not_older(holder: RegionId, what: &'static str, reported: u64, known: u64) -> Result<(), ReportError> {
+    if reported < known { Err(ReportError::Stale { holder, what, reported, known }) } else { Ok(()) }
+}
