@@ -1,7 +1,9 @@
 //! Between pdpb's messages and the coordinator's types, for each transport that carries these messages.
 
 use bytes::Bytes;
-use placement::{OrderKind, PlacementError, RegionLoad, RegionOrder, SplitPolicy};
+use placement::{
+    DownPeer, Flow, OrderKind, PlacementError, RegionInfo, RegionLoad, RegionOrder, RegionReport, SplitPolicy,
+};
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
 use proto::pdpb::ErrorType;
@@ -10,7 +12,6 @@ use types::{KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDesc
 
 use crate::error::CoordinatorError;
 use crate::request::StoreOrders;
-use crate::routing::{DownPeer, Flow, RegionInfo, RegionReport};
 use crate::safe_point::ServiceSafePoint;
 use crate::store_info::{SplitSize, StoreDescription, StoreState, StoreStats, StoreView};
 use crate::timestamp::Timestamp;

@@ -27,7 +27,7 @@ use crate::request::{Moment, Request};
 use crate::store_info::StoreHealth;
 use crate::view::View;
 
-/// Most requests and queries in the mailbox; ends of writes and loads always find room.
+/// Most requests and queries in the mailbox; ends of writes and loads are always accepted.
 pub const MAILBOX_CAPACITY: usize = 16 << 10;
 
 type Query = Box<dyn FnOnce(Result<View<'_>, CoordinatorError>) + Send>;
@@ -137,7 +137,7 @@ impl Coordinator {
     /// Asks for something; the answer comes by the request's reply, perhaps before this returns.
     pub fn request(&self, request: impl Into<Request>) {
         let request = request.into();
-        if self.0.has_room() {
+        if self.0.has_capacity() {
             self.0.bring(Letter::Input(Input::Request { at: self.0.moment(), request }));
         } else {
             request.refuse(CoordinatorError::Busy { queue: "the mailbox" }).deliver();
@@ -147,7 +147,7 @@ impl Coordinator {
     /// Looks at the state as it is now. `look` is called once, perhaps before this returns, on any thread that steps the
     /// machine: it must be short and must not block. It is dropped uncalled when the coordinator is lost.
     pub fn query(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static) {
-        if self.0.has_room() {
+        if self.0.has_capacity() {
             self.0.bring(Letter::Query(self.0.moment(), Box::new(look)));
         } else {
             look(Err(CoordinatorError::Busy { queue: "the mailbox" }));
@@ -212,7 +212,7 @@ impl Shared {
         totals.lasted.iter().for_each(|lasted| metrics.operator_duration.observe(lasted.as_secs_f64()));
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.mailbox.lock().letters.len() < MAILBOX_CAPACITY
     }
 

@@ -109,7 +109,7 @@ mod tests {
         assert!(!IdAllocator::resume(LAST_BOUND).is_low(LAST_BOUND), "there is nothing left to reserve");
     }
 
-    /// Whatever a store last knew while it was in touch, and however far the ids went since: what follows a loss lies above.
+    /// The ids after a loss lie above all earlier ones, for each bound that a connected store can have known last.
     #[test]
     fn no_bound_comes_within_two_blocks_of_what_is_known() {
         for known in [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 7 * BLOCK + 5] {

@@ -248,15 +248,15 @@ impl Leader {
         }
     }
 
-    /// A bound of the ids that every store which is in touch has on disk. Stores of older releases keep no bound and do
+    /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and do
     /// not count. If there are no other stores, the coordinator waits for none.
     fn known_ids(&self, now: Instant) -> u64 {
-        let is_in_touch = |heard: &&Heard| now.since(heard.at.now) <= DISCONNECTED_AFTER;
-        let mut in_touch = self.heard.values().filter(is_in_touch).map(|heard| heard.stats.known).peekable();
-        if in_touch.peek().is_none() {
+        let is_connected = |heard: &&Heard| now.since(heard.at.now) <= DISCONNECTED_AFTER;
+        let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known).peekable();
+        if connected.peek().is_none() {
             return 0;
         }
-        in_touch.flatten().map(|known| known.ids).min().unwrap_or(u64::MAX)
+        connected.flatten().map(|known| known.ids).min().unwrap_or(u64::MAX)
     }
 
     fn region_heartbeat(
@@ -344,15 +344,15 @@ impl Leader {
     /// Works out the next write, if something waits for one or the bound of the timestamps is near.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
-        let newest_wish = self.waiting.iter().map(|waiting| waiting.unix_ms).max();
-        let needs_bound = newest_wish.is_some() || self.oracle.bound_is_low(bound_ms);
+        let newest_request_ms = self.waiting.iter().map(|waiting| waiting.unix_ms).max();
+        let needs_bound = newest_request_ms.is_some() || self.oracle.bound_is_low(bound_ms);
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
         if self.changes.is_empty() && !needs_bound && !needs_ids {
             return None;
         }
-        let bound = self.oracle.bound_ahead(newest_wish.unwrap_or(0).max(believed(latest.unix_ms)));
+        let bound = self.oracle.bound_ahead(newest_request_ms.unwrap_or(0).max(believed(latest.unix_ms)));
         let mut meta_update = MetaUpdate {
             config,
             ids: &mut self.ids,

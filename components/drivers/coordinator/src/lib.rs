@@ -1,4 +1,4 @@
-//! The core of our placement driver: cluster metadata, ids, timestamps and routing, stored in a region of its own.
+//! The core of the coordinator: cluster metadata, ids, timestamps and routing, stored in a region of its own.
 //!
 //! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request carries its
 //! [`Moment`]), starts no thread, draws no random number and does no IO. So the simulator runs the same machine.

@@ -444,7 +444,7 @@ impl Machine {
         let mut answers = Vec::new();
         match result {
             Ok(()) => leader.adopt(&self.config, self.latest.now, meta, &mut answers),
-            // Nothing was written and memory shows nothing of it, so the leadership goes on. Whatever waits is refused as
+            // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused as
             // well, and the next request tries again: a store that refuses at once would refuse at once for ever.
             Err(error @ CoordinatorError::NotWritten(_)) => {
                 leader.refuse_waiting(&error, &mut answers);

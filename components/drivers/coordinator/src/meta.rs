@@ -16,7 +16,7 @@ use crate::safe_point::{SafePoints, ServiceSafePoint};
 use crate::store_info::StoreRecord;
 use crate::version::Version;
 
-/// Everything durable. Cheap to clone: a transaction works on a copy, which takes the original's place once it is
+/// Everything durable. Cheap to clone: an update works on a copy, which takes the original's place once it is
 /// written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {

@@ -377,7 +377,7 @@ impl MetaUpdate<'_> {
         live.min_by_key(|(_, point)| point.safe_point)
     }
 
-    /// A wish behind the oldest one is not taken over: the collector may have begun to act by what it was told.
+    /// A safe point behind the oldest one is not taken over: the collector may have begun to act by what it was told.
     fn update_service(
         &mut self,
         at: Moment,

@@ -25,7 +25,7 @@ pub struct SafePoints {
 pub struct ServiceSafePoint {
     /// The timestamp.
     pub safe_point: u64,
-    /// When the service's wish lapses, in milliseconds since the Unix epoch; `u64::MAX` for never.
+    /// When the service's safe point expires, in milliseconds since the Unix epoch; `u64::MAX` for never.
     pub expires_unix_ms: u64,
 }
 

@@ -95,12 +95,12 @@ impl TimestampOracle {
         Ok(Some(next))
     }
 
-    /// A bound that leaves room for what follows.
+    /// A bound that is far enough ahead for the next timestamps.
     pub(crate) fn bound_ahead(&self, unix_ms: u64) -> u64 {
         bound_behind(believed(unix_ms).max(self.newest.physical_ms), BOUND_AHEAD_MS)
     }
 
-    /// Whether the bound is near enough to be moved now, while there is still room below it.
+    /// Whether the bound is near enough to be moved now, while there are still timestamps below it.
     pub(crate) fn bound_is_low(&self, bound_ms: u64) -> bool {
         bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms + BOUND_LOW_MS >= bound_ms
     }
@@ -135,7 +135,7 @@ mod tests {
     fn the_bound_is_never_reached() {
         let mut oracle = oracle(10);
         assert_eq!(oracle.take(1, 0, 10), Ok(None));
-        assert!(oracle.take(1, 0, 11).expect("room").is_some());
+        assert!(oracle.take(1, 0, 11).expect("it is below the limit").is_some());
         assert_eq!(oracle.take(1, 11, 11), Ok(None));
         assert!(oracle.take(1, 10, 11).expect("a refused batch takes nothing").is_some());
     }

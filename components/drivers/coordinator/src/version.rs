@@ -22,7 +22,7 @@ pub struct VersionError(pub String);
 impl FromStr for Version {
     type Err = VersionError;
 
-    /// A leading `v` and build metadata are ignored. The empty string stands for 1.0.0, as in the ecosystem's driver.
+    /// A leading `v` and build metadata are ignored. The empty string stands for 1.0.0, as in pd-server.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.is_empty() {
             return Ok(Self(semver::Version::new(1, 0, 0)));

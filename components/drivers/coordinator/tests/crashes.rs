@@ -1,4 +1,4 @@
-//! Whatever fails and whenever it crashes: timestamps grow, ids never repeat, the layout goes to the disks that it was
+//! After any failure and any crash: timestamps grow, ids never repeat, the layout goes to the disks that it was
 //! made for, and every request is answered exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};

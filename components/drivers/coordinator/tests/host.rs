@@ -182,7 +182,7 @@ fn who_waits_when_the_coordinator_goes_away_is_told() {
     drop(bench);
     assert_eq!(ids.lock().unwrap()[..], [Err(CoordinatorError::Undetermined)]);
     journal.settle();
-    assert_eq!(ids.lock().unwrap().len(), 1, "the late end finds nobody");
+    assert_eq!(ids.lock().unwrap().len(), 1, "the late end finds no caller");
 }
 
 #[test]

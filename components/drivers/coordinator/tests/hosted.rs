@@ -19,7 +19,7 @@ use crate::common::{Outcomes, config, description, reply};
 
 const HOME: StoreId = StoreId(1);
 
-/// One member has nobody to talk to.
+/// One member sends no messages.
 struct NoNetwork;
 
 impl Outbox for NoNetwork {
@@ -92,7 +92,7 @@ impl Bench {
         panic!("no leader after 200 ticks");
     }
 
-    /// Loses the process without a word, and any part of what was not durable.
+    /// Loses the process suddenly, and any part of what was not durable.
     fn crash(&mut self, rng: &mut Rng) {
         self.running = None;
         self.disk.crash(rng);

@@ -32,7 +32,7 @@ fn it_serves_only_after_claim_load_and_first_bound() {
     assert_eq!(bench.writes, 2, "the claim, and the bound with the new cluster");
 }
 
-/// D16. The load must see what the write before it did, though nobody was told that it was applied.
+/// D16. The load must see what the write before it did, though the machine was not told that it was applied.
 #[test]
 fn a_new_claim_waits_for_the_old_write_and_sees_it() {
     let mut bench = Bench::serving();
@@ -65,7 +65,7 @@ fn a_load_of_an_earlier_leadership_is_dropped() {
     assert!(bench.machine.view(bench.at).is_ok());
 }
 
-/// A disk that fails once is no reason to be useless until somebody restarts the process.
+/// A disk that fails once is no reason to be useless until a person restarts the process.
 #[test]
 fn records_that_could_not_be_read_are_read_again_after_a_pause() {
     let mut bench = Bench::fresh(config());
@@ -155,7 +155,7 @@ fn timestamps_cost_no_write_until_the_bound_is_near() {
         bench.pass(Duration::from_millis(1));
         let outcomes = Outcomes::default();
         bench.request(Request::Timestamps { count: 1, reply: reply(&outcomes) });
-        assert!(outcomes.lock().unwrap()[0].is_ok(), "the bound moves before anybody has to wait");
+        assert!(outcomes.lock().unwrap()[0].is_ok(), "the bound moves before a caller has to wait");
         bench.settle();
     }
     assert!((1..=3).contains(&(bench.writes - before)));
@@ -185,7 +185,7 @@ fn nobody_overtakes_who_waits_for_the_bound() {
     bench.request(Request::Timestamps { count: 1, reply: reply(&first) });
     bench.at.unix_ms -= 60_000;
     bench.request(Request::Timestamps { count: 1, reply: reply(&second) });
-    assert!(second.lock().unwrap().is_empty(), "there would be room for it");
+    assert!(second.lock().unwrap().is_empty(), "it would fit below the bound");
     bench.settle();
     let newest = |outcomes: &Outcomes<Timestamp>| outcomes.lock().unwrap()[0].clone().unwrap();
     assert!(newest(&first) < newest(&second));

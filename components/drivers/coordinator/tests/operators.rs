@@ -12,7 +12,7 @@ use types::{
 
 use crate::common::{Bench, End, Outcomes, description, reply};
 
-/// Three regions on stores 1 to 3, and store 4 beside them; everybody has reported.
+/// Three regions on stores 1 to 3, and store 4 beside them; all have reported.
 fn bench() -> Bench {
     let mut bench = Bench::serving();
     bench.lay_out();
@@ -202,7 +202,7 @@ fn a_store_that_leaves_is_emptied_and_then_gone() {
     bench.settle();
     assert_eq!(state(&bench, 3), StoreState::Offline, "it is written down");
     hear_stores(&mut bench, &[(1, 3), (2, 3), (3, 3), (16, 0)]);
-    assert_eq!(state(&bench, 3), StoreState::Offline, "nobody has reported: it may hold anything");
+    assert_eq!(state(&bench, 3), StoreState::Offline, "no region has reported: it may hold anything");
     let mut all = regions(&bench);
     for region in &all {
         drop(region_heartbeat(&mut bench, region, 0, 6).unwrap());
@@ -462,7 +462,7 @@ fn settings_are_taken_all_or_none() {
     assert_eq!(bench.writes, before, "nothing changed, nothing is written");
 }
 
-/// It was written by a build that knows more. Going on would place regions as nobody wished.
+/// It was written by a build that knows more. Going on would place regions against the settings.
 #[test]
 fn a_setting_that_is_not_known_stops_it() {
     let mut bench = bench();

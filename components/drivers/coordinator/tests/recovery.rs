@@ -94,7 +94,7 @@ fn the_cluster_is_the_one_that_it_was() {
     bench.put_store(StoreDescription { id: StoreId(fresh), ..description(4) }).unwrap();
     assert_eq!(bench.get_layout(fresh, 5), Ok(LayoutAnswer::Ready { regions: Vec::new() }));
 
-    // Whatever leaders report is newer than what was found.
+    // Each report of a leader is newer than what was found.
     let split = region(20, ("", "c"), 3, &[1, 2, 3]);
     let leader = split.peers[0];
     let report = RegionReport { descriptor: split.into(), leader, term: Term(6), ..RegionReport::default() };
@@ -184,7 +184,7 @@ fn without_a_word_from_the_coordinator_the_margin_is_wide() {
     let mut two = surveys(5 * BLOCK);
     two.pop();
     let first = next_id(&mut serving(&recover(two, NOW_MS, false).unwrap())).unwrap();
-    assert_eq!(first, 1005 * BLOCK + 1, "nobody knows what a store that is away was told");
+    assert_eq!(first, 1005 * BLOCK + 1, "it is unknown what a store that is away was told");
     let mut last = surveys(5);
     last[0].largest_id = u64::MAX - 5;
     let none_left = next_id(&mut serving(&recover(last, NOW_MS, false).unwrap()));
@@ -208,7 +208,11 @@ fn a_store_that_was_away_comes_back_as_who_it_was() {
     );
     let mut bench = serving(&recovery);
     let view = bench.machine.view(bench.at).unwrap();
-    assert_eq!(view.store(StoreId(3)).unwrap().record.description.address, OWN_ADDRESS, "nobody else is asked for it");
+    assert_eq!(
+        view.store(StoreId(3)).unwrap().record.description.address,
+        OWN_ADDRESS,
+        "no other address is asked for it"
+    );
     assert_eq!(view.cluster_version().unwrap().to_string(), "8.5.6", "what is not known of it counts for nothing");
     bench.put_store(description(3)).unwrap();
     // It had died before it could say that it was made.

@@ -1,4 +1,4 @@
-//! What may be tuned, under the names that the ecosystem's placement driver uses.
+//! What may be tuned, under the names that pd-server uses.
 
 use std::fmt;
 use std::time::Duration;
@@ -63,7 +63,7 @@ pub struct PlacementConfig {
     pub max_replicas: usize,
     /// The labels by which stores say where they stand, from the widest level to the narrowest.
     pub location_labels: Vec<String>,
-    /// The level at which no two replicas may share a place; empty for none.
+    /// The level at which no two replicas may share a location; empty for none.
     pub isolation_level: String,
     /// A peer whose store was silent for longer is replaced.
     pub max_store_down_time: Duration,
@@ -93,7 +93,7 @@ pub struct PlacementConfig {
     pub slow_step_timeout: Duration,
     /// Whether several changes of membership are made in one step.
     pub enable_joint_consensus: bool,
-    /// Whether a peer moves when another place isolates the replicas better.
+    /// Whether a peer moves when another location isolates the replicas better.
     pub enable_location_replacement: bool,
     /// Whether checkers stand still.
     pub halt_scheduling: bool,

@@ -9,17 +9,17 @@ use crate::checker::{self, Verdict};
 use crate::machine::Placement;
 use crate::table::RegionReport;
 
-/// Most regions that are looked at for one answer: what holds up so many holds up the others, too.
-pub const MAX_LOOKS: usize = 1024;
+/// Most regions that are checked for one answer. An obstacle for so many regions holds up the others, too.
+pub const MAX_CHECKED_REGIONS: usize = 1024;
 
 /// How the emptying of a store stands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
     /// Regions that have a peer there.
     pub regions: u64,
-    /// Those that have an operator, among the first [`MAX_LOOKS`].
+    /// Those that have an operator, among the first [`MAX_CHECKED_REGIONS`].
     pub moving: u64,
-    /// Those that wait, by what for, among the first [`MAX_LOOKS`].
+    /// Those that wait, by what for, among the first [`MAX_CHECKED_REGIONS`].
     pub waiting: BTreeMap<Obstacle, u64>,
 }
 
@@ -39,7 +39,7 @@ impl Placement {
     /// How the emptying of a store stands that was told to leave. Changes nothing: asks the checkers what they would do.
     pub fn drain(&self, now: Instant, store: StoreId) -> Drain {
         let mut drain = Drain { regions: self.cluster().counts(store).regions, ..Drain::default() };
-        for id in self.cluster().regions_on(store).take(MAX_LOOKS) {
+        for id in self.cluster().regions_on(store).take(MAX_CHECKED_REGIONS) {
             let Some(region) = self.cluster().region(id) else { continue };
             if self.operator(id).is_some() {
                 drain.moving += 1;
@@ -56,8 +56,8 @@ impl Placement {
         if let Some((_, obstacle)) = idle.into_iter().find(|(is_so, _)| *is_so) {
             return Some(obstacle);
         }
-        // What they would do is not done: the id is nobody's.
-        match checker::check(self.scene(now), region, &mut || Some(PeerId(u64::MAX))) {
+        // The proposal is never carried out, so any id will do.
+        match checker::check(self.context(now), region, &mut || Some(PeerId(u64::MAX))) {
             Verdict::Waits(obstacle) => Some(obstacle),
             Verdict::Fine | Verdict::Act(_) => None,
         }

@@ -14,7 +14,7 @@ use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction
 use crate::operator::error::PlacementError;
 use crate::operator::order::RegionOrder;
 use crate::operator::{Ending, Operator, OperatorId, Priority};
-use crate::plan::candidates::{Scene, Unfit};
+use crate::plan::candidates::{Context, Unfit};
 use crate::table::{Cluster, RegionReport, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
 
 /// Checkers act after that time even when not all regions have reported.
@@ -91,9 +91,9 @@ impl Placement {
         self.controller.operators()
     }
 
-    pub(crate) fn scene(&self, now: Instant) -> Scene<'_> {
+    pub(crate) fn context(&self, now: Instant) -> Context<'_> {
         let Self { config, cluster, controller, merges, .. } = self;
-        Scene { config, now, cluster, controller, merges: *merges }
+        Context { config, now, cluster, controller, merges: *merges }
     }
 
     /// A region's operator.
@@ -258,12 +258,12 @@ impl Placement {
             Command::Scatter { .. } => Priority::Medium,
             _ => Priority::Urgent,
         };
-        self.controller.check_place(region, priority)?;
+        self.controller.check_may_begin(region, priority)?;
         let Self { config, cluster, controller, merges, scatterer, .. } = self;
-        let scene = Scene { config, now, cluster, controller, merges: *merges };
+        let context = Context { config, now, cluster, controller, merges: *merges };
         let proposal = match command {
-            Command::Scatter { group } => scatterer.propose(scene, &state, group, ids),
-            _ => command::propose(scene, &state, command, ids),
+            Command::Scatter { group } => scatterer.propose(context, &state, group, ids),
+            _ => command::propose(context, &state, command, ids),
         }?;
         let (operator, order) = self.begin(now, &state, proposal);
         orders.extend(order);
@@ -316,12 +316,12 @@ impl Placement {
         if self.config.halt_scheduling || !self.is_prepared {
             return None;
         }
-        let scene = self.scene(now);
-        let verdict = checker::check(scene, region, ids);
+        let context = self.context(now);
+        let verdict = checker::check(context, region, ids);
         if let Verdict::Waits(Obstacle::NoStore(unfit)) = verdict
             && unfit <= Unfit::Disconnected
             // A merge that finds no store is no repair.
-            && !matches!(checker::mend(scene, region, &mut || None), Verdict::Fine)
+            && !matches!(checker::mend(context, region, &mut || None), Verdict::Fine)
         {
             self.unplaced.insert(region.id(), unfit);
         }
@@ -334,7 +334,7 @@ impl Placement {
         };
         match verdict {
             // A neighbour that merges into the region makes way for what is more urgent.
-            Verdict::Act(proposal) if self.controller.check_place(region.id(), proposal.priority).is_ok() => {
+            Verdict::Act(proposal) if self.controller.check_may_begin(region.id(), proposal.priority).is_ok() => {
                 self.begin(now, region, proposal).1
             }
             _ => None,

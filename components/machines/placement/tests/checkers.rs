@@ -19,7 +19,7 @@ fn learner(id: u64, store: u64) -> Peer {
     Peer { role: PeerRole::Learner, ..Peer::voter(id.into(), store.into()) }
 }
 
-/// A learner that nobody's operator owns.
+/// A learner that no operator owns.
 fn add_learner(bench: &mut Bench, region: u64, store: u64) {
     let descriptor = bench.descriptor_mut(region);
     descriptor.peers.push(learner(900 + store, store));
@@ -84,7 +84,7 @@ fn a_peer_that_its_region_misses_for_long_is_replaced() {
     assert_eq!(line(&bench.hear(1).unwrap()), "learner 4");
 }
 
-/// It may be that only the placement driver does not hear it.
+/// It may be that only the coordinator does not hear it.
 #[test]
 fn a_silent_store_whose_peers_answer_is_no_reason_to_move_data() {
     let mut bench = bench(4);
@@ -121,7 +121,7 @@ fn with_nowhere_to_go_a_peer_stays_and_waits() {
     assert_eq!(bench.obey_all(1), ["learner 4", "voter 4, learner 3", "leave joint", "remove 3"]);
 }
 
-/// Whoever drains a store is told what it waits for.
+/// A person who drains a store is told what it waits for.
 #[test]
 fn a_drain_says_what_it_waits_for() {
     let fit = StoreLoad { capacity_bytes: 1000 * GIB, available_bytes: 900 * GIB, ..StoreLoad::default() };
@@ -214,7 +214,7 @@ fn a_learner_that_never_catches_up_makes_way() {
 fn what_is_too_much_goes() {
     let mut bench = bench(5);
     add_learner(&mut bench, 1, 5);
-    assert_eq!(bench.obey_all(1), ["remove 5"], "nobody needs the learner");
+    assert_eq!(bench.obey_all(1), ["remove 5"], "the learner is not needed");
     assert_eq!(bench.last_ending(), ("remove-extra-learner", Ending::Finished));
     bench.set(region(2, &[1, 2, 3, 4]));
     bench.set(region(3, &[4, 2, 1]));
@@ -384,7 +384,7 @@ fn limits_hold_and_what_waits_goes_on_when_there_is_room() {
         done += 1;
         assert!(bench.placement.operators().len() <= 2);
     }
-    assert_eq!((done, bench.placement.waiting()), (10, 0), "the end of one makes room for the next, by itself");
+    assert_eq!((done, bench.placement.waiting()), (10, 0), "the end of one lets the next begin");
     assert!(bench.placement.is_vacant(3.into()));
 }
 

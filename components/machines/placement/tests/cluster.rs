@@ -1,4 +1,4 @@
-//! A model cluster that obeys with delays, failures, stale heartbeats and a driver that restarts: whatever happens, each
+//! A model cluster that obeys with delays, failures, stale heartbeats and a coordinator that restarts: in every case, each
 //! region ends fully replicated, never loses its quorum on the way, and is then left alone.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn config() -> PlacementConfig {
     }
 }
 
-/// Nothing is moved to and fro: for a long time after all is well and known to be, nothing at all is done.
+/// Nothing is moved to and fro: for a long time after all is healthy and known to be, nothing at all is done.
 fn stays_quiet(model: &mut Model) {
     // What a store missed before it came back is still on its way.
     model.run(200);
@@ -36,7 +36,7 @@ fn a_dead_store_is_replaced() {
     for seed in 0..20 {
         let mut model = Model::new(seed, config(), FAIR, 4, 12);
         model.run(200);
-        assert_eq!(model.created, 0, "all was well");
+        assert_eq!(model.created, 0, "all was healthy");
         let lost = model.peers_on(2) as u64;
         model.kill(2);
         model.run_until_whole(1800);
@@ -105,7 +105,7 @@ fn a_cluster_moves_to_other_stores() {
     }
 }
 
-/// Deaths, farewells, arrivals, people and restarts of the driver, all in bad weather. One store is dead at a time.
+/// Deaths, farewells, arrivals, people and restarts of the coordinator, all in bad weather. One store is dead at a time.
 fn chaos(seed: u64) -> (u64, u64) {
     let mut rng = Rng::new(seed);
     let weather = Weather { auto_leave: seed.is_multiple_of(2), ..ROUGH };
@@ -176,7 +176,7 @@ fn emptied_regions_merge_and_then_rest() {
     }
 }
 
-/// Without a word that every store understands merges, nothing changes.
+/// Until every store is known to understand merges, nothing changes.
 #[test]
 fn emptied_regions_stay_where_a_store_does_not_understand_merges() {
     let config = PlacementConfig { split_merge_interval: Duration::from_secs(600), ..config() };
@@ -186,7 +186,7 @@ fn emptied_regions_stay_where_a_store_does_not_understand_merges() {
     assert_eq!((model.regions(), model.created), (100, 0));
 }
 
-/// Replicas move apart and small regions together, in bad weather, while a store dies and the driver restarts.
+/// Replicas move apart and small regions together, in bad weather, while a store dies and the coordinator restarts.
 #[test]
 fn merges_and_moves_do_not_work_against_each_other() {
     for seed in 0..5 {

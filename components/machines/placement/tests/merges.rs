@@ -111,7 +111,7 @@ fn a_region_stays_when() {
         let mut bench = bench();
         spoil(&mut bench);
         if bench.placement.cluster().region(2.into()).is_some() && bench.placement.operator(2.into()).is_none() {
-            // Whatever is done to the neighbour is not what is looked at.
+            // Operators for the neighbour do not matter here.
             let neighbour = bench.report(2);
             bench.hear_without_ids(neighbour);
         }
@@ -257,7 +257,7 @@ fn members_move_within_the_limits() {
         assert_eq!(bench.hear(1), None, "{why}");
         assert!(bench.placement.waiting() > 0, "{why}: it is looked at again");
         bench.set(sized(2, &[1, 2, 3], 100));
-        assert!(bench.hear(1).is_some(), "{why}: where nobody has to move, that is no reason");
+        assert!(bench.hear(1).is_some(), "{why}: where no peer has to move, that is no reason");
     }
 }
 
@@ -296,7 +296,7 @@ fn a_busy_region_is_asked_again_until_its_time_is_over() {
     assert_eq!(bench.last_ending(), ("merge-region", Ending::TimedOut("merge")));
 }
 
-/// A region that has begun to merge changes its epoch, and serves nobody for a moment.
+/// A region that has begun to merge changes its epoch, and serves no request for a moment.
 #[test]
 fn a_merge_under_way_is_not_ordered_again() {
     let mut bench = bench();

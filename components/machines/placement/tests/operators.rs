@@ -64,8 +64,8 @@ fn a_learner_is_waited_for_without_repeating_the_order() {
     let mut bench = bench(4);
     let (_, order) = bench.command(1, &move_peer(3, 4)).unwrap();
     bench.obey(&order.unwrap());
-    let newcomer = bench.regions[&1.into()].peer_on(4.into()).unwrap();
-    bench.region_mut(1).pending_peers = vec![newcomer];
+    let incoming = bench.regions[&1.into()].peer_on(4.into()).unwrap();
+    bench.region_mut(1).pending_peers = vec![incoming];
     assert_eq!(bench.hear(1), None, "it has not caught up");
     bench.pass(Duration::from_secs(120));
     assert_eq!(bench.hear(1), None);
@@ -125,7 +125,7 @@ fn a_membership_that_moved_otherwise_ends_the_operator() {
     assert_eq!(ending, Ending::Cancelled("the region's membership moved otherwise".to_owned()));
 }
 
-/// The members are the same again, and yet somebody else was at work.
+/// The members are the same again, and yet another change happened.
 #[test]
 fn a_conf_ver_that_nobody_can_explain_ends_the_operator() {
     let mut bench = bench(4);
@@ -213,7 +213,7 @@ fn a_split_is_done_when_the_version_has_grown() {
     assert_eq!(line(&order.unwrap()), "split by approximate");
 }
 
-/// A leader that was elected a moment ago has heard from nobody yet, and splits nevertheless.
+/// A leader that was elected a moment ago has heard from no member yet, and splits nevertheless.
 #[test]
 fn a_split_waits_for_no_follower() {
     let mut bench = bench(3);

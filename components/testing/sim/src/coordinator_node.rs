@@ -212,7 +212,7 @@ fn serve_store(coordinator: &Coordinator, attempt: Attempt, call: agent::Call) {
             coordinator.request(Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
         }
         agent::Call::GetRegionById(region) => coordinator.query(move |view| {
-            let known = |view: View<'_>| view.region(region).map(|info| (*info.descriptor).clone());
+            let known = |view: View<'_>| view.region(region).map(|info| info.descriptor().clone());
             attempt.end(view.map(known).map(Answer::Region));
         }),
         agent::Call::AskSplit { region, count, .. } => {
@@ -275,5 +275,5 @@ pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Cal
 
 fn route(view: View<'_>, key: &[u8]) -> Option<Route> {
     let info = view.region_at(key)?;
-    Some(Route { region: (*info.descriptor).clone(), leader: info.leader })
+    Some(Route { region: info.descriptor().clone(), leader: info.leader() })
 }

@@ -46,7 +46,7 @@ impl Simulation {
         let reported = self.reported_regions();
         self.led().iter().find_map(|(_, view)| {
             let region = view.descriptor.id;
-            let known = reported.iter().find(|known| known.descriptor.id == region);
+            let known = reported.iter().find(|known| known.descriptor().id == region);
             let difference = known.map_or(Some("no report".to_owned()), |known| self.difference(view, known))?;
             Some(format!("the coordinator has {difference} for region {region}"))
         })
@@ -56,14 +56,18 @@ impl Simulation {
         let account = self.stores_watch.ledger().store(leader.peer.store_id)?;
         // An empty region reports one key, because zero means "unknown".
         let keys = account.state.pairs(&leader.descriptor.range).count().max(1) as u64;
-        if known.descriptor != leader.descriptor {
-            Some(format!("{:?} in place of {:?}", known.descriptor, leader.descriptor))
-        } else if known.leader != Some(leader.peer) {
-            Some(format!("the leader {:?} in place of {:?}", known.leader, leader.peer))
-        } else if !known.down_peers.is_empty() || !known.pending_peers.is_empty() {
-            Some(format!("the down peers {:?} and the pending peers {:?}", known.down_peers, known.pending_peers))
+        if known.report.descriptor != leader.descriptor {
+            Some(format!("{:?} in place of {:?}", known.descriptor(), leader.descriptor))
+        } else if known.leader() != Some(leader.peer) {
+            Some(format!("the leader {:?} in place of {:?}", known.leader(), leader.peer))
+        } else if !known.report.down_peers.is_empty() || !known.report.pending_peers.is_empty() {
+            Some(format!(
+                "the down peers {:?} and the pending peers {:?}",
+                known.report.down_peers, known.report.pending_peers
+            ))
         } else {
-            (known.approximate_keys != keys).then(|| format!("{} keys in place of {keys}", known.approximate_keys))
+            (known.report.approximate_keys != keys)
+                .then(|| format!("{} keys in place of {keys}", known.report.approximate_keys))
         }
     }
 }

@@ -18,9 +18,9 @@ pub enum End {
     Applied,
     /// Refused by the leader, which goes on.
     Refused,
-    /// Applied, but nobody is told.
+    /// Applied, but the machine is not told.
     AppliedUnknown,
-    /// Not applied, but nobody is told.
+    /// Not applied, but the machine is not told.
     LostUnknown,
     /// The state engine fails, where records are read. A write is refused.
     Broken,
@@ -136,7 +136,7 @@ impl Bench {
         }
     }
 
-    /// Ends the oldest write or load. A write of an older term is refused, whatever was wished for.
+    /// Ends the oldest write or load. A write of an older term is refused in every case.
     pub fn finish(&mut self, end: End) {
         match self.tasks.pop_front() {
             None => {}

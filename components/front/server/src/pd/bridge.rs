@@ -1,6 +1,6 @@
 //! The way from a call to the coordinator and back.
 //!
-//! The coordinator answers by callbacks on whatever thread it is stepped; each call waits for its own through a channel
+//! The coordinator answers by callbacks on the thread that steps it; each call waits for its own through a channel
 //! of one, so no thread of the runtime ever blocks. A client that went away drops its end, and the answer with it.
 
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl Bridge {
         R: Into<Request>,
     {
         let (tell, told) = oneshot::channel();
-        // Nobody listens any more when the client went away.
+        // The receiver is gone when the client went away.
         let reply = Reply::new(move |outcome| drop(tell.send(outcome)));
         self.0.coordinator.request(make(reply));
         told.await.unwrap_or(Err(CoordinatorError::Undetermined))
@@ -67,19 +67,19 @@ impl Bridge {
 
     /// Looks at the coordinator's state. `look` runs while the coordinator stands still: it takes what it needs, and
     /// leaves conversions to afterwards.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
+        query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
     ) -> Result<T, CoordinatorError> {
         let (tell, told) = oneshot::channel();
-        self.0.coordinator.query(move |view| drop(tell.send(view.and_then(look))));
+        self.0.coordinator.query(move |view| drop(tell.send(view.and_then(query))));
         // A coordinator that is lost drops the question.
         told.await.unwrap_or(Err(CoordinatorError::NotLeader))
     }
 
     /// The cluster, which only a coordinator that leads knows for sure.
     pub(super) async fn cluster(&self) -> Result<ClusterId, CoordinatorError> {
-        self.look(|view| Ok(view.cluster_id())).await
+        self.query(|view| Ok(view.cluster_id())).await
     }
 
     /// Ends all streams, those to come included.

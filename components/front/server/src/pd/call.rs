@@ -12,7 +12,7 @@ use super::bridge::Bridge;
 use super::refusal::Refusal;
 
 /// A request with a header.
-pub(super) trait Asked: Send + 'static {
+pub(super) trait RequestMessage: Send + 'static {
     /// The cluster that it is meant for, zero when it does not say; `None` for one that need not say.
     fn cluster(&self) -> Option<u64>;
 }
@@ -23,9 +23,9 @@ pub(super) trait Answered: Default + Send + 'static {
     fn set_header(&mut self, header: ResponseHeader);
 }
 
-macro_rules! asked {
+macro_rules! request_messages {
     ($($message:ty,)*) => {
-        $(impl Asked for $message {
+        $(impl RequestMessage for $message {
             fn cluster(&self) -> Option<u64> {
                 Some(self.header.as_ref().map_or(0, |header| header.cluster_id))
             }
@@ -33,9 +33,9 @@ macro_rules! asked {
     };
 }
 
-macro_rules! asked_by_anyone {
+macro_rules! clusterless_messages {
     ($($message:ty,)*) => {
-        $(impl Asked for $message {
+        $(impl RequestMessage for $message {
             fn cluster(&self) -> Option<u64> {
                 None
             }
@@ -53,9 +53,9 @@ macro_rules! answered {
     };
 }
 
-asked_by_anyone! { GetMembersRequest, GetClusterInfoRequest, }
+clusterless_messages! { GetMembersRequest, GetClusterInfoRequest, }
 
-asked! {
+request_messages! {
     TsoRequest, GetMinTsRequest, IsBootstrappedRequest, BootstrapRequest, AllocIdRequest, GetClusterConfigRequest,
     PutStoreRequest, GetStoreRequest, GetAllStoresRequest, StoreHeartbeatRequest, RegionHeartbeatRequest,
     GetRegionRequest, GetRegionByIdRequest, QueryRegionRequest, ScanRegionsRequest, BatchScanRegionsRequest,
@@ -77,7 +77,7 @@ answered! {
 }
 
 /// Refuses a request that is meant for another cluster.
-pub(super) fn check_cluster(request: &impl Asked, cluster: ClusterId) -> Result<(), Status> {
+pub(super) fn check_cluster(request: &impl RequestMessage, cluster: ClusterId) -> Result<(), Status> {
     request.cluster().map_or(Ok(()), |asked| check_cluster_id(asked, cluster))
 }
 
@@ -116,7 +116,7 @@ impl Bridge {
         handle: impl FnOnce(Self, Q) -> F,
     ) -> Result<Response<A>, Status>
     where
-        Q: Asked,
+        Q: RequestMessage,
         A: Answered,
         F: Future<Output = Result<A, Refusal>>,
     {
@@ -128,7 +128,7 @@ impl Bridge {
         answer(cluster, outcome).map(Response::new)
     }
 
-    async fn admit(&self, request: &impl Asked) -> Result<ClusterId, Status> {
+    async fn admit(&self, request: &impl RequestMessage) -> Result<ClusterId, Status> {
         let cluster = self.cluster().await.map_err(|error| super::refusal::status(&error))?;
         check_cluster(request, cluster)?;
         Ok(cluster)

@@ -54,7 +54,7 @@ async fn load_keyspace(_: Bridge, request: LoadKeyspaceRequest) -> Result<LoadKe
     Ok(LoadKeyspaceResponse { keyspace: Some(keyspace), ..Default::default() })
 }
 
-/// The placement driver's key-value store, in which nothing is kept.
+/// The coordinator's key-value store, in which nothing is kept.
 pub(super) struct MetaStorageService(pub(super) Bridge);
 
 #[tonic::async_trait]
@@ -103,8 +103,8 @@ impl Kv for EtcdService {
         let measure = self.0.measure(CoordinatorRequest::MetaStorage);
         let asked = holds_safe_point(request.get_ref());
         let service = Self(self.0.clone());
-        let look = move |view: View<'_>| Ok((service.header(&view), view.safe_points().txn));
-        let looked = self.0.look(look).await.inspect_err(|_| measure.failed());
+        let query = move |view: View<'_>| Ok((service.header(&view), view.safe_points().txn));
+        let looked = self.0.query(query).await.inspect_err(|_| measure.failed());
         let (header, safe_point) = looked.map_err(|error| status(&error))?;
         // As in etcd, what was never set is not there.
         let kvs: Vec<KeyValue> = (asked && safe_point > 0).then(|| key_value(safe_point)).into_iter().collect();
@@ -128,7 +128,7 @@ impl Cluster for EtcdService {
     async fn member_list(&self, _: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
         let measure = self.0.measure(CoordinatorRequest::Members);
         let service = Self(self.0.clone());
-        let looked = self.0.look(move |view| Ok(service.header(&view))).await.inspect_err(|_| measure.failed());
+        let looked = self.0.query(move |view| Ok(service.header(&view))).await.inspect_err(|_| measure.failed());
         let header = looked.map_err(|error| status(&error))?;
         Ok(Response::new(MemberListResponse { header: Some(header), members: vec![self.0.member().to_etcd()] }))
     }

@@ -96,12 +96,12 @@ impl HeartbeatExchange {
 /// Whether the region is still as it was when the order was given.
 async fn is_current(bridge: &Bridge, order: &pdpb::RegionHeartbeatResponse) -> bool {
     let (region, epoch, leader) = (RegionId(order.region_id), order.region_epoch, order.target_peer);
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let Some(known) = view.region(region) else { return Ok(false) };
         let is_led = leader.is_none_or(|leader| known.leader().is_some_and(|known| known.id.0 == leader.id));
         Ok(is_led && epoch.is_none_or(|epoch| known.descriptor().epoch == epoch.into()))
     };
-    bridge.look(look).await.unwrap_or(false)
+    bridge.query(query).await.unwrap_or(false)
 }
 
 impl Exchange for HeartbeatExchange {

@@ -1,4 +1,4 @@
-//! Who this member of the placement driver is.
+//! Who this member of the coordinator is.
 
 use std::num::NonZeroU64;
 
@@ -8,17 +8,17 @@ use proto::{etcdserverpb, pdpb};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
     /// Clients of etcd's protocol leave members without a name out.
-    #[error("the placement driver's member has no name: give it one")]
+    #[error("the coordinator's member has no name: give it one")]
     NoName,
     /// Clients dial the URL as it stands.
-    #[error("client URL {url:?} of the placement driver must be http://host:port or https://host:port")]
+    #[error("client URL {url:?} of the coordinator must be http://host:port or https://host:port")]
     ClientUrl {
         /// What was given.
         url: String,
     },
 }
 
-/// A member of the placement driver, as clients are told of it.
+/// A member of the coordinator, as clients are told of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     id: NonZeroU64,

@@ -24,7 +24,7 @@ pub(super) const MAX_SPLIT_KEYS: usize = 4096;
 pub(super) const MAX_SCATTERED: usize = 16 << 10;
 
 /// How long a call waits for its splits. Clients wait about as long.
-const SPLIT_PATIENCE: Duration = Duration::from_secs(20);
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How often it looks whether they are done.
 const SPLIT_POLL: Duration = Duration::from_millis(50);
@@ -130,7 +130,7 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
         return Err(Refusal::invalid(message));
     }
     let keys: BTreeSet<Bytes> = keys.iter().map(detached).collect();
-    let end = Instant::now() + SPLIT_PATIENCE;
+    let end = Instant::now() + SPLIT_TIMEOUT;
     loop {
         // All of them each time: a region that began at one key may begin at the next after a split.
         let found = begins_at(bridge, keys.clone()).await?;
@@ -165,7 +165,7 @@ struct Found {
 }
 
 async fn begins_at(bridge: &Bridge, keys: BTreeSet<Bytes>) -> Result<Found, CoordinatorError> {
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let mut found = Found { begun: BTreeSet::new(), inside: BTreeMap::new() };
         for key in keys {
             let Some(info) = view.region_at(&key) else { continue };
@@ -177,7 +177,7 @@ async fn begins_at(bridge: &Bridge, keys: BTreeSet<Bytes>) -> Result<Found, Coor
         }
         Ok(found)
     };
-    bridge.look(look).await
+    bridge.query(query).await
 }
 
 /// Scatters regions, and says which could not be. What is spread already is a success.
@@ -247,7 +247,7 @@ pub(super) fn ending(ending: &Ending) -> OperatorStatus {
 
 pub(super) async fn operator(bridge: Bridge, request: GetOperatorRequest) -> Result<GetOperatorResponse, Refusal> {
     let region = RegionId(request.region_id);
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         view.check_bootstrapped()?;
         let placement = view.placement();
         let told = |operator: &Operator, status| (operator.name(), kind(operator), status);
@@ -258,7 +258,7 @@ pub(super) async fn operator(bridge: Bridge, request: GetOperatorRequest) -> Res
         };
         Ok(running.or_else(ended))
     };
-    let Some((name, kind, status)) = bridge.look(look).await? else {
+    let Some((name, kind, status)) = bridge.query(query).await? else {
         let message = format!("region {region} has no operator");
         return Err(Refusal::header(ErrorType::RegionNotFound, message));
     };

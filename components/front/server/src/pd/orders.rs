@@ -15,7 +15,7 @@ use coordinator::convert;
 /// Most orders that wait for one store to read them.
 pub const ORDERS_CAPACITY: usize = 1024;
 
-/// Why an order was not sent. It is lost: whoever gave it gives a new one once the region reports again.
+/// Why an order was not sent. It is lost: the coordinator gives a new one once the region reports again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// No stream of the store is open.
@@ -96,7 +96,7 @@ pub(super) struct Binding {
 
 impl Binding {
     /// The stream belongs to a store: it brought a report of one of its leaders. An older stream of the store, whose end
-    /// nobody noticed, gets no more orders.
+    /// was not noticed, gets no more orders.
     pub(super) fn bind(&mut self, store: StoreId) {
         if self.store != Some(store) {
             self.unbind();

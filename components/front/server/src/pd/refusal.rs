@@ -1,7 +1,7 @@
 //! How an error of the coordinator is answered.
 //!
 //! An error in the header is final for the request: clients hand it to their callers. A failed call makes them look for
-//! another member and try again. So what may go well elsewhere or later fails the call, and the rest is in the header.
+//! another member and try again. So what may succeed elsewhere or later fails the call, and the rest is in the header.
 
 use coordinator::CoordinatorError;
 use coordinator::convert::header_type;

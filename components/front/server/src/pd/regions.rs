@@ -19,11 +19,11 @@ async fn find(
     bridge: &Bridge,
     find: impl FnOnce(View<'_>) -> Option<&RegionInfo> + Send + 'static,
 ) -> Result<GetRegionResponse, Refusal> {
-    let look = |view: View<'_>| {
+    let query = |view: View<'_>| {
         view.check_bootstrapped()?;
         Ok(find(view).cloned())
     };
-    let found = bridge.look(look).await?;
+    let found = bridge.query(query).await?;
     // A miss is an answer too: the client asks again after the next heartbeats.
     Ok(found.map(|info| convert::region_answer(&info)).unwrap_or_default())
 }
@@ -60,8 +60,8 @@ where
     let mut found: Vec<RegionInfo> = Vec::new();
     loop {
         let (part, wanted) = (ranges.clone(), if limit == 0 { 0 } else { limit - found.len() });
-        let look = move |view: View<'_>| Ok(scan(&view, &part, wanted)?.into_iter().cloned().collect::<Vec<_>>());
-        let page = bridge.look(look).await?;
+        let query = move |view: View<'_>| Ok(scan(&view, &part, wanted)?.into_iter().cloned().collect::<Vec<_>>());
+        let page = bridge.query(query).await?;
         let is_whole = page.len() < MAX_SCAN_REGIONS || page.len() == wanted;
         found.extend(page);
         let rest = found.last().map(|last| behind(&ranges, &last.descriptor().range.end)).unwrap_or_default();
@@ -132,13 +132,13 @@ impl Exchange for QueryExchange {
 async fn query(bridge: &Bridge, request: QueryRegionRequest) -> Result<QueryRegionResponse, Refusal> {
     let QueryRegionRequest { ids, keys, prev_keys, .. } = request;
     let ids: Vec<RegionId> = ids.into_iter().map(RegionId).collect();
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         view.check_bootstrapped()?;
         let found = view.query_regions(&ids, &keys, &prev_keys)?;
         let regions: Vec<RegionInfo> = found.regions.into_values().cloned().collect();
         Ok((found.by_key, found.by_previous_key, regions))
     };
-    let (by_key, by_previous_key, regions) = bridge.look(look).await?;
+    let (by_key, by_previous_key, regions) = bridge.query(query).await?;
     let numbers = |ids: Vec<Option<RegionId>>| ids.into_iter().map(|id| id.map_or(0, RegionId::get)).collect();
     let by_id = |info: &RegionInfo| (info.descriptor().id.0, convert::region_by_id(info));
     Ok(QueryRegionResponse {

@@ -14,11 +14,11 @@ use coordinator::convert;
 use coordinator::convert::detached;
 
 pub(super) async fn gc(bridge: Bridge, _: GetGcSafePointRequest) -> Result<GetGcSafePointResponse, Refusal> {
-    let look = |view: View<'_>| {
+    let query = |view: View<'_>| {
         view.check_bootstrapped()?;
         Ok(view.safe_points().gc)
     };
-    let safe_point = bridge.look(look).await?;
+    let safe_point = bridge.query(query).await?;
     Ok(GetGcSafePointResponse { safe_point, ..Default::default() })
 }
 
@@ -55,12 +55,12 @@ pub(super) async fn update_service(
 pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<GetGcStateResponse, Refusal> {
     let unix_ms = bridge.unix_ms();
     let wants_barriers = !request.exclude_gc_barriers;
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let copy = |(service, point): (&Bytes, &ServiceSafePoint)| (service.clone(), *point);
         let services: Vec<_> = if wants_barriers { view.services().map(copy).collect() } else { Vec::new() };
         Ok((view.safe_points(), services))
     };
-    let (points, services): (SafePoints, _) = bridge.look(look).await?;
+    let (points, services): (SafePoints, _) = bridge.query(query).await?;
     let barrier = |(service, point)| convert::gc_barrier(&service, point, unix_ms);
     let gc_state = GcState {
         keyspace_scope: request.keyspace_scope,
@@ -94,7 +94,7 @@ pub(super) async fn advance_gc(
     request: AdvanceGcSafePointRequest,
 ) -> Result<AdvanceGcSafePointResponse, Refusal> {
     let target = request.target;
-    let before = bridge.look(|view| Ok(view.safe_points())).await?;
+    let before = bridge.query(|view| Ok(view.safe_points())).await?;
     if !(before.gc..=before.txn).contains(&target) {
         return Err(Refusal::invalid(format!(
             "safe point {target} of collection must be {} to {}: advance the transactions' safe point first",

@@ -19,17 +19,17 @@ use crate::status::StatusSource;
 
 use super::bridge::Bridge;
 use super::compat::{EtcdService, KeyspaceService, MetaStorageService};
-use super::driver::DriverService;
 use super::heartbeat::KEEPALIVE_INTERVAL;
 use super::http;
 use super::layout::LayoutService;
 use super::member::Member;
 use super::orders::OrderStreams;
+use super::pd_service::PdService;
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 
-/// The services of the placement driver's port.
+/// The services of the coordinator's port.
 pub struct PdServices {
     bridge: Bridge,
     orders: OrderStreams,
@@ -50,7 +50,7 @@ impl PdServices {
         Self { bridge, orders, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
     }
 
-    /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a placement driver's.
+    /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a coordinator's.
     #[must_use]
     pub fn with_metrics(self, source: Arc<dyn StatusSource>) -> Self {
         Self { metrics: Some(source), ..self }
@@ -72,12 +72,12 @@ impl PdServices {
         Self { keepalive_interval, ..self }
     }
 
-    /// What a server on the placement driver's port serves: gRPC, and over HTTP/1 the paths of `/pd/api/v1`, if the server
+    /// What a server on the coordinator's port serves: gRPC, and over HTTP/1 the paths of `/pd/api/v1`, if the server
     /// accepts HTTP/1.
     pub fn routes(&self) -> Routes {
         let bridge = || self.bridge.clone();
-        let driver = DriverService::new(bridge(), self.orders.clone(), self.keepalive_interval);
-        let routes = Routes::new(PdServer::new(driver).max_decoding_message_size(MAX_REQUEST_BYTES))
+        let pd = PdService::new(bridge(), self.orders.clone(), self.keepalive_interval);
+        let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(CoordinatorServer::new(LayoutService(bridge())))
             .add_service(KeyspaceServer::new(KeyspaceService(bridge())))
             .add_service(MetaStorageServer::new(MetaStorageService(bridge())))

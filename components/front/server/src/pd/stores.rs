@@ -29,11 +29,11 @@ pub(super) async fn cluster_config(
     bridge: Bridge,
     _: GetClusterConfigRequest,
 ) -> Result<GetClusterConfigResponse, Refusal> {
-    let look = |view: View<'_>| {
+    let query = |view: View<'_>| {
         view.check_bootstrapped()?;
         Ok(metapb::Cluster { id: view.cluster_id().0, max_peer_count: view.replicas() })
     };
-    let cluster = bridge.look(look).await?;
+    let cluster = bridge.query(query).await?;
     Ok(GetClusterConfigResponse { cluster: Some(cluster), ..Default::default() })
 }
 
@@ -41,13 +41,13 @@ pub(super) async fn is_bootstrapped(
     bridge: Bridge,
     _: IsBootstrappedRequest,
 ) -> Result<IsBootstrappedResponse, Refusal> {
-    let bootstrapped = bridge.look(|view| Ok(view.is_bootstrapped())).await?;
+    let bootstrapped = bridge.query(|view| Ok(view.is_bootstrapped())).await?;
     Ok(IsBootstrappedResponse { bootstrapped, ..Default::default() })
 }
 
 /// The coordinator lays the cluster out itself, so no store may bring a first region.
 pub(super) async fn bootstrap(bridge: Bridge, _: BootstrapRequest) -> Result<BootstrapResponse, Refusal> {
-    let refusal = bridge.look(|view| Ok(view.refuse_bootstrap())).await?;
+    let refusal = bridge.query(|view| Ok(view.refuse_bootstrap())).await?;
     Err(refusal.into())
 }
 
@@ -69,22 +69,22 @@ pub(super) async fn put_store(bridge: Bridge, request: PutStoreRequest) -> Resul
 
 pub(super) async fn store(bridge: Bridge, request: GetStoreRequest) -> Result<GetStoreResponse, Refusal> {
     let id = StoreId(request.store_id);
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         view.check_bootstrapped()?;
         let store = view.store(id)?;
         Ok((convert::store(&store), store.stats.map(convert::store_stats_message)))
     };
-    let (store, stats) = bridge.look(look).await?;
+    let (store, stats) = bridge.query(query).await?;
     Ok(GetStoreResponse { store: Some(store), stats, ..Default::default() })
 }
 
 pub(super) async fn all_stores(bridge: Bridge, request: GetAllStoresRequest) -> Result<GetAllStoresResponse, Refusal> {
     let exclude_tombstones = request.exclude_tombstone_stores;
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         view.check_bootstrapped()?;
         Ok(view.stores(exclude_tombstones).map(|store| convert::store(&store)).collect())
     };
-    let stores = bridge.look(look).await?;
+    let stores = bridge.query(query).await?;
     Ok(GetAllStoresResponse { stores, ..Default::default() })
 }
 
@@ -108,5 +108,5 @@ pub(super) async fn min_resolved_timestamp(
 
 /// Refuses what makes sense only in a cluster that has a layout.
 pub(super) async fn check_bootstrapped(bridge: &Bridge) -> Result<(), CoordinatorError> {
-    bridge.look(|view| view.check_bootstrapped()).await
+    bridge.query(|view| view.check_bootstrapped()).await
 }

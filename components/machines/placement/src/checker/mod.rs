@@ -15,7 +15,7 @@ mod merge;
 pub mod obstacle;
 mod replica;
 
-pub(crate) use merge::merge_wish;
+pub(crate) use merge::merge_goal;
 use types::{Peer, PeerId, StoreId};
 
 use crate::checker::obstacle::Obstacle;
@@ -23,8 +23,8 @@ use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
 use crate::operator::step::Stage;
 use crate::operator::{Origin, Priority};
-use crate::plan::Wish;
-use crate::plan::candidates::{Scene, Unfit};
+use crate::plan::Goal;
+use crate::plan::candidates::{Context, Unfit};
 use crate::table::RegionReport;
 
 /// What a checker thinks of a region.
@@ -42,25 +42,25 @@ pub(crate) enum Verdict {
 pub(crate) type PeerIds<'a> = &'a mut dyn FnMut() -> Option<PeerId>;
 
 /// Looks at a region that has no operator of its own.
-pub(crate) fn check(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
-    match mend(scene, region, ids) {
-        Verdict::Fine => merge::check(scene, region, ids),
+pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+    match mend(context, region, ids) {
+        Verdict::Fine => merge::check(context, region, ids),
         verdict => verdict,
     }
 }
 
 /// Looks at a region's members.
-pub(crate) fn mend(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn mend(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
-        return joint::check(scene, region);
+        return joint::check(context, region);
     }
-    match replica::check(scene, region, ids) {
-        Verdict::Fine => location::check(scene, region, ids),
+    match replica::check(context, region, ids) {
+        Verdict::Fine => location::check(context, region, ids),
         verdict => verdict,
     }
 }
 
-impl Scene<'_> {
+impl Context<'_> {
     /// An operator of a checker's, as long as there may be one more.
     fn act(self, name: &'static str, priority: Priority, stages: Result<Vec<Stage>, PlacementError>) -> Verdict {
         match stages {
@@ -97,12 +97,12 @@ impl Scene<'_> {
     /// An operator that takes a peer away.
     fn remove(self, region: &RegionReport, peer: Peer, name: &'static str, priority: Priority) -> Verdict {
         let is_heard = self.cluster.store(peer.store_id).is_some_and(|store| store.is_connected(self.now));
-        if !self.controller.has_room(self.config, false) {
+        if !self.controller.has_capacity(self.config, false) {
             return Verdict::Waits(Obstacle::Operators);
         }
         if is_heard && !self.controller.allows_remove(self.config, self.now, peer.store_id, region.bytes()) {
             return Verdict::Waits(Obstacle::RemovalLimit);
         }
-        self.act(name, priority, self.plan(region, Wish { remove: vec![peer], ..Wish::default() }))
+        self.act(name, priority, self.plan(region, Goal { remove: vec![peer], ..Goal::default() }))
     }
 }

@@ -32,7 +32,7 @@ impl Obstacle {
     pub const fn why(self) -> &'static str {
         match self {
             Self::Halted => "placement is halted: see schedule.halt-scheduling",
-            Self::Unprepared => "not enough regions have reported since the placement driver began to lead",
+            Self::Unprepared => "not enough regions have reported since the coordinator began to lead",
             Self::NoStore(unfit) => unfit.why_none(),
             Self::Operators => {
                 "as many operators are under way as schedule.replica-schedule-limit and leader-schedule-limit allow"

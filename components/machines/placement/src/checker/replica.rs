@@ -7,13 +7,13 @@ use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
 use crate::operator::members::Members;
 use crate::operator::step::Step;
-use crate::plan::Wish;
-use crate::plan::candidates::Scene;
+use crate::plan::Goal;
+use crate::plan::candidates::Context;
 use crate::table::RegionReport;
 
 /// Why a peer has no future.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doom {
+enum Loss {
     /// It has not answered for so long that it counts as lost.
     Down,
     /// Its store was told to leave, or is gone.
@@ -21,123 +21,123 @@ enum Doom {
 }
 
 /// Looks at a region that is not between two memberships.
-pub(super) fn check(scene: Scene<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
-    let doomed = |peer: &Peer| doom(scene, region, *peer);
+pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+    let loss_of = |peer: &Peer| loss(context, region, *peer);
     let voters: Vec<Peer> = region.voters().collect();
     let learners: Vec<Peer> = region.learners().collect();
-    if doomed(&region.leader) == Some(Doom::Leaving)
-        && let Some(verdict) = move_leader(scene, region)
+    if loss_of(&region.leader) == Some(Loss::Leaving)
+        && let Some(verdict) = move_leader(context, region)
     {
         return verdict;
     }
-    if let Some(lost) = learners.iter().find(|peer| doomed(peer).is_some()) {
-        return scene.remove(region, *lost, "remove-lost-learner", Priority::Medium);
+    if let Some(lost) = learners.iter().find(|peer| loss_of(peer).is_some()) {
+        return context.remove(region, *lost, "remove-lost-learner", Priority::Medium);
     }
-    let worst_doom = |peer: &&Peer| doomed(peer).map(|doom| doom == Doom::Down);
-    let lost = voters.iter().filter(|peer| doomed(peer).is_some()).max_by_key(|peer| (worst_doom(peer), peer.id));
-    let wanted = scene.config.max_replicas;
+    let worst_loss = |peer: &&Peer| loss_of(peer).map(|loss| loss == Loss::Down);
+    let lost = voters.iter().filter(|peer| loss_of(peer).is_some()).max_by_key(|peer| (worst_loss(peer), peer.id));
+    let wanted = context.config.max_replicas;
     match lost {
         Some(lost) if voters.len() > wanted => {
-            let name = if doomed(lost) == Some(Doom::Down) { "remove-down-replica" } else { "remove-offline-replica" };
-            scene.remove(region, *lost, name, Priority::High)
+            let name = if loss_of(lost) == Some(Loss::Down) { "remove-down-replica" } else { "remove-offline-replica" };
+            context.remove(region, *lost, name, Priority::High)
         }
         Some(lost) => {
             let name =
-                if doomed(lost) == Some(Doom::Down) { "replace-down-replica" } else { "replace-offline-replica" };
-            fill_up(scene, region, Some(*lost), name, ids)
+                if loss_of(lost) == Some(Loss::Down) { "replace-down-replica" } else { "replace-offline-replica" };
+            fill_up(context, region, Some(*lost), name, ids)
         }
-        None if voters.len() < wanted => fill_up(scene, region, None, "make-up-replica", ids),
-        None => too_many(scene, region, &voters, &learners),
+        None if voters.len() < wanted => fill_up(context, region, None, "make-up-replica", ids),
+        None => too_many(context, region, &voters, &learners),
     }
 }
 
-fn doom(scene: Scene<'_>, region: &RegionReport, peer: Peer) -> Option<Doom> {
-    let max_down = scene.config.max_store_down_time;
-    let store = scene.cluster.store(peer.store_id);
+fn loss(context: Context<'_>, region: &RegionReport, peer: Peer) -> Option<Loss> {
+    let max_down = context.config.max_store_down_time;
+    let store = context.cluster.store(peer.store_id);
     // Its region misses it, and either has for long enough, or the store is silent everywhere. A store that only we do
     // not hear is no reason to move data.
     let is_down = region.down_seconds(peer.id).is_some_and(|seconds| {
-        seconds > max_down.as_secs() || store.is_some_and(|store| store.silence(scene.now) > max_down)
+        seconds > max_down.as_secs() || store.is_some_and(|store| store.silence(context.now) > max_down)
     });
     match store {
-        _ if is_down => Some(Doom::Down),
-        Some(store) => store.is_leaving.then_some(Doom::Leaving),
-        None => Some(Doom::Leaving),
+        _ if is_down => Some(Loss::Down),
+        Some(store) => store.is_leaving.then_some(Loss::Leaving),
+        None => Some(Loss::Leaving),
     }
 }
 
 /// `None` if no peer can take the leadership. Then the peers move first.
-fn move_leader(scene: Scene<'_>, region: &RegionReport) -> Option<Verdict> {
+fn move_leader(context: Context<'_>, region: &RegionReport) -> Option<Verdict> {
     let others = region.voters().filter(|peer| peer.id != region.leader.id);
-    let to = scene.leader_candidates(region, others);
+    let to = context.leader_candidates(region, others);
     if to.is_empty() {
         return None;
     }
-    if !scene.controller.has_room(scene.config, true) {
+    if !context.controller.has_capacity(context.config, true) {
         return Some(Verdict::Waits(Obstacle::Operators));
     }
     let steps = vec![Step::TransferLeader { to }];
-    Some(scene.act("evict-leader", Priority::High, scene.check(region, steps)))
+    Some(context.act("evict-leader", Priority::High, context.check(region, steps)))
 }
 
 /// One more voter: a learner that has caught up, or a new peer. It takes the place of `lost`, if there is one.
 fn fill_up(
-    scene: Scene<'_>,
+    context: Context<'_>,
     region: &RegionReport,
     lost: Option<Peer>,
     name: &'static str,
     ids: PeerIds<'_>,
 ) -> Verdict {
-    if !scene.controller.has_room(scene.config, false) {
+    if !context.controller.has_capacity(context.config, false) {
         return Verdict::Waits(Obstacle::Operators);
     }
     // Not a peer more while those that are there are too few to agree on it.
-    if !Members::of(&region.descriptor).has_quorum(|peer| scene.is_healthy(region, *peer)) {
+    if !Members::of(&region.descriptor).has_quorum(|peer| context.is_healthy(region, *peer)) {
         return Verdict::Waits(Obstacle::Quorum);
     }
-    let wish = |newcomer: Peer| match lost {
-        Some(lost) => Wish::replace(region, newcomer, lost),
+    let goal = |incoming: Peer| match lost {
+        Some(lost) => Goal::replace(region, incoming, lost),
         None => {
-            let is_new = region.peer_on(newcomer.store_id).is_none();
-            let add = is_new.then_some(newcomer).into_iter().collect();
-            Wish { add, promote: vec![newcomer], ..Wish::default() }
+            let is_new = region.peer_on(incoming.store_id).is_none();
+            let add = is_new.then_some(incoming).into_iter().collect();
+            Goal { add, promote: vec![incoming], ..Goal::default() }
         }
     };
-    if let Some(ready) = region.learners().find(|peer| scene.is_healthy(region, *peer)) {
+    if let Some(ready) = region.learners().find(|peer| context.is_healthy(region, *peer)) {
         let name = if lost.is_some() { name } else { "promote-learner" };
-        return scene.act(name, Priority::High, scene.plan(region, wish(ready)));
+        return context.act(name, Priority::High, context.plan(region, goal(ready)));
     }
     if let Some(learner) = region.learners().next() {
-        return wait_for(scene, region, learner);
+        return wait_for(context, region, learner);
     }
     let kept: Vec<StoreId> = region.stores().filter(|store| lost.is_none_or(|lost| lost.store_id != *store)).collect();
-    match scene.new_peer(region, &kept, ids) {
-        Ok(newcomer) => scene.act(name, Priority::High, scene.plan(region, wish(newcomer))),
+    match context.new_peer(region, &kept, ids) {
+        Ok(incoming) => context.act(name, Priority::High, context.plan(region, goal(incoming))),
         Err(verdict) => verdict,
     }
 }
 
 /// A learner that an earlier operator left is waited for, but not for ever: another store may do better.
-fn wait_for(scene: Scene<'_>, region: &RegionReport, learner: Peer) -> Verdict {
+fn wait_for(context: Context<'_>, region: &RegionReport, learner: Peer) -> Verdict {
     let step = Step::AddLearner { peer: learner };
-    let since = scene.cluster.table().pending_since(region.id(), learner.id).unwrap_or(scene.now);
-    if scene.now.since(since) > step.timeout(scene.config, region.bytes()) {
-        return scene.remove(region, learner, "remove-stuck-learner", Priority::Medium);
+    let since = context.cluster.table().pending_since(region.id(), learner.id).unwrap_or(context.now);
+    if context.now.since(since) > step.timeout(context.config, region.bytes()) {
+        return context.remove(region, learner, "remove-stuck-learner", Priority::Medium);
     }
     Verdict::Waits(Obstacle::Learner)
 }
 
 /// Unnecessary learners go first. They are left over from a failed operator.
-fn too_many(scene: Scene<'_>, region: &RegionReport, voters: &[Peer], learners: &[Peer]) -> Verdict {
-    if let Some(learner) = scene.worst_peer(learners) {
-        return scene.remove(region, learner, "remove-extra-learner", Priority::Medium);
+fn too_many(context: Context<'_>, region: &RegionReport, voters: &[Peer], learners: &[Peer]) -> Verdict {
+    if let Some(learner) = context.worst_peer(learners) {
+        return context.remove(region, learner, "remove-extra-learner", Priority::Medium);
     }
-    if voters.len() <= scene.config.max_replicas {
+    if voters.len() <= context.config.max_replicas {
         return Verdict::Fine;
     }
-    let unhealthy = voters.iter().find(|peer| !scene.is_healthy(region, **peer));
-    match unhealthy.copied().or_else(|| scene.worst_peer(voters)) {
-        Some(extra) => scene.remove(region, extra, "remove-extra-replica", Priority::Medium),
+    let unhealthy = voters.iter().find(|peer| !context.is_healthy(region, **peer));
+    match unhealthy.copied().or_else(|| context.worst_peer(voters)) {
+        Some(extra) => context.remove(region, extra, "remove-extra-replica", Priority::Medium),
         None => Verdict::Fine,
     }
 }

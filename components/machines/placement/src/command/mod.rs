@@ -1,18 +1,18 @@
-//! What people can ask for.
+//! Operators that people and clients ask for. A refused request changes no operator.
 
 pub(crate) mod scatter;
 
 use bytes::Bytes;
 use types::{Peer, PeerRole, RegionId, StoreId};
 
-use crate::checker::{PeerIds, merge_wish};
+use crate::checker::{PeerIds, merge_goal};
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
 use crate::operator::order::SplitPolicy;
 use crate::operator::step::{Stage, Step};
 use crate::operator::{Origin, Priority};
-use crate::plan::Wish;
-use crate::plan::candidates::Scene;
+use crate::plan::Goal;
+use crate::plan::candidates::Context;
 use crate::table::RegionReport;
 
 /// Most keys of one split.
@@ -83,34 +83,34 @@ impl Command {
 
 /// An operator for a command, all but for `Scatter`, which needs to know the region's group.
 pub(crate) fn propose(
-    scene: Scene<'_>,
+    context: Context<'_>,
     region: &RegionReport,
     command: &Command,
     ids: PeerIds<'_>,
 ) -> Result<Proposal, PlacementError> {
     let stages = match command {
-        Command::TransferLeader { to } => transfer_leader(scene, region, *to),
+        Command::TransferLeader { to } => transfer_leader(context, region, *to),
         Command::AddPeer { to } => {
-            let peer = newcomer(scene, region, *to, ids)?;
+            let peer = peer_to_add(context, region, *to, ids)?;
             let add = region.peer_on(*to).is_none().then_some(peer).into_iter().collect();
-            scene.plan(region, Wish { add, promote: vec![peer], ..Wish::default() })
+            context.plan(region, Goal { add, promote: vec![peer], ..Goal::default() })
         }
         Command::AddLearner { to } => {
             check_absent(region, *to)?;
-            let peer = newcomer(scene, region, *to, ids)?;
-            scene.plan(region, Wish { add: vec![peer], ..Wish::default() })
+            let peer = peer_to_add(context, region, *to, ids)?;
+            context.plan(region, Goal { add: vec![peer], ..Goal::default() })
         }
         Command::RemovePeer { from } => {
             let peer = member(region, *from)?;
-            scene.plan(region, Wish { remove: vec![peer], ..Wish::default() })
+            context.plan(region, Goal { remove: vec![peer], ..Goal::default() })
         }
         Command::MovePeer { from, to } => {
             let leaving = voter(region, *from)?;
-            let peer = newcomer(scene, region, *to, ids)?;
-            scene.plan(region, Wish::replace(region, peer, leaving))
+            let peer = peer_to_add(context, region, *to, ids)?;
+            context.plan(region, Goal::replace(region, peer, leaving))
         }
-        Command::Split { policy } => split(scene, region, policy),
-        Command::Merge { into } => merge(scene, region, *into, ids),
+        Command::Split { policy } => split(context, region, policy),
+        Command::Merge { into } => merge(context, region, *into, ids),
         Command::Scatter { .. } => Err(PlacementError::Nothing { region: region.id() }),
     }?;
     Ok(Proposal { name: command.name(), origin: Origin::People, priority: Priority::Urgent, stages })
@@ -133,7 +133,12 @@ fn check_absent(region: &RegionReport, store: StoreId) -> Result<(), PlacementEr
 }
 
 /// The learner on a store that will vote, or a new peer there.
-fn newcomer(scene: Scene<'_>, region: &RegionReport, to: StoreId, ids: PeerIds<'_>) -> Result<Peer, PlacementError> {
+fn peer_to_add(
+    context: Context<'_>,
+    region: &RegionReport,
+    to: StoreId,
+    ids: PeerIds<'_>,
+) -> Result<Peer, PlacementError> {
     if region.is_joint() {
         return Err(PlacementError::Joint { region: region.id() });
     }
@@ -141,12 +146,12 @@ fn newcomer(scene: Scene<'_>, region: &RegionReport, to: StoreId, ids: PeerIds<'
         return Ok(learner);
     }
     check_absent(region, to)?;
-    let store = scene.cluster.store(to).ok_or(PlacementError::StoreUnknown { store: to })?;
-    scene.check_target(store).map_err(|unfit| PlacementError::StoreUnfit { store: to, why: unfit.why() })?;
+    let store = context.cluster.store(to).ok_or(PlacementError::StoreUnknown { store: to })?;
+    context.check_target(store).map_err(|unfit| PlacementError::StoreUnfit { store: to, why: unfit.why() })?;
     ids().map(|id| Peer::voter(id, to)).ok_or(PlacementError::NoId)
 }
 
-fn transfer_leader(scene: Scene<'_>, region: &RegionReport, to: StoreId) -> Result<Vec<Stage>, PlacementError> {
+fn transfer_leader(context: Context<'_>, region: &RegionReport, to: StoreId) -> Result<Vec<Stage>, PlacementError> {
     let peer = voter(region, to)?;
     if peer.id == region.leader.id {
         return Err(PlacementError::Nothing { region: region.id() });
@@ -154,35 +159,35 @@ fn transfer_leader(scene: Scene<'_>, region: &RegionReport, to: StoreId) -> Resu
     if !region.keeps_up(peer.id) {
         return Err(PlacementError::StoreUnfit { store: to, why: "its peer has not caught up" });
     }
-    scene.check(region, vec![Step::TransferLeader { to: vec![peer] }])
+    context.check(region, vec![Step::TransferLeader { to: vec![peer] }])
 }
 
 fn merge(
-    scene: Scene<'_>,
+    context: Context<'_>,
     region: &RegionReport,
     into: RegionId,
     ids: PeerIds<'_>,
 ) -> Result<Vec<Stage>, PlacementError> {
     let refused = |why| PlacementError::NoMerge { region: region.id(), into, why };
-    if !scene.merges.are_understood {
+    if !context.merges.are_understood {
         return Err(refused(
             "not every store is known to understand merges: upgrade them, and wait for their heartbeats",
         ));
     }
-    let target = scene.cluster.neighbours(region).find(|target| target.id() == into);
+    let target = context.cluster.neighbours(region).find(|target| target.id() == into);
     let target = target.ok_or_else(|| refused("they are no neighbours"))?;
     if target.is_joint() || region.is_joint() {
         return Err(refused("the members of one of them are changing"));
     }
-    if scene.controller.occupant(into).is_some() {
+    if context.controller.occupant(into).is_some() {
         return Err(refused("the neighbour has an operator under way"));
     }
     let missing = target.stores().filter(|store| region.peer_on(*store).is_none());
-    let add: Vec<Peer> = missing.map(|store| newcomer(scene, region, store, ids)).collect::<Result<_, _>>()?;
-    scene.plan(region, merge_wish(region, target, add))
+    let add: Vec<Peer> = missing.map(|store| peer_to_add(context, region, store, ids)).collect::<Result<_, _>>()?;
+    context.plan(region, merge_goal(region, target, add))
 }
 
-fn split(scene: Scene<'_>, region: &RegionReport, policy: &SplitPolicy) -> Result<Vec<Stage>, PlacementError> {
+fn split(context: Context<'_>, region: &RegionReport, policy: &SplitPolicy) -> Result<Vec<Stage>, PlacementError> {
     if let SplitPolicy::Keys(keys) = policy {
         let range = &region.descriptor.range;
         let is_inside = |key: &Bytes| *key > range.start && range.is_below_end(key);
@@ -194,5 +199,5 @@ fn split(scene: Scene<'_>, region: &RegionReport, policy: &SplitPolicy) -> Resul
         }
     }
     let version = region.descriptor.epoch.version;
-    scene.check(region, vec![Step::Split { policy: policy.clone(), version }])
+    context.check(region, vec![Step::Split { policy: policy.clone(), version }])
 }

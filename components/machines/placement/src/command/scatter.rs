@@ -8,8 +8,8 @@ use crate::checker::PeerIds;
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
 use crate::operator::{Origin, Priority};
-use crate::plan::Wish;
-use crate::plan::candidates::Scene;
+use crate::plan::Goal;
+use crate::plan::candidates::Context;
 use crate::plan::score::isolation;
 use crate::table::RegionReport;
 
@@ -39,30 +39,30 @@ impl Scatterer {
     /// store that was chosen least often for it.
     ///
     /// # Errors
-    /// `Nothing` when all is well where it is; that is counted too.
+    /// `Nothing` when no peer and no leader has to move; that is counted too.
     pub(crate) fn propose(
         &mut self,
-        scene: Scene<'_>,
+        context: Context<'_>,
         region: &RegionReport,
         group: &str,
         ids: PeerIds<'_>,
     ) -> Result<Proposal, PlacementError> {
-        let mut wish = Wish::default();
+        let mut goal = Goal::default();
         let mut stores: Vec<StoreId> = region.stores().collect();
-        for peer in region.voters().filter(|peer| scene.is_healthy(region, *peer)) {
-            let Some(better) = self.better_store(scene, region, group, &stores, peer.store_id) else { continue };
+        for peer in region.voters().filter(|peer| context.is_healthy(region, *peer)) {
+            let Some(better) = self.better_store(context, region, group, &stores, peer.store_id) else { continue };
             let id = ids().ok_or(PlacementError::NoId)?;
-            wish.add.push(Peer::voter(id, better));
-            wish.remove.push(peer);
+            goal.add.push(Peer::voter(id, better));
+            goal.remove.push(peer);
             stores.retain(|store| *store != peer.store_id);
             stores.push(better);
         }
-        wish.promote.clone_from(&wish.add);
-        let leader = self.least_leading(region, group, &wish);
+        goal.promote.clone_from(&goal.add);
+        let leader = self.least_leading(region, group, &goal);
         let moves_leader = leader.is_some_and(|leader| leader.id != region.leader.id);
-        wish.leaders = leader.filter(|_| moves_leader).into_iter().collect();
-        let is_settled = wish.add.is_empty() && !moves_leader;
-        let stages = if is_settled { Ok(Vec::new()) } else { scene.plan(region, wish) }?;
+        goal.leaders = leader.filter(|_| moves_leader).into_iter().collect();
+        let is_settled = goal.add.is_empty() && !moves_leader;
+        let stages = if is_settled { Ok(Vec::new()) } else { context.plan(region, goal) }?;
         self.remember(group, &stores, leader);
         if is_settled {
             return Err(PlacementError::Nothing { region: region.id() });
@@ -73,33 +73,33 @@ impl Scatterer {
     /// A store that was chosen less often than `from` and isolates as well.
     fn better_store(
         &self,
-        scene: Scene<'_>,
+        context: Context<'_>,
         region: &RegionReport,
         group: &str,
         stores: &[StoreId],
         from: StoreId,
     ) -> Option<StoreId> {
-        let labels = &scene.config.location_labels;
-        let others = || stores.iter().filter(|store| **store != from).filter_map(|store| scene.cluster.store(*store));
-        let now = isolation(labels, scene.cluster.store(from)?, others());
+        let labels = &context.config.location_labels;
+        let others = || stores.iter().filter(|store| **store != from).filter_map(|store| context.cluster.store(*store));
+        let now = isolation(labels, context.cluster.store(from)?, others());
         let is_fit = |store: &&crate::table::StoreState| {
             let is_free = !stores.contains(&store.id) && region.peer_on(store.id).is_none();
             is_free
                 && !store.is_exclusive()
-                && scene.check_target(store).is_ok()
+                && context.check_target(store).is_ok()
                 && isolation(labels, store, others()) >= now
         };
-        let fit = scene.cluster.stores().filter(is_fit).map(|store| store.id);
+        let fit = context.cluster.stores().filter(is_fit).map(|store| store.id);
         let best = fit.min_by_key(|store| (self.chosen(group, *store).peers, *store))?;
         (self.chosen(group, best).peers < self.chosen(group, from).peers).then_some(best)
     }
 
-    fn least_leading(&self, region: &RegionReport, group: &str, wish: &Wish) -> Option<Peer> {
-        let stays = |peer: &Peer| region.keeps_up(peer.id) && !wish.remove.iter().any(|gone| gone.id == peer.id);
+    fn least_leading(&self, region: &RegionReport, group: &str, goal: &Goal) -> Option<Peer> {
+        let stays = |peer: &Peer| region.keeps_up(peer.id) && !goal.remove.iter().any(|gone| gone.id == peer.id);
         let staying = region.voters().filter(stays);
         let rank =
             |peer: &Peer| (self.chosen(group, peer.store_id).leaders, peer.id != region.leader.id, peer.store_id);
-        staying.chain(wish.add.iter().copied()).min_by_key(rank)
+        staying.chain(goal.add.iter().copied()).min_by_key(rank)
     }
 
     fn remember(&mut self, group: &str, stores: &[StoreId], leader: Option<Peer>) {

@@ -129,7 +129,7 @@ impl Controller {
     }
 
     /// Whether a checker may make one more operator.
-    pub(crate) fn has_room(&self, config: &PlacementConfig, only_moves_leader: bool) -> bool {
+    pub(crate) fn has_capacity(&self, config: &PlacementConfig, only_moves_leader: bool) -> bool {
         let limit = if only_moves_leader { config.leader_schedule_limit } else { config.replica_schedule_limit };
         let alike = |operator: &&Operator| {
             operator.origin == Origin::Checker
@@ -140,7 +140,7 @@ impl Controller {
     }
 
     /// Whether a checker may have one more region merge.
-    pub(crate) fn has_room_to_merge(&self, config: &PlacementConfig) -> bool {
+    pub(crate) fn has_capacity_to_merge(&self, config: &PlacementConfig) -> bool {
         self.running.len() < MAX_OPERATORS && self.merging.len() < config.merge_schedule_limit
     }
 
@@ -148,7 +148,7 @@ impl Controller {
     ///
     /// # Errors
     /// `Occupied` and `TooMany`.
-    pub(crate) fn check_place(&self, region: RegionId, priority: Priority) -> Result<(), PlacementError> {
+    pub(crate) fn check_may_begin(&self, region: RegionId, priority: Priority) -> Result<(), PlacementError> {
         match self.occupant(region) {
             Some(operator) if operator.priority >= priority => {
                 Err(PlacementError::Occupied { region, operator: operator.id, name: operator.name })

@@ -1,4 +1,9 @@
-//! A plan for one region, on its way.
+//! Operators: a plan for one region, and how far it has come.
+//!
+//! Invariants:
+//! - An operator's steps, and the membership after each of them, are fixed when it begins.
+//! - Only a report of the region finishes a step.
+//! - The [`controller`] holds one operator for a region at most, and counts what each operator does to the stores.
 
 pub mod controller;
 pub mod error;
@@ -143,7 +148,7 @@ impl Operator {
         self.stages.iter().map(|stage| &stage.step)
     }
 
-    /// The place of the step that is under way.
+    /// The index of the step that is under way.
     pub fn current(&self) -> usize {
         self.current
     }

@@ -11,7 +11,7 @@ use crate::table::{Cluster, RegionReport, StoreCounts, StoreMerges, StoreState};
 
 /// Everything that a decision looks at.
 #[derive(Clone, Copy)]
-pub(crate) struct Scene<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) config: &'a PlacementConfig,
     pub(crate) now: Instant,
     pub(crate) cluster: &'a Cluster,
@@ -52,7 +52,7 @@ impl Unfit {
             Self::Absent => "there are not enough stores",
             Self::Leaving => "it is leaving",
             Self::Exclusive => "its labels keep it for others",
-            Self::Isolation => "it would share a place with another replica at the isolation level",
+            Self::Isolation => "it would share a location with another replica at the isolation level",
             Self::LowOnSpace => "it is low on space",
             Self::Disconnected => "it has not been heard of lately",
             Self::Stopping => "it is stopping",
@@ -70,7 +70,7 @@ impl Unfit {
             Self::Leaving => "every other store is leaving, too: add a store",
             Self::Exclusive => "the other stores' labels keep them for others",
             Self::Isolation => {
-                "every other store shares a place with a replica: see replication.isolation-level, or add a store"
+                "every other store shares a location with a replica: see replication.isolation-level, or add a store"
             }
             Self::LowOnSpace => "the other stores are low on space: see schedule.low-space-ratio, or add a store",
             Self::Disconnected => "the other stores have not been heard of lately",
@@ -90,7 +90,7 @@ impl Unfit {
     }
 }
 
-impl<'a> Scene<'a> {
+impl<'a> Context<'a> {
     /// Whether a store may take a peer for which a person or a client has chosen it.
     pub(crate) fn check_target(&self, store: &StoreState) -> Result<(), Unfit> {
         let load = store.load.unwrap_or_default();

@@ -1,4 +1,6 @@
-//! From what a region is to what it should be, step by step.
+//! Plans: the steps from a region's members to a [`Goal`], and the choice of stores and leaders for it.
+//!
+//! Planning changes nothing. No plan goes through a membership without a quorum of healthy voters.
 
 pub(crate) mod candidates;
 pub(crate) mod score;
@@ -10,12 +12,12 @@ use types::{Peer, PeerRole, RegionDescriptor};
 use crate::operator::error::PlacementError;
 use crate::operator::members::Members;
 use crate::operator::step::{Stage, Step, stages};
-use crate::plan::candidates::Scene;
+use crate::plan::candidates::Context;
 use crate::table::RegionReport;
 
 /// What should become of a region.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct Goal {
     /// New peers, with fresh ids.
     pub(crate) add: Vec<Peer>,
     /// Members that do not vote and should, new ones included.
@@ -28,56 +30,56 @@ pub(crate) struct Wish {
     pub(crate) merge_into: Option<Arc<RegionDescriptor>>,
 }
 
-impl Wish {
-    /// A peer takes another's place. `newcomer` is new, or a learner.
-    pub(crate) fn replace(region: &RegionReport, newcomer: Peer, leaving: Peer) -> Self {
-        let is_new = region.peer_on(newcomer.store_id).is_none();
+impl Goal {
+    /// A peer takes another's place. `incoming` is new, or a learner.
+    pub(crate) fn replace(region: &RegionReport, incoming: Peer, leaving: Peer) -> Self {
+        let is_new = region.peer_on(incoming.store_id).is_none();
         Self {
-            add: is_new.then_some(newcomer).into_iter().collect(),
-            promote: vec![newcomer],
+            add: is_new.then_some(incoming).into_iter().collect(),
+            promote: vec![incoming],
             remove: vec![leaving],
             ..Self::default()
         }
     }
 }
 
-impl Scene<'_> {
+impl Context<'_> {
     /// Works out the steps, and checks each membership on the way.
     ///
     /// # Errors
     /// `Joint`, `LastVoter`, `LosesQuorum`, and `StoreUnfit` if no peer can take the leadership from a leaving one.
-    pub(crate) fn plan(&self, region: &RegionReport, wish: Wish) -> Result<Vec<Stage>, PlacementError> {
+    pub(crate) fn plan(&self, region: &RegionReport, goal: Goal) -> Result<Vec<Stage>, PlacementError> {
         let id = region.id();
         if region.is_joint() {
             return Err(PlacementError::Joint { region: id });
         }
-        let is_leaving = |peer: &Peer| wish.remove.iter().any(|leaving| leaving.id == peer.id);
+        let is_leaving = |peer: &Peer| goal.remove.iter().any(|leaving| leaving.id == peer.id);
         let voters: Vec<Peer> = region.voters().collect();
         let demote: Vec<Peer> = voters.iter().copied().filter(is_leaving).collect();
-        if demote.len() == voters.len() && wish.promote.is_empty() {
+        if demote.len() == voters.len() && goal.promote.is_empty() {
             return Err(PlacementError::LastVoter { region: id });
         }
-        let mut steps: Vec<Step> = wish.add.iter().map(|peer| Step::AddLearner { peer: *peer }).collect();
+        let mut steps: Vec<Step> = goal.add.iter().map(|peer| Step::AddLearner { peer: *peer }).collect();
         let staying = voters.iter().copied().filter(|peer| !is_leaving(peer));
         let successors = self.leader_candidates(region, staying);
         let must_hand_over = demote.iter().any(|peer| peer.id == region.leader.id);
-        if must_hand_over && successors.is_empty() && wish.promote.is_empty() {
+        if must_hand_over && successors.is_empty() && goal.promote.is_empty() {
             let why = "it has no voter that stays and keeps up, to take the leadership";
             return Err(PlacementError::StoreUnfit { store: region.leader.store_id, why });
         }
-        let late = if must_hand_over && successors.is_empty() { wish.promote.clone() } else { Vec::new() };
+        let late = if must_hand_over && successors.is_empty() { goal.promote.clone() } else { Vec::new() };
         if must_hand_over && !successors.is_empty() {
             steps.push(Step::TransferLeader { to: successors });
         }
-        self.change_roles(&mut steps, wish.promote, demote, late);
+        self.change_roles(&mut steps, goal.promote, demote, late);
         // What is removed has no vote by then.
         let left = |peer: &Peer| Peer { role: PeerRole::Learner, ..*peer };
-        steps.extend(wish.remove.iter().map(|peer| Step::RemovePeer { peer: left(peer) }));
-        if !wish.leaders.is_empty() {
-            steps.push(Step::TransferLeader { to: wish.leaders });
+        steps.extend(goal.remove.iter().map(|peer| Step::RemovePeer { peer: left(peer) }));
+        if !goal.leaders.is_empty() {
+            steps.push(Step::TransferLeader { to: goal.leaders });
         }
         let source = || Arc::clone(&region.descriptor);
-        steps.extend(wish.merge_into.map(|target| Step::Merge { source: source(), target }));
+        steps.extend(goal.merge_into.map(|target| Step::Merge { source: source(), target }));
         self.check(region, steps)
     }
 
@@ -101,7 +103,7 @@ impl Scene<'_> {
         let id = region.id();
         let stages =
             stages(Members::of(&region.descriptor), steps).map_err(|_| PlacementError::Nothing { region: id })?;
-        // A newcomer votes only once it has caught up.
+        // A new peer votes only once it has caught up.
         let is_healthy = |peer: &Peer| match region.descriptor.peer(peer.id) {
             Some(_) => self.is_healthy(region, *peer),
             None => true,

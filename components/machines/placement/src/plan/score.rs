@@ -1,4 +1,4 @@
-//! How well places isolate replicas from each other, and how full stores are.
+//! How well locations isolate replicas from each other, and how full stores are.
 
 use crate::table::{StoreCounts, StoreState};
 
@@ -11,8 +11,8 @@ const REGION_BYTES: u128 = 1 << 20;
 /// A disk of unknown size.
 const USUAL_CAPACITY_BYTES: u64 = 1 << 40;
 
-/// The first level at which two stores are in different places. A store without a label may be anywhere, so it counts
-/// as being in the same place.
+/// The first level at which two stores are in different locations. A store without a label may be anywhere, so it counts
+/// as being in the same location.
 pub(crate) fn differing_level(labels: &[String], left: &StoreState, right: &StoreState) -> Option<usize> {
     labels.iter().position(|key| {
         let (left, right) = (left.label(key), right.label(key));
@@ -33,7 +33,7 @@ pub(crate) fn isolation<'a>(
     others.into_iter().filter(|other| other.id != store.id).filter_map(score).sum()
 }
 
-/// Whether a store is in another place than each of the others, at the level that must not be shared or above.
+/// Whether a store is in another location than each of the others, at the level that must not be shared or above.
 pub(crate) fn is_isolated<'a>(
     labels: &[String],
     level: &str,

@@ -9,7 +9,7 @@ use types::{Instant, StoreId};
 pub const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
 /// A store with fewer regions is young, and is not low on space while it has [`YOUNG_STORE_FREE_BYTES`] free. Other files fill
-/// its disk, as on a laptop, and a first cluster there must be able to move regions. TiKV's placement driver has such a rule too.
+/// its disk, as on a laptop, and a first cluster there must be able to move regions. pd-server has such a rule too.
 pub const YOUNG_STORE_REGIONS: u64 = 100;
 
 /// See [`YOUNG_STORE_REGIONS`].
@@ -83,7 +83,7 @@ impl StoreState {
         u128::from(used) * 100 > u128::from(load.capacity_bytes) * u128::from(low_space_percent)
     }
 
-    /// Its place at a level; empty when it does not say.
+    /// Its location at a level; empty when it does not say.
     pub fn label(&self, key: &str) -> &str {
         self.labels.get(key).map_or("", String::as_str)
     }

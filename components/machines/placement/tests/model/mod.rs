@@ -1,7 +1,7 @@
-//! A cluster on one seed that obeys a placement driver as real stores do: late, sometimes not at all, sometimes twice.
+//! A cluster on one seed that obeys a coordinator as real stores do: late, sometimes not at all, sometimes twice.
 //!
 //! Time goes in seconds. Heartbeats and orders travel with delays, overtake each other and get lost. Learners take their
-//! time; leaders leave joint configurations by themselves, fail over, split their regions. The driver restarts and
+//! time; leaders leave joint configurations by themselves, fail over, split their regions. The coordinator restarts and
 //! forgets everything. What must hold is checked at every second.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -204,7 +204,7 @@ impl Model {
         self.tell_store(store.into());
     }
 
-    /// The driver loses everything that it did not write down.
+    /// The coordinator loses everything that it did not write down.
     pub fn restart_driver(&mut self) {
         self.placement = Placement::new(self.config.clone(), self.now());
         self.placement.set_merges(self.now(), self.merges);
@@ -582,7 +582,7 @@ impl Model {
         })
     }
 
-    /// Runs until every region is as it should be and the driver has nothing under way.
+    /// Runs until every region is as it should be and the coordinator has nothing under way.
     pub fn run_until_whole(&mut self, most_seconds: u64) -> u64 {
         let begun = self.now_s;
         while !(self.is_whole() && self.placement.operators().len() == 0) {

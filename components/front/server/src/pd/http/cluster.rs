@@ -1,4 +1,4 @@
-//! The cluster and its placement driver over HTTP: what tools ask before anything else.
+//! The cluster and its coordinator over HTTP: what tools ask before anything else.
 
 use axum::Json;
 use axum::extract::State;
@@ -19,12 +19,12 @@ fn shown(bridge: &Bridge) -> Value {
 }
 
 pub(super) async fn cluster(State(bridge): State<Bridge>) -> Answer {
-    let (id, replicas) = bridge.look(|view| Ok((view.cluster_id(), view.replicas()))).await?;
+    let (id, replicas) = bridge.query(|view| Ok((view.cluster_id(), view.replicas()))).await?;
     Ok(Json(json!({ "id": id.0, "max_peer_count": replicas })))
 }
 
 pub(super) async fn status(State(bridge): State<Bridge>) -> Answer {
-    let is_initialized = bridge.look(|view| Ok(view.is_bootstrapped())).await?;
+    let is_initialized = bridge.query(|view| Ok(view.is_bootstrapped())).await?;
     Ok(Json(json!({ "is_initialized": is_initialized, "replication_status": "" })))
 }
 

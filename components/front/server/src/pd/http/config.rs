@@ -16,7 +16,7 @@ const REPLICATION: &str = "replication";
 const SCHEDULE: &str = "schedule";
 
 async fn section(bridge: &Bridge, name: &'static str) -> Result<Value, Refused> {
-    let config = bridge.look(|view: View<'_>| Ok(view.placement().config().clone())).await?;
+    let config = bridge.query(|view: View<'_>| Ok(view.placement().config().clone())).await?;
     Ok(Value::Object(settings(&config, name)))
 }
 

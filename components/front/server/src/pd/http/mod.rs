@@ -1,4 +1,4 @@
-//! The placement driver over HTTP, under the paths and in the shapes that the ecosystem's tools know.
+//! The coordinator over HTTP, under the paths and in the shapes that the ecosystem's tools know.
 //!
 //! | path under `/pd/api/v1` | method | it does |
 //! |---|---|---|

@@ -29,14 +29,14 @@ pub(super) async fn list(State(bridge): State<Bridge>, shape: Result<Query<Shape
         let tell = |operator: &Operator| if as_objects { to_json(&view, operator) } else { json!(to_text(operator)) };
         Ok(view.placement().operators().map(tell).collect::<Vec<_>>())
     };
-    Ok(Json(Value::Array(bridge.look(tell).await?)))
+    Ok(Json(Value::Array(bridge.query(tell).await?)))
 }
 
 pub(super) async fn records(State(bridge): State<Bridge>, shape: Result<Query<Shape>, QueryRejection>) -> Answer {
     let Shape { object, from } = shape?.0;
     // Operators know the monotonic clock alone: it is compared by how long ago.
     let now_s = bridge.unix_ms() / 1000;
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let ended_s = |record: &OperatorRecord| now_s.saturating_sub(view.now().since(record.ended).as_secs());
         let wanted = view.placement().records().filter(|record| ended_s(record) >= from.unwrap_or(0));
         let tell = |record: &OperatorRecord| {
@@ -56,12 +56,12 @@ pub(super) async fn records(State(bridge): State<Bridge>, shape: Result<Query<Sh
         };
         Ok(wanted.map(tell).collect::<Vec<_>>())
     };
-    Ok(Json(Value::Array(bridge.look(look).await?)))
+    Ok(Json(Value::Array(bridge.query(query).await?)))
 }
 
 pub(super) async fn one(State(bridge): State<Bridge>, region: Result<Path<u64>, PathRejection>) -> Answer {
     let region = RegionId(region?.0);
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let running = view.placement().operator(region);
         let running = running.map(|operator| (to_json(&view, operator), OperatorStatus::Running));
         let ended = || {
@@ -70,7 +70,7 @@ pub(super) async fn one(State(bridge): State<Bridge>, region: Result<Path<u64>, 
         };
         Ok(running.or_else(ended))
     };
-    match bridge.look(look).await? {
+    match bridge.query(query).await? {
         Some((operator, status)) => Ok(Json(json!({ "operator": operator, "status": status.as_str_name() }))),
         None => Err(refuse(StatusCode::NOT_FOUND, format!("region {region} has no operator"))),
     }
@@ -85,7 +85,7 @@ pub(super) async fn cancel(State(bridge): State<Bridge>, region: Result<Path<u64
 
 /// What is asked for, as the ecosystem's tools send it. Which fields count depends on the name.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct OperatorBody {
     name: String,
     #[serde(default)]
     region_id: u64,
@@ -101,50 +101,50 @@ pub(super) struct Wish {
     group: String,
 }
 
-pub(super) async fn add(State(bridge): State<Bridge>, wish: Result<Json<Wish>, JsonRejection>) -> Answer {
-    let wish = wish?.0;
-    if wish.group.len() > MAX_GROUP_BYTES {
+pub(super) async fn add(State(bridge): State<Bridge>, body: Result<Json<OperatorBody>, JsonRejection>) -> Answer {
+    let body = body?.0;
+    if body.group.len() > MAX_GROUP_BYTES {
         return Err(bad(format!("a group's name has at most {MAX_GROUP_BYTES} bytes")));
     }
-    if wish.name == "scatter-regions" {
-        return scatter(&bridge, wish).await;
+    if body.name == "scatter-regions" {
+        return scatter(&bridge, body).await;
     }
-    let (name, region) = (wish.name.clone(), RegionId(wish.source_region_id.unwrap_or(wish.region_id)));
-    order(&bridge, region, command(wish)?).await?;
+    let (name, region) = (body.name.clone(), RegionId(body.source_region_id.unwrap_or(body.region_id)));
+    order(&bridge, region, command(body)?).await?;
     info!(bridge.logger(), "operator asked for"; "name" => name, "region_id" => region.0);
     Ok(Json(json!("The operator is created.")))
 }
 
-async fn scatter(bridge: &Bridge, wish: Wish) -> Answer {
-    let regions: Vec<RegionId> = wish.region_ids.unwrap_or_default().into_iter().map(RegionId).collect();
+async fn scatter(bridge: &Bridge, body: OperatorBody) -> Answer {
+    let regions: Vec<RegionId> = body.region_ids.unwrap_or_default().into_iter().map(RegionId).collect();
     if regions.is_empty() || regions.len() > MAX_SCATTERED {
         return Err(bad(format!("scatter-regions needs 1 to {MAX_SCATTERED} region_ids")));
     }
-    let failed = scatter_all(bridge, &regions, &wish.group).await?;
+    let failed = scatter_all(bridge, &regions, &body.group).await?;
     let done = (regions.len() - failed.len()) * 100 / regions.len();
     let failed: Vec<u64> = failed.into_iter().map(|region| region.0).collect();
     Ok(Json(json!({ "processed-percentage": done, "failed-regions": failed })))
 }
 
-fn command(wish: Wish) -> Result<Command, Refused> {
+fn command(body: OperatorBody) -> Result<Command, Refused> {
     let needs = |field: Option<u64>, name: &str| {
-        field.map(StoreId).ok_or_else(|| bad(format!("{} needs a number {name}", wish.name)))
+        field.map(StoreId).ok_or_else(|| bad(format!("{} needs a number {name}", body.name)))
     };
-    Ok(match wish.name.as_str() {
-        "transfer-leader" => Command::TransferLeader { to: needs(wish.to_store_id.or(wish.store_id), "to_store_id")? },
-        "add-peer" => Command::AddPeer { to: needs(wish.store_id, "store_id")? },
-        "add-learner" => Command::AddLearner { to: needs(wish.store_id, "store_id")? },
-        "remove-peer" => Command::RemovePeer { from: needs(wish.store_id, "store_id")? },
+    Ok(match body.name.as_str() {
+        "transfer-leader" => Command::TransferLeader { to: needs(body.to_store_id.or(body.store_id), "to_store_id")? },
+        "add-peer" => Command::AddPeer { to: needs(body.store_id, "store_id")? },
+        "add-learner" => Command::AddLearner { to: needs(body.store_id, "store_id")? },
+        "remove-peer" => Command::RemovePeer { from: needs(body.store_id, "store_id")? },
         "transfer-peer" | "move-peer" => Command::MovePeer {
-            from: needs(wish.from_store_id, "from_store_id")?,
-            to: needs(wish.to_store_id, "to_store_id")?,
+            from: needs(body.from_store_id, "from_store_id")?,
+            to: needs(body.to_store_id, "to_store_id")?,
         },
-        "split-region" | "split" => Command::Split { policy: policy(wish.policy.as_deref(), wish.keys.as_deref())? },
+        "split-region" | "split" => Command::Split { policy: policy(body.policy.as_deref(), body.keys.as_deref())? },
         "merge-region" | "merge" => {
-            let into = wish.target_region_id.map(RegionId);
+            let into = body.target_region_id.map(RegionId);
             Command::Merge { into: into.ok_or_else(|| bad("merge-region needs a number target_region_id"))? }
         }
-        "scatter-region" => Command::Scatter { group: wish.group },
+        "scatter-region" => Command::Scatter { group: body.group },
         other => {
             return Err(bad(format!(
                 "there is no operator {other:?}: ask for transfer-leader, add-peer, add-learner, remove-peer, \

@@ -56,14 +56,14 @@ pub(super) async fn from_key(State(bridge): State<Bridge>, page: Result<Query<Pa
 }
 
 pub(super) async fn count(State(bridge): State<Bridge>) -> Answer {
-    let count = bridge.look(|view| Ok(view.regions().count())).await?;
+    let count = bridge.query(|view| Ok(view.regions().count())).await?;
     Ok(Json(json!({ "count": count, "regions": [] })))
 }
 
 pub(super) async fn on_store(State(bridge): State<Bridge>, store: Result<Path<u64>, PathRejection>) -> Answer {
     let store = StoreId(store?.0);
     let is_there = move |info: &&RegionInfo| info.descriptor().peer_on(store).is_some();
-    many(&bridge.look(move |view| Ok(view.regions().filter(is_there).cloned().collect::<Vec<_>>())).await?)
+    many(&bridge.query(move |view| Ok(view.regions().filter(is_there).cloned().collect::<Vec<_>>())).await?)
 }
 
 /// Those with the most of something; the first of them has the most.
@@ -82,7 +82,7 @@ pub(super) async fn top(
         _ => return Err(no_path()),
     };
     let limit = page?.0.limit.unwrap_or(FEW);
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let mut regions: Vec<&RegionInfo> = view.regions().collect();
         let order = |info: &&RegionInfo| (Reverse(measure(info)), info.descriptor().id);
         if limit < regions.len() {
@@ -92,12 +92,12 @@ pub(super) async fn top(
         regions.sort_unstable_by_key(order);
         Ok(regions.into_iter().cloned().collect::<Vec<_>>())
     };
-    many(&bridge.look(look).await?)
+    many(&bridge.query(query).await?)
 }
 
 pub(super) async fn by_id(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
     let id = RegionId(id?.0);
-    let found = bridge.look(move |view| Ok(view.region(id).cloned())).await?;
+    let found = bridge.query(move |view| Ok(view.region(id).cloned())).await?;
     Ok(Json(found.as_ref().map_or(Value::Null, to_json)))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn by_key(
     let key = last_segment(uri.path());
     let is_hex = format?.0.format.as_deref() == Some("hex");
     let key = if is_hex { from_hex(&String::from_utf8_lossy(&key))? } else { key };
-    let found = bridge.look(move |view| Ok(view.region_at(&key).cloned())).await?;
+    let found = bridge.query(move |view| Ok(view.region_at(&key).cloned())).await?;
     Ok(Json(found.as_ref().map_or(Value::Null, to_json)))
 }
 

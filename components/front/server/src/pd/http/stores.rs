@@ -33,23 +33,23 @@ fn parse_state(text: &str) -> Result<StoreState, Refused> {
 
 pub(super) async fn list(State(bridge): State<Bridge>, wanted: Wanted) -> Answer {
     let wanted = wanted_states(wanted)?;
-    let look = move |view: View<'_>| {
+    let query = move |view: View<'_>| {
         let is_wanted = |store: &StoreView<'_>| match &wanted[..] {
             [] => store.record.is_live(),
             states => states.contains(&store.record.state),
         };
         Ok(view.stores(false).filter(is_wanted).map(|store| to_json(&view, &store)).collect::<Vec<_>>())
     };
-    let stores = bridge.look(look).await?;
+    let stores = bridge.query(query).await?;
     Ok(Json(json!({ "count": stores.len(), "stores": stores })))
 }
 
 pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
     let id = StoreId(id?.0);
-    Ok(Json(bridge.look(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
+    Ok(Json(bridge.query(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
 }
 
-/// With `force` the store's disk is lost: "physically destroyed" in the words of TiKV's placement driver.
+/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server.
 pub(super) async fn leave(
     State(bridge): State<Bridge>,
     id: Result<Path<u64>, PathRejection>,

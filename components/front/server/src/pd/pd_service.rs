@@ -16,14 +16,14 @@ use super::regions::QueryExchange;
 use super::timestamps::TimestampExchange;
 use super::{operators, regions, safe_points, stores, timestamps};
 
-/// The placement driver's service.
-pub(super) struct DriverService {
+/// The coordinator's service.
+pub(super) struct PdService {
     bridge: Bridge,
     orders: OrderStreams,
     keepalive_interval: Duration,
 }
 
-impl DriverService {
+impl PdService {
     pub(super) fn new(bridge: Bridge, orders: OrderStreams, keepalive_interval: Duration) -> Self {
         Self { bridge, orders, keepalive_interval }
     }
@@ -35,7 +35,7 @@ impl DriverService {
 }
 
 #[tonic::async_trait]
-impl Pd for DriverService {
+impl Pd for PdService {
     async fn tso(&self, requests: Request<Streaming<TsoRequest>>) -> Result<Response<BoxStream<TsoResponse>>, Status> {
         let (bridge, cluster) = (self.bridge.clone(), self.cluster().await?);
         Ok(self.bridge.hold(TimestampExchange { bridge, cluster, requests: requests.into_inner() }))
