@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 enum Service {
     /// Tries again when it does not know whether a visit was counted.
     Careless,
-    /// Looks whether the visit was counted before it tries again.
+    /// Checks whether the visit was counted before it tries again.
     Careful,
 }
 
@@ -43,13 +43,13 @@ fn decode(value: Option<&Bytes>) -> (u64, String) {
     }
 }
 
-/// Each store's process counts under a key of its own, so that nobody else moves the counter between two looks.
+/// Each store's process counts under a key of its own, so that no other process changes the counter between two reads.
 fn counter_of(node: &Node) -> String {
     format!("visits/{}", node.id())
 }
 
 impl Service {
-    /// Counts one visit, whatever it takes.
+    /// Counts one visit, and tries until that succeeds.
     async fn count(self, node: &Node, visit: &str) -> Result<(), Error> {
         let (store, key) = (node.store(), counter_of(node));
         loop {
@@ -63,7 +63,7 @@ impl Service {
             }
             match store.compare_and_swap(key.clone(), before, Some(encode(count + 1, visit))).await {
                 Ok(swap) if swap.swapped => return Ok(()),
-                // Not counted, or nobody knows. The careless service takes the one for the other.
+                // Not counted, or the outcome is unknown. The careless service takes the one for the other.
                 Ok(_) | Err(Error::Undetermined(_) | Error::TimedOut { .. }) => node.sleep(PAUSE).await,
                 Err(error) => return Err(error),
             }
@@ -71,7 +71,7 @@ impl Service {
     }
 }
 
-/// The visits at one store: whoever visits comes again until he has been counted, also when the process dies meanwhile.
+/// The visits at one store: a visit is repeated until it has been counted, also when the process dies meanwhile.
 #[derive(Clone, Default)]
 struct Visitors(Rc<Cell<u64>>);
 

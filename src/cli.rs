@@ -19,19 +19,19 @@ struct Cli {
 enum Command {
     /// Run a store.
     Server(server::ServerArgs),
-    /// Run a coordinator: the placement driver that stores and clients ask.
+    /// Run a coordinator (PD in TiKV): it places regions, and tells clients where they are.
     Coordinator(coordinator::CoordinatorArgs),
-    /// Run a coordinator and stores in this process, and a prompt to play with them.
+    /// Run a coordinator and stores in this process, with a prompt for experiments.
     Playground(playground::PlaygroundArgs),
-    /// Look at a running cluster, and give it orders.
+    /// Inspect and manage a running cluster.
     Ctl(ctl::CtlArgs),
-    /// Print what a shell needs to complete commands and flags.
+    /// Print shell completions.
     Completions(manual::CompletionsArgs),
     /// Print the manual page, or write a page for each command.
     Man(manual::ManArgs),
 }
 
-/// Does what the command line asks for. Whatever goes wrong is told in one line on standard error.
+/// Does what the command line asks for. Each error is one line on standard error.
 pub fn run() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Server(args) => server::run(&args),

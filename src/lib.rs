@@ -1,7 +1,7 @@
 //! Raftyard: a multi-raft sharded storage engine.
 //!
 //! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a static cluster, with
-//! no placement driver; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`] between
+//! no coordinator; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`] between
 //! several. `docs/embedding.md` is the guide.
 //!
 //! ```

@@ -1,4 +1,4 @@
-//! A word about silence: people who wait for an answer learn after a second what they wait for.
+//! A notice during a long wait: after a second, the user learns what the command waits for.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-/// How long silence is borne without a word.
+/// The time before the notice.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Says on standard error what is waited for, unless it is dropped within a second.

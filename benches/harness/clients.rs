@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 use tokio::runtime::Runtime;
 
 use super::cpu::CpuTime;
-use super::load::{Keys, Load, PATIENCE, Window, new_histogram};
+use super::load::{Keys, Load, TIMEOUT, Window, new_histogram};
 use super::options::Options;
 use super::sample::Sample;
 use crate::sides::Write;
@@ -57,8 +57,8 @@ pub fn run<C: Client>(
     let measured =
         window.measure(options, Default::default, || CpuTime::with_others(processes.iter().map(Process::for_what)));
     let latencies = runtime.block_on(async {
-        let ended = tokio::time::timeout(PATIENCE, futures::future::join_all(writers)).await;
-        ended.map_err(|_| format!("writes did not end within {} s", PATIENCE.as_secs()))
+        let ended = tokio::time::timeout(TIMEOUT, futures::future::join_all(writers)).await;
+        ended.map_err(|_| format!("writes did not end within {} s", TIMEOUT.as_secs()))
     })?;
     let mut latency = new_histogram();
     for histogram in latencies {

@@ -20,7 +20,7 @@ use crate::sides::{Completion, Done, Side, Write, key};
 /// writers are measured.
 const THREADS: usize = 2;
 /// Only a hang takes this long.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Values that writers choose from. They do not compress.
 const VALUES: usize = 64;
 
@@ -29,7 +29,7 @@ const VALUES: usize = 64;
 pub struct Load {
     /// How many writers there are, each with one request in flight.
     pub writers: usize,
-    /// Over how many regions their keys are spread, evenly and by chance.
+    /// Over how many regions their keys are spread, evenly and at random.
     pub regions: usize,
     /// The size of a value.
     pub value_bytes: usize,
@@ -41,7 +41,7 @@ pub struct Load {
 #[derive(Default)]
 pub struct Window {
     measuring: AtomicBool,
-    /// Nobody begins another write.
+    /// No client begins another write.
     pub over: AtomicBool,
     writes: AtomicU64,
     failures: AtomicU64,
@@ -140,7 +140,7 @@ pub fn run(side: &Arc<dyn Side>, load: Load, options: &Options) -> Result<Sample
         let sender = sender.clone();
         let work = move || {
             let outcome = writers.run();
-            // Whoever measures has given up only when another thread failed.
+            // The measuring thread has given up only when another thread failed.
             let _ = sender.send(outcome.map(|()| writers.latency));
         };
         let spawned = ThreadSpawner.spawn(&format!("writers-{thread}"), Box::new(work));
@@ -163,7 +163,7 @@ pub fn run(side: &Arc<dyn Side>, load: Load, options: &Options) -> Result<Sample
 
 /// A histogram of microseconds.
 pub fn new_histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, PATIENCE.as_micros() as u64, 3).expect("the bounds are in order")
+    Histogram::new_with_bounds(1, TIMEOUT.as_micros() as u64, 3).expect("the bounds are in order")
 }
 
 /// A share of the writers, on one thread.
@@ -203,7 +203,7 @@ impl Writers {
             Some(rate) => self.steadily(rate / THREADS as f64)?,
         }
         while self.idle.len() < self.began.len() {
-            let completion = self.completions.recv_timeout(PATIENCE).map_err(hung)?;
+            let completion = self.completions.recv_timeout(TIMEOUT).map_err(hung)?;
             self.idle.push(completion.slot);
         }
         Ok(())
@@ -214,7 +214,7 @@ impl Writers {
             while let Some(slot) = self.idle.pop() {
                 self.begin(slot, Instant::now());
             }
-            let first = self.completions.recv_timeout(PATIENCE).map_err(hung)?;
+            let first = self.completions.recv_timeout(TIMEOUT).map_err(hung)?;
             self.finish(first);
             while let Ok(completion) = self.completions.try_recv() {
                 self.finish(completion);
@@ -235,8 +235,8 @@ impl Writers {
                 self.begin(slot, due);
                 due += gap;
             }
-            let patience = if self.idle.is_empty() { PATIENCE } else { due.saturating_duration_since(Instant::now()) };
-            match self.completions.recv_timeout(patience) {
+            let timeout = if self.idle.is_empty() { TIMEOUT } else { due.saturating_duration_since(Instant::now()) };
+            match self.completions.recv_timeout(timeout) {
                 Ok(completion) => self.finish(completion),
                 Err(RecvTimeoutError::Timeout) if !self.idle.is_empty() => {}
                 Err(error) => return Err(hung(error)),
@@ -258,5 +258,5 @@ impl Writers {
 }
 
 fn hung(error: RecvTimeoutError) -> String {
-    format!("a write did not end within {} s: {error}", PATIENCE.as_secs())
+    format!("a write did not end within {} s: {error}", TIMEOUT.as_secs())
 }

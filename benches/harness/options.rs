@@ -11,7 +11,7 @@ const SECONDS: f64 = 3.0;
 /// The part of a turn before it is measured: caches fill, memtables rotate for the first time.
 const WARM_UP_SHARE: f64 = 1.0 / 3.0;
 
-/// The caller's wishes.
+/// The options of a run.
 #[derive(Debug)]
 pub struct Options {
     /// How long a turn is measured.

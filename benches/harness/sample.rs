@@ -34,7 +34,7 @@ impl EngineUse {
 pub struct Sample {
     /// Acknowledged writes.
     pub writes: u64,
-    /// Writes that were refused or whose outcome nobody knows; they are not among `writes`.
+    /// Writes that were refused or whose outcome is unknown; they are not among `writes`.
     pub failures: u64,
     /// How long it was measured.
     pub time: Duration,

@@ -10,7 +10,7 @@ const LOOK: Duration = Duration::from_millis(5);
 pub fn pause(time: Duration) {
     let (_sender, receiver) = channel::<()>();
     let outcome = receiver.recv_timeout(time);
-    assert_eq!(outcome, Err(RecvTimeoutError::Timeout), "nobody can send");
+    assert_eq!(outcome, Err(RecvTimeoutError::Timeout), "no thread can send");
 }
 
 /// Waits until a condition holds.

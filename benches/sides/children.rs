@@ -66,7 +66,7 @@ fn end_with_parent() -> std::io::Result<()> {
     }
 }
 
-/// Addresses on this machine that nobody listens on.
+/// Addresses on this machine that no process listens on.
 ///
 /// # Errors
 /// The operating system's, in words.

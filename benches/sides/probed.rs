@@ -115,7 +115,7 @@ impl Probed {
     /// The place of the store that leads a key's region, and the region.
     ///
     /// # Errors
-    /// When nobody leads it for long.
+    /// When it has no leader for long.
     pub fn leader(&self, key: &[u8]) -> Result<(usize, RegionView), String> {
         let mut found = None;
         wait::until("a leader", LIMIT, || {

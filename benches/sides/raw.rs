@@ -2,7 +2,7 @@
 //!
 //! **The same work.** Three replicas, each with a log engine (synced) and a state engine (no log), opened with the
 //! options of a store. Every write goes to all three logs, and into all three states. Each replica has the threads that
-//! a store has for it: one that gathers whatever waits into one batch and syncs it, one that puts what is synced into
+//! a store has for it: one that gathers all waiting writes into one batch and syncs it, one that puts what is synced into
 //! the state engine. A log batch holds one record for each region that is written, as a round of raft does, and the
 //! state batch the number of its round. Once a second what the state engine has flushed leaves the log.
 //!
@@ -185,7 +185,7 @@ impl LogWriter {
             });
             written.push((at, index));
         }
-        let passed = std::mem::take(&mut *self.passed.lock().expect("nobody panics with it"));
+        let passed = std::mem::take(&mut *self.passed.lock().expect("no thread panics with the lock"));
         ops.extend(passed.into_iter().map(|(at, index)| LogOp::DeleteTo {
             region: region(at),
             peer: PEER,
@@ -256,7 +256,7 @@ impl StateWriter {
         let flushed = self.looks.iter().take_while(|(round, _)| *round <= durable).count();
         if let Some((_, applied)) = self.looks.drain(..flushed).next_back() {
             let passed = applied.into_iter().enumerate().filter(|(_, index)| index.0 > 0);
-            *self.passed.lock().expect("nobody panics with it") = passed.collect();
+            *self.passed.lock().expect("no thread panics with the lock") = passed.collect();
         }
         self.looks.push((self.round, self.applied.clone()));
     }

@@ -72,7 +72,7 @@ fn local(options: &Options, report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a second, of keys drawn by chance, each at the store that leads its region.
+/// Reads a second, of keys drawn at random, each at the store that leads its region.
 fn rate(
     cluster: &Arc<Cluster>,
     options: &Options,

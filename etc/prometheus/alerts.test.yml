@@ -1,4 +1,4 @@
-# `promtool test rules alerts.test.yml`: each alert rests before a trouble, fires in the trouble, and rests when it is over.
+# `promtool test rules alerts.test.yml`: each alert is inactive before a failure, fires during it, and is inactive afterwards.
 # The tests are named after their alerts; no other alert may fire in them.
 
 rule_files: [recording.yml, alerts.yml]

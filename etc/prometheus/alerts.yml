@@ -1,4 +1,4 @@
-# What people must know of. "critical" means that clients or data suffer now, "warning" that they will if nothing is done.
+# Alerts for Raftyard. "critical" means that clients or data suffer now, "warning" that they will if nothing is done.
 # Each summary says what to do first, each runbook is the section that says the rest. alerts.test.yml has a test of each alert.
 
 groups:
@@ -79,7 +79,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Make room on the stores that `raftyard ctl health` names, or add a store: no repair can place a replica there."
+          summary: "Free space on the stores that `raftyard ctl health` names, or add a store: no repair can place a replica there."
           runbook: docs/operations.md#repairs-cannot-proceed
       - alert: RaftyardRepairsStandStill
         expr: sum by (cluster) (raftyard_health_problems{kind="repairs-stalled"}) > 0
@@ -139,7 +139,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Look what else uses the disk of store {{ $labels.store }}: every write waits long for the disk."
+          summary: "Check what else uses the disk of store {{ $labels.store }}: every write waits long for the disk."
           runbook: docs/operations.md#requests-are-slow
       - alert: RaftyardWritesStalled
         expr: rate(raftyard_engine_state_stall_seconds_total[5m]) > 0.1
@@ -161,7 +161,7 @@ groups:
         expr: raftyard_store_disk_full > 0
         labels: {severity: critical}
         annotations:
-          summary: "Make room on the disk of store {{ $labels.store }}, or delete data: the store takes no writes that grow."
+          summary: "Free space on the disk of store {{ $labels.store }}, or delete data: the store takes no writes that grow."
           runbook: docs/operations.md#a-disk-fills-up
       - alert: RaftyardDiskNearlyFull
         expr: >-
@@ -170,7 +170,7 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations:
-          summary: "Make room on the disk of store {{ $labels.store }} now: less than a twentieth is free."
+          summary: "Free space on the disk of store {{ $labels.store }} now: less than a twentieth is free."
           runbook: docs/operations.md#a-disk-fills-up
       - alert: RaftyardDiskFullSoon
         expr: predict_linear(raftyard_store_size_bytes{type="available"}[6h], 3 * 86400) < 0
@@ -184,7 +184,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Make room on the disk of the coordinator at {{ $labels.instance }}: less than a tenth is free."
+          summary: "Free space on the disk of the coordinator at {{ $labels.instance }}: less than a tenth is free."
           runbook: docs/operations.md#a-disk-fills-up
 
       - alert: RaftyardReplicasDiffer
@@ -213,5 +213,5 @@ groups:
         for: 1d
         labels: {severity: warning}
         annotations:
-          summary: "End the upgrade: start the processes that still run the older version again with the newer one."
+          summary: "Finish the upgrade: restart the processes of the older version with the newer one."
           runbook: docs/operations.md#versions-are-mixed

@@ -14,14 +14,14 @@ stop() {
   rm -rf "$dir"
 }
 trap stop EXIT
-# Ctrl-C reaches the playground without help; at a second signal it would end in disorder.
+# Ctrl-C reaches the playground without help; at a second signal it would end at once.
 trap : INT
 trap 'kill $playground 2>/dev/null || true' TERM
 
 port=${PROMETHEUS_PORT:-9090}
 while (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do port=$((port + 1)); done
 
-# A playground does not last long, so it is looked at more often; and it may listen elsewhere than the files say.
+# A playground does not last long, so it is scraped more often; and it may listen elsewhere than the files say.
 sed 's/_interval: 15s/_interval: 2s/' "$here/prometheus.yml" >"$dir/prometheus.yml"
 cp "$here/recording.yml" "$here/alerts.yml" "$dir"
 prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" --web.listen-address="127.0.0.1:$port" \

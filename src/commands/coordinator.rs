@@ -9,7 +9,7 @@ use slog::{error, info};
 use types::ErrorCode;
 
 use super::process::{NodeEnd, run_node};
-use super::process_args::{Place, ProcessArgs, environment, set};
+use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, logging};
 
 /// The code of a coordinator that ended because it could not go on; its message carries the cause's own.
@@ -33,11 +33,11 @@ pub struct CoordinatorArgs {
     #[arg(long, value_name = "KEY,…", value_delimiter = ',')]
     split_keys: Option<Vec<String>>,
     /// The disk of the cluster's coordinator is lost: make a new one, in an empty data directory, out of what the stores know.
-    /// Name at least one store by its address or status address; those that it knows are found by themselves. For one start:
+    /// Name at least one store by its address or status address; the stores that it knows are found automatically. For one start:
     /// leave the flag out afterwards.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     recover_from: Option<Vec<String>>,
-    /// Make it also when most replicas of a region are on stores that do not answer.
+    /// Recover even when most replicas of a region are on stores that do not answer.
     #[arg(long, requires = "recover_from")]
     recover_incomplete: bool,
 }
@@ -45,7 +45,7 @@ pub struct CoordinatorArgs {
 impl CoordinatorArgs {
     fn apply(&self, config: &mut Config) {
         let coordinator = &mut config.coordinator;
-        self.process.place(Place {
+        self.process.place(AddressFields {
             addr: &mut coordinator.addr,
             advertise_addr: &mut coordinator.advertise_addr,
             status_addr: &mut coordinator.status_addr,

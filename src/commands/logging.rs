@@ -31,7 +31,7 @@ pub fn check(config: &LogConfig) -> Result<(), Failure> {
 /// Has a log file tell why the process does not start. Standard error tells it anyway.
 pub fn record(config: &LogConfig, failure: &Failure) {
     let Some(file) = config.path() else { return };
-    // The reason may be a word for the log itself.
+    // The reason may be an error in the settings of the log itself.
     let config = config.logging().unwrap_or_else(|_| observe::LogConfig { file: Some(file), ..Default::default() });
     if let Ok(logging) = Logging::start(&config) {
         error!(logging.logger(), "the start failed"; "reason" => %failure);

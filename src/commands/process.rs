@@ -13,10 +13,10 @@ use types::ErrorCode;
 use super::Failure;
 use super::signals::Signals;
 
-/// How long a start goes on after the process was asked to end, so that a node that is about to serve stops in order.
+/// How long a start goes on after the process was asked to end, so that a node that is about to serve stops gracefully.
 const START_GRACE: Duration = Duration::from_secs(1);
 
-/// How often it is looked whether the node has failed.
+/// How often the process checks whether the node has failed.
 const FAILURE_LOOK: Duration = Duration::from_millis(100);
 
 /// Why a node shall end.
@@ -61,7 +61,7 @@ fn run_started<N: Send + 'static>(
     let waiting = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_threads)?;
     let (sender, mut started) = oneshot::channel();
     let start = move || {
-        // Nobody waits any more when the process ends.
+        // The receiver is gone when the process ends.
         let _ = sender.send(start());
     };
     ThreadSpawner.spawn("start", Box::new(start)).map_err(no_threads)?;

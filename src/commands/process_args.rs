@@ -31,7 +31,7 @@ pub struct ProcessArgs {
     /// The data directory.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// What is logged: debug, info, warn, error, and what is graver.
+    /// The lowest level that is logged: debug, info, warn or error.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
     /// The file to append the log to, instead of standard error.
@@ -46,7 +46,7 @@ pub struct ProcessArgs {
 }
 
 /// Where a kind of process keeps its addresses and its data directory in the configuration.
-pub struct Place<'a> {
+pub struct AddressFields<'a> {
     /// Where to listen.
     pub addr: &'a mut String,
     /// Where others reach it.
@@ -97,7 +97,7 @@ impl ProcessArgs {
     }
 
     /// Writes the addresses and the data directory to where this kind of process keeps them.
-    pub fn place(&self, place: Place<'_>) {
+    pub fn place(&self, place: AddressFields<'_>) {
         set(place.addr, &self.addr);
         set(place.advertise_addr, &self.advertise_addr);
         set(place.status_addr, &self.status_addr);

@@ -12,7 +12,7 @@ use store::StopProgress;
 use types::ErrorCode;
 
 use super::process::{NodeEnd, run_node};
-use super::process_args::{Place, ProcessArgs, environment, set};
+use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, logging};
 
 /// The code of a store that ended because it could not go on; its message carries the cause's own.
@@ -26,7 +26,7 @@ pub struct ServerArgs {
     /// The coordinator's addresses, with commas between them.
     #[arg(long, visible_alias = "pd", value_name = "HOST:PORT,…", value_delimiter = ',')]
     pd_endpoints: Option<Vec<String>>,
-    /// What the store is to placement.
+    /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart.
     #[arg(long, value_name = "KEY=VALUE,…", value_delimiter = ',', value_parser = label)]
     labels: Option<Vec<(String, String)>>,
 }
@@ -41,7 +41,7 @@ fn label(text: &str) -> Result<(String, String), String> {
 impl ServerArgs {
     fn apply(&self, config: &mut Config) {
         let server = &mut config.server;
-        self.process.place(Place {
+        self.process.place(AddressFields {
             addr: &mut server.addr,
             advertise_addr: &mut server.advertise_addr,
             status_addr: &mut server.status_addr,

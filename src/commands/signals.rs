@@ -20,7 +20,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Listens from now on, by a thread of its own: whoever is told may be blocked.
+    /// Listens from now on, by a thread of its own: the thread that handles the signal may be blocked.
     ///
     /// SIGHUP has a log file opened anew. Where there is none, the terminal is gone that shows the log, and the process ends.
     ///

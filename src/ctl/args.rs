@@ -1,4 +1,4 @@
-//! The words of `raftyard ctl`.
+//! The arguments of `raftyard ctl`.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ const EVERYWHERE: &str = "Options of every command";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = NOTES)]
 pub struct CtlArgs {
-    /// The placement driver's addresses, with commas between them; the first that answers is asked.
+    /// The coordinator's addresses, with commas between them; the first that answers is asked.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "HOST:PORT,…", value_delimiter = ',',
         env = "RAFTYARD_PD", default_value = "127.0.0.1:2379")]
     pub pd: Vec<String>,
@@ -33,10 +33,10 @@ pub struct CtlArgs {
     /// Keys and values are written as hex, in and out, instead of as escaped text.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
-    /// Do not ask before an order that lowers the number of copies. Without a terminal, there is no question anyway.
+    /// Do not ask before a command that lowers the number of copies. Without a terminal, there is no question anyway.
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
     pub yes: bool,
-    /// How long an answer is waited for. Compactions are waited for to their end; `health` and `top` wait two seconds for each answer.
+    /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for each answer.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value = "30",
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
@@ -49,7 +49,7 @@ pub struct CtlArgs {
 /// Certificates for clusters whose connections are encrypted.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SecurityArgs {
-    /// The authorities whose certificates are taken: a PEM file.
+    /// The trusted certificate authorities: a PEM file.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE", env = "RAFTYARD_CA_PATH")]
     ca_path: Option<PathBuf>,
     /// The certificate to show: a PEM file.
@@ -82,31 +82,31 @@ const NOTES: &str = "\
 Keys and values: printable ASCII stands for itself; \\xHH is a byte in hex, \\ooo one in octal; \\n, \\r, \\t, \\\", \\' and \\\\ are \
 what they are in C. With --hex they are two digits a byte.
 
-Status at the end: 0 done, 1 an answer made no sense, 2 wrong words, 3 the placement driver or a store cannot be reached, 4 refused, 5 no such key, \
+Exit status: 0 success, 1 invalid answer, 2 invalid arguments, 3 the coordinator or a store cannot be reached, 4 refused, 5 no such key, \
 6 `health` found problems.";
 
-/// What may be asked.
+/// The commands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CtlCommand {
     #[command(flatten)]
     Data(DataCommand),
-    /// Show what is wrong with the cluster now, the gravest first.
+    /// Show the current problems of the cluster, the most severe first.
     Health,
-    /// Show problems, stores and the busiest regions, again and again on a terminal. `q` ends it.
+    /// Show problems, stores and the busiest regions, and refresh them on a terminal. `q` quits.
     Top,
-    /// Show stores; let one leave, or stay after all.
+    /// Show stores, remove a store, or cancel a removal.
     Store(StoreArgs),
     /// Show regions.
     Region(RegionArgs),
-    /// Show, ask for and cancel what the placement driver does with regions.
+    /// Show, add and cancel operators: the coordinator's changes to regions.
     Operator(OperatorArgs),
-    /// Cut regions at keys, at once.
+    /// Split regions at keys, at once.
     Split {
-        /// The keys; each begins a region then.
+        /// The split keys; each becomes the first key of a region.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
     },
-    /// Have a region led by its peer on a store, at once.
+    /// Transfer a region's leadership to its peer on a store, at once.
     Transfer {
         /// The region's id.
         region: u64,
@@ -115,40 +115,42 @@ pub enum CtlCommand {
     },
     /// Compact the data of stores, and wait for the end.
     Compact {
-        /// The stores' ids; all that there are when none is given.
+        /// The stores' ids; all stores when none is given.
         #[arg(value_name = "STORE")]
         stores: Vec<u64>,
-        /// The first key of what is compacted.
+        /// The start of the range.
         #[arg(long, value_name = "KEY")]
         from: Option<String>,
-        /// The key behind the last.
+        /// The end of the range, exclusive.
         #[arg(long, value_name = "KEY")]
         to: Option<String>,
     },
-    /// Show the snapshots that are on their way.
+    /// Show the snapshots in progress.
     Snapshots {
-        /// The stores' ids; all that there are when none is given.
+        /// The stores' ids; all stores when none is given.
         #[arg(value_name = "STORE")]
         stores: Vec<u64>,
     },
-    /// Have the replicas of regions compared; without regions, show the replicas that were found to differ.
+    /// Compare the replicas of regions; without regions, show the replicas that were found to differ.
     ConsistencyCheck {
         /// The regions' ids.
         #[arg(value_name = "REGION")]
         regions: Vec<u64>,
     },
-    /// Show or set how regions are placed.
+    /// Show or change the settings of placement.
     Config(ConfigArgs),
 }
 
 impl CtlCommand {
     /// Whether the cluster is to change. Keys are not counted in: their answers name the cluster by themselves.
-    pub fn is_order(&self) -> bool {
+    pub fn changes_cluster(&self) -> bool {
         match self {
-            Self::Store(args) => args.order.is_some(),
+            Self::Store(args) => args.command.is_some(),
             Self::Region(args) => matches!(args.by, Some(RegionBy::Thaw { .. })),
-            Self::Operator(args) => matches!(args.order, Some(OperatorOrder::Add(_) | OperatorOrder::Cancel { .. })),
-            Self::Config(args) => matches!(args.order, Some(ConfigOrder::Set { .. })),
+            Self::Operator(args) => {
+                matches!(args.command, Some(OperatorCommand::Add(_) | OperatorCommand::Cancel { .. }))
+            }
+            Self::Config(args) => matches!(args.command, Some(ConfigCommand::Set { .. })),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } => true,
             _ => false,
@@ -164,13 +166,13 @@ pub struct StoreArgs {
     #[arg(value_name = "STORE")]
     pub store: Option<u64>,
     #[command(subcommand)]
-    pub order: Option<StoreOrder>,
+    pub command: Option<StoreCommand>,
 }
 
 /// What may be done with a store.
 #[derive(Clone, Debug, Subcommand)]
-pub enum StoreOrder {
-    /// Have it emptied; once it is empty it is a tombstone and may be ended.
+pub enum StoreCommand {
+    /// Drain a store. The empty store becomes a tombstone, and can be stopped.
     Remove {
         /// The store's id.
         store: u64,
@@ -179,7 +181,7 @@ pub enum StoreOrder {
         #[arg(long)]
         lost: bool,
     },
-    /// Let a store that is being emptied stay.
+    /// Cancel the removal of a store that is being drained.
     Keep {
         /// The store's id.
         store: u64,
@@ -196,10 +198,10 @@ pub struct RegionArgs {
     /// Begin the list with the region that holds this key.
     #[arg(long, value_name = "KEY", conflicts_with = "region")]
     pub from: Option<String>,
-    /// List only the regions that are unwell in this way.
-    #[arg(long, value_name = "AILMENT", value_parser = ailment(), conflicts_with = "region")]
+    /// List only the regions that are unhealthy for this reason.
+    #[arg(long, value_name = "REASON", value_parser = ailment(), conflicts_with = "region")]
     pub only: Option<Ailment>,
-    /// Most regions of the list.
+    /// The maximum number of regions.
     #[arg(long, value_name = "N", default_value_t = LIST_LIMIT, value_parser = one_or_more, conflicts_with = "region")]
     pub limit: usize,
     #[command(subcommand)]
@@ -209,34 +211,34 @@ pub struct RegionArgs {
 /// Other ways to choose regions.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RegionBy {
-    /// The region that holds a key.
+    /// Show the region that holds a key.
     Key {
         /// The key.
         key: String,
     },
-    /// Let a region serve again that waits for ever to merge into its neighbour. Refused where another region has its keys.
+    /// Unfreeze a region whose merge cannot finish. Refused where another region has its keys.
     Thaw {
         /// The region's id.
         region: u64,
     },
-    /// The largest regions.
+    /// Show the largest regions.
     Top {
-        /// How many.
+        /// The number of regions.
         #[arg(value_name = "N", default_value_t = TOP_LIMIT, value_parser = one_or_more)]
         limit: usize,
-        /// What is counted.
+        /// The measure to sort by.
         #[arg(long, value_enum, default_value_t = Measure::Size)]
         by: Measure,
     },
 }
 
 fn ailment() -> impl TypedValueParser<Value = Ailment> {
-    let named = |name: String| Ailment::ALL.into_iter().find(|ailment| ailment.name() == name).ok_or("no such ailment");
+    let named = |name: String| Ailment::ALL.into_iter().find(|ailment| ailment.name() == name).ok_or("no such reason");
     PossibleValuesParser::new(Ailment::ALL.map(Ailment::name)).try_map(named)
 }
 
 fn one_or_more(text: &str) -> Result<usize, &'static str> {
-    text.parse().ok().filter(|number| *number > 0).ok_or("give a number from 1 on")
+    text.parse().ok().filter(|number| *number > 0).ok_or("give a number of at least 1")
 }
 
 /// What makes a region large.
@@ -256,49 +258,49 @@ pub enum Measure {
 #[derive(Clone, Debug, Args)]
 pub struct OperatorArgs {
     #[command(subcommand)]
-    pub order: Option<OperatorOrder>,
+    pub command: Option<OperatorCommand>,
 }
 
 /// What may be done with operators; without any of these, those under way are shown.
 #[derive(Clone, Debug, Subcommand)]
-pub enum OperatorOrder {
-    /// Show those that are under way.
+pub enum OperatorCommand {
+    /// Show the running operators.
     List,
     /// Show a region's operator, or the one that ended last.
     Show {
         /// The region's id.
         region: u64,
     },
-    /// Show those that have ended.
+    /// Show the operators that have ended.
     History,
-    /// Ask for one.
+    /// Add an operator.
     #[command(subcommand)]
     Add(NewOperator),
-    /// End a region's operator. What it has done so far stays.
+    /// Cancel a region's operator. Its finished steps stay.
     Cancel {
         /// The region's id.
         region: u64,
     },
 }
 
-/// An operator that may be asked for.
+/// An operator that a user can add.
 #[derive(Clone, Debug, Subcommand)]
 pub enum NewOperator {
-    /// Have a region led by its peer on a store.
+    /// Transfer a region's leadership to its peer on a store.
     TransferLeader {
         /// The region's id.
         region: u64,
         /// The store's id.
         store: u64,
     },
-    /// Give a region a peer on a store.
+    /// Add a peer of a region on a store.
     AddPeer {
         /// The region's id.
         region: u64,
         /// The store's id.
         store: u64,
     },
-    /// Take a region's peer on a store away.
+    /// Remove a region's peer from a store.
     RemovePeer {
         /// The region's id.
         region: u64,
@@ -309,9 +311,9 @@ pub enum NewOperator {
     MovePeer {
         /// The region's id.
         region: u64,
-        /// The store that gives it away.
+        /// The store that loses the peer.
         from: u64,
-        /// The store that gets it.
+        /// The store that gets the peer.
         to: u64,
     },
     /// Merge a region into its neighbour. Its peers move to the neighbour's stores first.
@@ -321,11 +323,11 @@ pub enum NewOperator {
         /// The id of the neighbour that gets its keys.
         into: u64,
     },
-    /// Cut a region: at keys, or in the middle.
+    /// Split a region: at keys, or in the middle.
     Split {
         /// The region's id.
         region: u64,
-        /// A key to cut at.
+        /// A split key.
         #[arg(long = "key", value_name = "KEY")]
         keys: Vec<String>,
         /// How the middle is found.
@@ -337,9 +339,9 @@ pub enum NewOperator {
 /// How the middle of a region is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SplitBy {
-    /// By what its files tell.
+    /// Estimate the middle from the region's files.
     Approximate,
-    /// By reading it.
+    /// Scan the region.
     Scan,
 }
 
@@ -347,23 +349,23 @@ pub enum SplitBy {
 #[derive(Clone, Debug, Args)]
 pub struct ConfigArgs {
     #[command(subcommand)]
-    pub order: Option<ConfigOrder>,
+    pub command: Option<ConfigCommand>,
 }
 
 /// What may be done with settings.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ConfigOrder {
-    /// Show all, or one.
+pub enum ConfigCommand {
+    /// Show all settings, or one.
     #[command(alias = "get")]
     Show {
-        /// Its name, such as schedule.store-limit.
+        /// The setting's name, such as schedule.store-limit.
         name: Option<String>,
     },
-    /// Set one, for the whole cluster and at once.
+    /// Change a setting, for the whole cluster and at once.
     Set {
-        /// Its name, such as schedule.store-limit.
+        /// The setting's name, such as schedule.store-limit.
         name: String,
-        /// Its value.
+        /// The new value.
         value: String,
     },
 }

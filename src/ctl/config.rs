@@ -3,11 +3,11 @@
 use client::http::Method;
 use serde_json::{Map, Value};
 
-use super::args::ConfigOrder;
-use super::cluster::Cluster;
+use super::args::ConfigCommand;
 use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, Side, table};
+use client::admin::Cluster;
 
 /// The setting for the replicas of each region.
 const MAX_REPLICAS: &str = "replication.max-replicas";
@@ -16,18 +16,23 @@ const MAX_REPLICAS: &str = "replication.max-replicas";
 const LIST: &str = "`raftyard ctl config` lists them";
 
 /// Shows or sets how regions are placed. `yes` answers the question before fewer replicas.
-pub async fn run(cluster: &Cluster, output: Output, order: Option<&ConfigOrder>, yes: bool) -> Result<(), CtlError> {
-    match order {
-        None | Some(ConfigOrder::Show { name: None }) => {
+pub async fn run(
+    cluster: &Cluster,
+    output: Output,
+    command: Option<&ConfigCommand>,
+    yes: bool,
+) -> Result<(), CtlError> {
+    match command {
+        None | Some(ConfigCommand::Show { name: None }) => {
             let answer = cluster.pd(Method::Get, "/config", None).await?;
             output.show(&answer, || settings(&answer))?;
         }
-        Some(ConfigOrder::Show { name: Some(name) }) => {
+        Some(ConfigCommand::Show { name: Some(name) }) => {
             let value = setting(&cluster.pd(Method::Get, "/config", None).await?, name).cloned();
             let value = value.ok_or_else(|| CtlError::Usage(format!("there is no setting {name:?}: {LIST}")))?;
             output.show(&value, || text(&value))?;
         }
-        Some(ConfigOrder::Set { name, value }) => {
+        Some(ConfigCommand::Set { name, value }) => {
             let before = match name.strip_prefix("replication.").unwrap_or(name) {
                 "max-replicas" => {
                     setting(&cluster.pd(Method::Get, "/config", None).await?, MAX_REPLICAS).and_then(Value::as_u64)
@@ -66,7 +71,7 @@ fn fewer_replicas(before: u64, now: u64) -> Option<String> {
     })
 }
 
-/// Numbers are numbers: TiKV's placement driver takes them as nothing else. All other values are text there, switches too.
+/// Numbers are numbers: TiKV's `pd-server` takes them as nothing else. All other values are text there, switches too.
 fn typed(value: &str) -> Value {
     match serde_json::from_str(value) {
         Ok(number @ Value::Number(_)) => number,

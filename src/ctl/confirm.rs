@@ -1,4 +1,4 @@
-//! The question before an order that lowers the number of copies.
+//! The question before a command that lowers the number of copies.
 
 use std::io::{self, IsTerminal};
 

@@ -73,10 +73,10 @@ pub enum DataCommand {
         /// The first key; without it, the list begins with the first key that there is.
         #[arg(long, value_name = "KEY")]
         from: Option<String>,
-        /// The key behind the last.
+        /// The end of the range, exclusive.
         #[arg(long, value_name = "KEY")]
         to: Option<String>,
-        /// Most pairs. After 64 MiB the list ends early, and says how to go on.
+        /// The maximum number of pairs. After 64 MiB the list ends early, and says how to go on.
         #[arg(long, value_name = "N", default_value_t = SCAN_LIMIT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SCAN_PAIRS)))]
         limit: u32,
@@ -122,7 +122,7 @@ impl DataError {
         }
     }
 
-    /// Whether a process of another kind listens where the placement driver should.
+    /// Whether a process of another kind listens where the coordinator should.
     pub const fn is_no_pd(&self) -> bool {
         matches!(self, Self::Client(ClientError::Pd(PdError::NoPd(_))))
     }
@@ -191,10 +191,10 @@ pub async fn run(args: &CtlArgs, output: Output, command: &DataCommand) -> Resul
     Ok(())
 }
 
-/// The client of the placement driver that the flags name.
-pub async fn connect(args: &CtlArgs, patience: Duration) -> Result<PdClient, CtlError> {
+/// The client of the coordinator that the flags name.
+pub async fn connect(args: &CtlArgs, timeout: Duration) -> Result<PdClient, CtlError> {
     let security = args.security.open()?;
-    let config = PdConfig { request_timeout: patience, security, ..PdConfig::new(&args.pd) };
+    let config = PdConfig { request_timeout: timeout, security, ..PdConfig::new(&args.pd) };
     Ok(PdClient::connect(config, observe::discard_logger()).await?)
 }
 
@@ -205,14 +205,14 @@ async fn ask<T>(
     keys: Notation,
     request: impl AsyncFnOnce(RawClient) -> Result<T, ClientError>,
 ) -> Result<(T, u64), CtlError> {
-    let (begin, patience, runtime) = (Instant::now(), Duration::from_secs(args.timeout), Handle::current());
-    let waiting = Waiting::begin(&runtime, format!("the placement driver at {}", args.pd.join(", ")));
-    let pd = connect(args, patience).await?;
+    let (begin, timeout, runtime) = (Instant::now(), Duration::from_secs(args.timeout), Handle::current());
+    let waiting = Waiting::begin(&runtime, format!("the coordinator at {}", args.pd.join(", ")));
+    let pd = connect(args, timeout).await?;
     drop(waiting);
     let cluster = pd.cluster_id().0;
-    let patience = patience.saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
+    let timeout = timeout.saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
     // Of two writes that people give one after the other, the first must not take effect behind the second.
-    let config = ClientConfig { request_timeout: patience, repeat_unknown_writes: false, ..ClientConfig::default() };
+    let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
     let _waiting = Waiting::begin(&runtime, format!("the store that leads the region of key '{}'", keys.show(key)));
     Ok((request(RawClient::new(pd, config)).await?, cluster))
 }

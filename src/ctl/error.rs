@@ -2,26 +2,26 @@
 
 use std::io;
 
-use overview::AskError;
-pub use overview::Whom;
+use client::admin::AskError;
+pub use client::admin::Whom;
 use types::ErrorCode;
 
 use super::data::DataError;
 use super::keys::KeyError;
 use crate::commands::Failure;
 
-/// The placement driver or a store did not answer.
+/// The coordinator or a store did not answer.
 pub const STATUS_UNREACHABLE: u8 = 3;
 
-/// The placement driver or a store refused.
+/// The coordinator or a store refused.
 pub const STATUS_REFUSED: u8 = 4;
 
 /// Something is wrong with the cluster.
 const STATUS_PROBLEMS: u8 = 6;
 
-/// Why an order was not done. The program ends with 2 when the words were wrong, with 3 when the placement driver or a store cannot be
+/// Why a command failed. The program ends with 2 for invalid arguments, with 3 when the coordinator or a store cannot be
 /// reached, with 4 when one of them refused, with 5 when there is no such key, with 6 when the cluster has problems, and with 1 when an answer
-/// made no sense.
+/// was invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
     /// A key is not written like one.
@@ -30,20 +30,20 @@ pub enum CtlError {
     /// A key was not read or written.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// The words do not fit together.
+    /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
-    /// The placement driver or a store gave no answer that can be used.
+    /// The coordinator or a store gave no answer that can be used.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// A person did not agree to an order.
+    /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
     Problems,
-    /// Nobody reads what is shown, or the process lacks something.
-    #[error("cannot go on here: {0}")]
+    /// The output is closed, or the process lacks a resource.
+    #[error("input or output failed: {0}")]
     Io(#[from] io::Error),
 }
 

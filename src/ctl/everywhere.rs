@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
+use client::admin::{Gathered, signed};
 use client::http::Method;
-use overview::{Gathered, signed};
 use serde_json::json;
 use types::range::HexKey;
 
 use super::answers::{Compaction, Differing, Snapshot};
-use super::cluster::{Cluster, read};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, bytes, duration, table};
 use super::store::chosen;
+use client::admin::{Cluster, read};
 
 /// How long a compaction is waited for.
-const COMPACTION_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Shows the snapshots that are on their way.
+/// Shows the snapshots in progress.
 pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, Method::Get, "/snapshots").await;
     let answer = gathered.joined(|answer| answer);
@@ -45,7 +45,7 @@ pub async fn compact(
     let range = output.range(from, to)?;
     let path = format!("/compact?start_key={}&end_key={}", HexKey(&range.start), HexKey(&range.end));
     let stores = chosen(cluster, stores).await?;
-    let gathered = Gathered::ask(&cluster.patient(COMPACTION_PATIENCE), stores, Method::Post, &path).await;
+    let gathered = Gathered::ask(&cluster.with_timeout(COMPACTION_TIMEOUT), stores, Method::Post, &path).await;
     let signed = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone()));
     let answer = json!(signed.collect::<Vec<_>>());
     let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;

@@ -1,30 +1,31 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
-use overview::{Ailment, Overview, Problem, Watch};
+use client::admin::Watch;
+use overview::{Ailment, Overview, Problem};
 use serde_json::json;
 
-use super::cluster::Cluster;
 use super::error::CtlError;
 use super::output::Output;
+use client::admin::Cluster;
 
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let Overview { problems, region_count, unwell_regions, .. } = &*overview;
-    let answer = json!({ "problems": problems, "region_count": region_count, "unwell_regions": unwell_regions });
+    let Overview { problems, region_count, unhealthy_regions, .. } = &*overview;
+    let answer = json!({ "problems": problems, "region_count": region_count, "unwell_regions": unhealthy_regions });
     output.show(&answer, || told(&overview))?;
     if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
 }
 
-/// A line for each problem, then a line for each count of unwell regions.
+/// A line for each problem, then a line for each count of unhealthy regions.
 pub fn told(overview: &Overview) -> String {
-    let line = |problem: &Problem| format!("{} {}", if problem.grave { "!!" } else { " !" }, problem.text);
+    let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
     let count = |ailment: Ailment| {
-        let (count, all, name) = (overview.unwell_regions.of(ailment), overview.region_count, ailment.name());
+        let (count, all, name) = (overview.unhealthy_regions.of(ailment), overview.region_count, ailment.name());
         (count > 0)
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };
     let lines: Vec<String> =
         overview.problems.iter().map(line).chain(Ailment::ALL.into_iter().filter_map(count)).collect();
-    if lines.is_empty() { "the cluster is well".to_owned() } else { lines.join("\n") }
+    if lines.is_empty() { "the cluster is healthy".to_owned() } else { lines.join("\n") }
 }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use types::hex;
 use types::range::HexKey;
 
-/// Words that are no key.
+/// Text that is not a valid key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// A backslash begins something that is no escape.
     #[error(
-        "{text:?} has an escape that is none behind byte {at}: write \\xHH for a byte in hex, \\ooo for one in octal, \
+        "{text:?} has an invalid escape after byte {at}: write \\xHH for a byte in hex, \\ooo for one in octal, \
          \\n, \\r, \\t, \\\", \\' or \\\\"
     )]
     Escape {
@@ -173,7 +173,7 @@ mod tests {
     fn what_is_no_key_is_refused() {
         for wrong in [r"\", r"\q", r"\x", r"\x1", r"\xzz", r"\x+1", r"\1", r"\18", r"\777", r"a\x4"] {
             let error = Notation::Escaped.parse(wrong).unwrap_err();
-            assert!(error.to_string().contains("escape that is none"), "{wrong}: {error}");
+            assert!(error.to_string().contains("invalid escape"), "{wrong}: {error}");
         }
         for wrong in ["6", "6g", "0x6D", "6D 6D"] {
             assert_eq!(Notation::Hex.parse(wrong), Err(KeyError::Hex(wrong.to_owned())));

@@ -1,10 +1,10 @@
-//! `raftyard ctl`: looks at a running cluster and gives it orders, over HTTP.
+//! `raftyard ctl`: inspects and manages a running cluster, over HTTP.
 //!
-//! Regions, stores and operators are the placement driver's to tell; what happens at once (splitting, handing a leader over,
+//! The coordinator answers for regions, stores and operators. What happens at once (splitting, transferring a leader,
 //! compacting, comparing) is asked of the stores, found by the addresses that they registered. Nothing here decides
-//! anything: who is asked may refuse, and says why.
+//! anything: the coordinator or the store may refuse, and says why.
 //!
-//! Reading order: [`args`], [`run`], [`cluster`], then a file for each command; [`keys`] and [`error`] say how keys are
+//! Reading order: [`args`], [`run`], [`client::admin`], then a file for each command; [`keys`] and [`error`] say how keys are
 //! written and what the program ends with.
 
 mod args;
@@ -23,9 +23,9 @@ mod top;
 
 use std::time::Duration;
 
+use client::admin::{AskError, read};
 use client::http::Method;
-use overview::AskError;
-pub use overview::{answers, cluster};
+pub use overview::answers;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
 use types::RegionId;
@@ -33,8 +33,7 @@ use types::RegionId;
 use answers::Region;
 pub use args::CtlArgs;
 use args::CtlCommand;
-pub use cluster::Cluster;
-use cluster::read;
+pub use client::admin::Cluster;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
@@ -63,7 +62,7 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     })
 }
 
-/// The id of the cluster that is about to get an order; `None` when the placement driver does not tell.
+/// The id of the cluster that is about to get a command; `None` when the coordinator does not tell.
 async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
     match cluster.pd(Method::Get, "/cluster", None).await {
         Ok(answer) => Ok(answer["id"].as_u64()),
@@ -75,17 +74,18 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
 async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
     let yes = args.yes;
-    let output = Output { cluster: if args.command.is_order() { cluster_id(cluster).await? } else { None }, ..output };
+    let output =
+        Output { cluster: if args.command.changes_cluster() { cluster_id(cluster).await? } else { None }, ..output };
     match &args.command {
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, output, command).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
-        CtlCommand::Operator(args) => operator::run(cluster, output, args.order.as_ref(), yes, now_ms).await,
+        CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
         CtlCommand::Split { keys } => split(cluster, output, keys).await,
         CtlCommand::Transfer { region, store } => {
-            let answer = cluster.order(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
+            let answer = cluster.command(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
             Ok(output.show(&answer, || format!("region {region} is led by store {store}"))?)
         }
         CtlCommand::Compact { stores, from, to } => {
@@ -94,7 +94,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Snapshots { stores } => everywhere::snapshots(cluster, output, stores).await,
         CtlCommand::ConsistencyCheck { regions } if regions.is_empty() => everywhere::differing(cluster, output).await,
         CtlCommand::ConsistencyCheck { regions } => check(cluster, output, regions).await,
-        CtlCommand::Config(args) => config::run(cluster, output, args.order.as_ref(), yes).await,
+        CtlCommand::Config(args) => config::run(cluster, output, args.command.as_ref(), yes).await,
     }
 }
 
@@ -108,13 +108,13 @@ async fn split(cluster: &Cluster, output: Output, keys: &[String]) -> Result<(),
 fn parts(regions: &[Region], keys: Notation) -> String {
     let row = |region: &Region| [region.id.to_string(), keys.start(&region.start_key.0), keys.end(&region.end_key.0)];
     let columns = [("region", Side::Right), ("from", Side::Left), ("to", Side::Left)];
-    table(columns, regions.iter().map(row).collect(), "nothing was to be cut")
+    table(columns, regions.iter().map(row).collect(), "there was nothing to split")
 }
 
 async fn check(cluster: &Cluster, output: Output, regions: &[u64]) -> Result<(), CtlError> {
     let mut answers = Vec::with_capacity(regions.len());
     for region in regions {
-        answers.push(cluster.order(RegionId(*region), "consistency-check", None).await?);
+        answers.push(cluster.command(RegionId(*region), "consistency-check", None).await?);
     }
     let told =
         || "being compared; `raftyard ctl consistency-check` shows replicas that were found to differ".to_owned();

@@ -7,28 +7,28 @@ use serde_json::{Value, json};
 use types::range::HexKey;
 
 use super::answers::{Operator, OperatorRecord, OperatorState};
-use super::args::{NewOperator, OperatorOrder, SplitBy};
-use super::cluster::{Cluster, read};
+use super::args::{NewOperator, OperatorCommand, SplitBy};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, card, duration, table};
+use client::admin::{Cluster, read};
 
-/// Shows operators, asks for one or ends one. `yes` answers the question before a removal. `now_ms` is the time of day.
+/// Shows operators, adds one or cancels one. `yes` answers the question before a removal. `now_ms` is the time of day.
 pub async fn run(
     cluster: &Cluster,
     output: Output,
-    order: Option<&OperatorOrder>,
+    command: Option<&OperatorCommand>,
     yes: bool,
     now_ms: u64,
 ) -> Result<(), CtlError> {
-    match order {
-        None | Some(OperatorOrder::List) => {
+    match command {
+        None | Some(OperatorCommand::List) => {
             let answer = cluster.pd(Method::Get, "/operators?object", None).await?;
             let operators: Vec<Operator> = read(Whom::Pd, answer.clone())?;
             output.show(&answer, || under_way(&operators))?;
         }
-        Some(OperatorOrder::Show { region }) => {
+        Some(OperatorCommand::Show { region }) => {
             let answer = cluster.pd(Method::Get, &format!("/operators/{region}"), None).await?;
             let shown = match plain(&answer) {
                 Some(text) => text,
@@ -36,7 +36,7 @@ pub async fn run(
             };
             output.show(&answer, || shown)?;
         }
-        Some(OperatorOrder::History) => {
+        Some(OperatorCommand::History) => {
             let answer = cluster.pd(Method::Get, "/operators/records?object", None).await?;
             let shown = match plain(&answer) {
                 Some(text) => text,
@@ -44,8 +44,8 @@ pub async fn run(
             };
             output.show(&answer, || shown)?;
         }
-        Some(OperatorOrder::Add(new)) => {
-            let (region, wish) = wish(new, output.keys)?;
+        Some(OperatorCommand::Add(new)) => {
+            let (region, request) = request(new, output.keys)?;
             if let NewOperator::RemovePeer { store, .. } = new {
                 confirm(
                     yes,
@@ -54,12 +54,12 @@ pub async fn run(
                     ),
                 )?;
             }
-            let answer = cluster.add_operator(wish).await?;
+            let answer = cluster.add_operator(request).await?;
             output.show(&answer, || {
-                format!("the placement driver takes it up; `raftyard ctl operator show {region}` tells how it goes")
+                format!("the operator was added; `raftyard ctl operator show {region}` shows its progress")
             })?;
         }
-        Some(OperatorOrder::Cancel { region }) => {
+        Some(OperatorCommand::Cancel { region }) => {
             let answer = cluster.pd(Method::Delete, &format!("/operators/{region}"), None).await?;
             output.show(&answer, || format!("the operator of region {region} is cancelled"))?;
         }
@@ -67,8 +67,8 @@ pub async fn run(
     Ok(())
 }
 
-/// The region, and what is asked for in the words of the placement driver.
-fn wish(new: &NewOperator, keys: Notation) -> Result<(u64, Value), CtlError> {
+/// The region, and the request for its operator, as JSON.
+fn request(new: &NewOperator, keys: Notation) -> Result<(u64, Value), CtlError> {
     Ok(match new {
         NewOperator::TransferLeader { region, store } => {
             (*region, json!({ "name": "transfer-leader", "region_id": region, "to_store_id": store }))
@@ -96,17 +96,17 @@ fn wish(new: &NewOperator, keys: Notation) -> Result<(u64, Value), CtlError> {
     })
 }
 
-/// The wish that a region's peer on one store is replaced by one on another.
+/// The request that a region's peer on one store is replaced by one on another.
 pub fn move_peer(region: u64, from: u64, to: u64) -> Value {
     json!({ "name": "transfer-peer", "region_id": region, "from_store_id": from, "to_store_id": to })
 }
 
-/// The wish that a region ends in its neighbour.
+/// The request that a region ends in its neighbour.
 pub fn merge(region: u64, into: u64) -> Value {
     json!({ "name": "merge-region", "source_region_id": region, "target_region_id": into })
 }
 
-/// Operators that are told as text and not as objects, as TiKV's placement driver does: a line for each.
+/// Operators that are told as text and not as objects, as TiKV's `pd-server` does: a line for each.
 fn plain(answer: &Value) -> Option<String> {
     let lines = match answer {
         Value::Array(lines) if !lines.is_empty() => lines.as_slice(),
@@ -189,7 +189,7 @@ fn ended(records: &[OperatorRecord], now_ms: u64) -> String {
             format!("{} ago", duration(ago)),
         ]
     };
-    table(columns, records.iter().map(row).collect(), "no operator has ended since the placement driver began to lead")
+    table(columns, records.iter().map(row).collect(), "no operator has ended since the coordinator began to lead")
 }
 
 #[cfg(test)]
@@ -253,12 +253,12 @@ mod tests {
     #[test]
     fn wishes_are_said_as_the_placement_driver_understands_them() {
         let new = NewOperator::Split { region: 4, keys: vec!["m".to_owned(), r"\xff".to_owned()], policy: None };
-        let (region, body) = wish(&new, Notation::Escaped).unwrap();
+        let (region, body) = request(&new, Notation::Escaped).unwrap();
         assert_eq!(region, 4);
         assert_eq!(body, json!({"name": "split-region", "region_id": 4, "policy": "usekey", "keys": ["6D", "FF"]}));
         let new = NewOperator::Split { region: 4, keys: vec![], policy: Some(SplitBy::Scan) };
-        assert_eq!(wish(&new, Notation::Escaped).unwrap().1["policy"], "scan");
+        assert_eq!(request(&new, Notation::Escaped).unwrap().1["policy"], "scan");
         let new = NewOperator::Split { region: 4, keys: vec![r"\q".to_owned()], policy: None };
-        assert!(matches!(wish(&new, Notation::Escaped), Err(CtlError::Key(_))));
+        assert!(matches!(request(&new, Notation::Escaped), Err(CtlError::Key(_))));
     }
 }

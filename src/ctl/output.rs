@@ -20,12 +20,12 @@ pub struct Output {
     pub json: bool,
     /// How keys are written in tables. In JSON they are hex.
     pub keys: Notation,
-    /// The id of the cluster that carries out an order. It is told with the answer: another cluster may have been meant.
+    /// The id of the cluster that carries out a command. It is shown with the answer: another cluster may have been meant.
     pub cluster: Option<u64>,
 }
 
 impl Output {
-    /// The same for the answer to an order that this cluster carried out.
+    /// The same for the answer to a command that this cluster carried out.
     #[must_use]
     pub fn of(self, cluster: u64) -> Self {
         Self { cluster: Some(cluster), ..self }
@@ -87,7 +87,7 @@ pub enum Side {
 /// Spaces between two columns.
 const COLUMN_GAP: usize = 2;
 
-/// Columns that a narrow terminal has no room for, those that are missed least first.
+/// Columns that a narrow terminal cannot show, those that are missed least first.
 const LEFT_OUT_FIRST: [&str; 13] = [
     "status",
     "snapshots",
@@ -141,7 +141,7 @@ fn fitting<const N: usize>(columns: &[(&str, Side); N], rows: &[[String; N]], wi
     if left_out.is_empty() {
         return text;
     }
-    format!("{text}\n… no room here for {}: a wider terminal or `| cat` shows all", left_out.join(", "))
+    format!("{text}\n… too narrow for {}: a wider terminal or `| cat` shows all", left_out.join(", "))
 }
 
 /// A table of the columns at these places.
@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(shown(None).lines().next(), Some("STORE  STATUS           STATE  WRITTEN"));
         let narrow = shown(Some(38));
         assert!(
-            narrow.starts_with("STORE  STATE  WRITTEN\n1      Up     1.00 MiB\n… no room here for status:"),
+            narrow.starts_with("STORE  STATE  WRITTEN\n1      Up     1.00 MiB\n… too narrow for status:"),
             "{narrow}"
         );
         assert!(shown(Some(8)).lines().take(4).all(|line| line.len() <= 8), "{}", shown(Some(8)));

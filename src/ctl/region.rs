@@ -4,17 +4,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use overview::hearing::{annotate, mark_regions};
-use overview::{Ailment, AskError, Watch};
+use client::admin::{AskError, Watch, annotate, mark_regions};
+use overview::Ailment;
 use serde_json::{Value, json};
 use types::{RegionId, StoreId};
 
 use super::answers::{Peer, Region};
 use super::args::{Measure, RegionArgs, RegionBy};
-use super::cluster::{Cluster, read};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, bytes, card, duration, list, table};
+use client::admin::{Cluster, read};
 
 /// Shows regions.
 pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result<(), CtlError> {
@@ -39,7 +39,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         (None, None) => {
             let from = output.keys.parse(args.from.as_deref().unwrap_or_default())?;
             if let Some(ailment) = args.only {
-                return unwell(cluster, output, &from, ailment, args.limit).await;
+                return unhealthy(cluster, output, &from, ailment, args.limit).await;
             }
             // One more than is shown tells whether there are more.
             let mut regions = cluster.regions_json(&from, args.limit.saturating_add(1)).await?;
@@ -50,7 +50,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
 }
 
 /// Lists the regions that `raftyard ctl health` counts.
-async fn unwell(
+async fn unhealthy(
     cluster: &Cluster,
     output: Output,
     from: &[u8],
@@ -83,8 +83,8 @@ async fn thaw(cluster: &Cluster, output: Output, region: RegionId) -> Result<(),
             holder.id()
         )));
     }
-    let answer = cluster.order(region, "thaw", None).await?;
-    output.show(&answer, || format!("region {region} is to serve again"))?;
+    let answer = cluster.command(region, "thaw", None).await?;
+    output.show(&answer, || format!("region {region} will serve again"))?;
     Ok(())
 }
 
@@ -120,7 +120,7 @@ fn top(regions: Vec<Value>, limit: usize, by: Measure) -> Result<Vec<Value>, Ctl
     Ok(regions)
 }
 
-/// A table of regions, as the placement driver knows them.
+/// A table of regions, as the coordinator knows them.
 pub fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
     let columns = [
         ("region", Side::Right),
@@ -146,7 +146,7 @@ pub fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
             health(region),
         ]
     };
-    let shown = table(columns, regions.iter().map(row).collect(), "the placement driver knows no region yet");
+    let shown = table(columns, regions.iter().map(row).collect(), "the coordinator knows no region yet");
     let Some(last) = regions.last().filter(|_| is_cut) else { return shown };
     format!("{shown}\n{}", keys.go_on("from", &last.end_key.0))
 }
@@ -167,7 +167,7 @@ fn one(region: &Region, keys: Notation) -> String {
     ])
 }
 
-/// In whole MiB, as the placement driver counts: what is less is one of them.
+/// In whole MiB, as the coordinator counts: what is less is one of them.
 fn size(region: &Region) -> String {
     match region.approximate_size {
         1 => "≤ 1 MiB".to_owned(),
@@ -183,7 +183,7 @@ fn members(region: &Region) -> Vec<&Peer> {
 }
 
 fn leader(region: &Region) -> String {
-    // The placement driver remembers a leader that is gone.
+    // The coordinator remembers a leader that is gone.
     let leader = region
         .leader_store()
         .filter(|store| region.has_quorum != Some(false) && !region.missing_stores.contains(&store.0));

@@ -2,34 +2,34 @@
 
 use std::time::Duration;
 
+use client::admin::mark_stores;
 use client::http::Method;
-use overview::hearing::mark_stores;
 use types::StoreId;
 
 use super::answers::{Draining, Store, StoreStatus, Stores};
-use super::args::{StoreArgs, StoreOrder};
-use super::cluster::{Cluster, read};
+use super::args::{StoreArgs, StoreCommand};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::output::{Output, Side, bytes, card, duration, list, table};
+use client::admin::{Cluster, read};
 
 /// Shows stores, or lets one leave or stay. `yes` answers the question before a store is given up. `now_ms` is the time of day.
 pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, yes: bool, now_ms: u64) -> Result<(), CtlError> {
-    match (&args.order, args.store) {
-        (Some(StoreOrder::Remove { store, lost: true }), _) => {
+    match (&args.command, args.store) {
+        (Some(StoreCommand::Remove { store, lost: true }), _) => {
             confirm(yes, &format!("This gives up store {store} and its replicas for good. It cannot be undone."))?;
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}?force=true"), None).await?;
             output.show(&answer, || {
                 format!("store {store} is given up, and its address is free; its regions lack a replica until other stores have taken them")
             })?;
         }
-        (Some(StoreOrder::Remove { store, lost: false }), _) => {
+        (Some(StoreCommand::Remove { store, lost: false }), _) => {
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}"), None).await?;
             output.show(&answer, || {
-                format!("store {store} is being emptied; `raftyard ctl store {store}` shows how many regions are left")
+                format!("store {store} is being drained; `raftyard ctl store {store}` shows how many regions are left")
             })?;
         }
-        (Some(StoreOrder::Keep { store }), _) => {
+        (Some(StoreCommand::Keep { store }), _) => {
             let answer = cluster.pd(Method::Post, &format!("/store/{store}/state?state=Up"), None).await?;
             output.show(&answer, || format!("store {store} stays"))?;
         }
@@ -55,7 +55,8 @@ pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, yes: bool,
 /// Where a store has its data, on its machine: ids are given by arrival, so a directory's name may say another number. `None` when
 /// the store does not tell at once.
 async fn data_directory(cluster: &Cluster, store: &Store) -> Option<String> {
-    let config = cluster.patient(Duration::from_secs(1)).at_store(store, Method::Get, "/config", None).await.ok()?;
+    let config =
+        cluster.with_timeout(Duration::from_secs(1)).at_store(store, Method::Get, "/config", None).await.ok()?;
     // TiKV's stores have it elsewhere.
     let directory = config["server"]["data-dir"].as_str().or_else(|| config["storage"]["data-dir"].as_str());
     directory.map(str::to_owned)
@@ -133,7 +134,7 @@ fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {
     card(&rows)
 }
 
-/// What regions hold. Each counts one MiB at least, as the placement driver is told.
+/// What regions hold. Each counts one MiB at least, as the coordinator is told.
 fn data(status: &StoreStatus) -> String {
     let size = bytes(status.region_size << 20);
     if (1..=status.region_count).contains(&status.region_size) { format!("≤ {size}") } else { size }

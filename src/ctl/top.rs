@@ -3,19 +3,20 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
 
-use overview::{Overview, RegionRow, StoreRow, Watch};
+use client::admin::Watch;
+use overview::{Overview, RegionRow, StoreRow};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::cluster::Cluster;
 use super::error::CtlError;
 use super::health::told;
 use super::keys::Notation;
 use super::output::{Output, Side, bytes, list, printable, table};
 use crate::commands::signals::Signals;
+use client::admin::Cluster;
 
 /// The pause between two pictures.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -116,7 +117,7 @@ fn regions(regions: &[&RegionRow], keys: Notation) -> String {
     table(columns, regions.iter().map(row).collect(), "no region was written or read lately")
 }
 
-/// Puts a picture over the one before, as far as the terminal has room.
+/// Puts a picture over the one before, as far as it fits the terminal.
 fn draw(picture: &str) -> io::Result<()> {
     let size = tcgetwinsize(io::stdout())?;
     let fitted = fit(&printable(picture), usize::from(size.ws_row), usize::from(size.ws_col));
@@ -125,12 +126,12 @@ fn draw(picture: &str) -> io::Result<()> {
     out.flush()
 }
 
-/// The lines of a picture that a terminal has room for, and the beginning of each. One that does not tell its size has room.
+/// The lines of a picture that fit a terminal, and the beginning of each. A terminal of unknown size takes all.
 fn fit(picture: &str, rows: usize, columns: usize) -> String {
-    let room = |size: usize| if size == 0 { usize::MAX } else { size };
+    let limit = |size: usize| if size == 0 { usize::MAX } else { size };
     // The last row stays free: a line that ends there would move all others up.
-    let lines = picture.lines().take(room(rows) - 1);
-    lines.map(|line| line.chars().take(room(columns)).collect::<String>() + END_OF_LINE).collect()
+    let lines = picture.lines().take(limit(rows) - 1);
+    lines.map(|line| line.chars().take(limit(columns)).collect::<String>() + END_OF_LINE).collect()
 }
 
 /// A terminal that shows a picture and hands over keys as they are pressed, until this is dropped.
@@ -186,7 +187,7 @@ fn quit_key() -> io::Result<oneshot::Receiver<()>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use overview::Told;
+    use overview::Poll;
 
     use super::*;
 
@@ -197,15 +198,15 @@ mod tests {
             { "id": 8, "start_key": "6D", "written_bytes": 3 << 20, "peers": [{ "store_id": 1 }] },
             { "id": 9, "start_key": "7A" },
         ]);
-        let told = Told {
+        let told = Poll {
             pd_error: Some("refused".to_owned()),
             stores: serde_json::from_value(json!([{ "store": { "id": 1, "address": "a:1" } }])).unwrap(),
             regions: serde_json::from_value(regions).unwrap(),
-            ..Told::default()
+            ..Poll::default()
         };
         let shown = picture(&Overview::new(&told, 0), Notation::Escaped);
         let place = |part: &str| shown.find(part).unwrap_or_else(|| panic!("{part} is missing in\n{shown}"));
-        let places = ["!! The placement driver", "a:1", "3.00 MiB", "(first)"].map(place);
+        let places = ["!! The coordinator", "a:1", "3.00 MiB", "(first)"].map(place);
         assert!(places.is_sorted(), "{shown}");
         assert!(!shown.contains('z'), "region 9 has nothing to do:\n{shown}");
     }

@@ -25,7 +25,7 @@ use super::{MAX_STORES, keys, ports};
 /// Replicas of each region where there are as many stores.
 const REPLICAS: usize = 3;
 
-/// How often a start looks whether it was interrupted, and whether the store before has its id.
+/// How often a start checks whether it was interrupted, and whether the store before has its id.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the directories of stores are called, but for their numbers.
@@ -146,7 +146,7 @@ impl Cluster {
                 let through = |from, outside| network.seen_from(from, outside);
                 StoreNode::start_through(config, &Registry::new(), &logger, through)
             });
-            // Nobody waits any more when the process ends.
+            // The receiver is gone when the process ends.
             let _ = started.send(Started { config, number, node });
         };
         ThreadSpawner.spawn("start-store", Box::new(start)).map_err(PlaygroundError::Threads)?;
@@ -154,7 +154,7 @@ impl Cluster {
     }
 
     /// Waits until so many stores have an id, the last of them the one in this directory, so that the next one gets a higher one. A fresh store writes
-    /// its id down before it waits for others; one that is not fresh waits for nobody.
+    /// its id down before it waits for others; one that is not fresh does not wait.
     fn wait_named(
         &mut self,
         store_dir: &Path,
@@ -267,7 +267,7 @@ impl Cluster {
         let (leader, _) = leaders.max_by_key(|(_, view)| view.term).ok_or(PlaygroundError::NoLeader(region))?;
         let (sender, answer) = sync_channel(1);
         let responder = Responder::new(move |result: Result<(), RequestError>| {
-            // Whoever answers too late is not heard.
+            // A late answer is dropped.
             let _ = sender.send(result);
         });
         leader.handle().transfer_leader(region, to, responder);
@@ -275,7 +275,7 @@ impl Cluster {
         Ok(answer?)
     }
 
-    /// Stops every store in order, then the coordinator.
+    /// Stops every store gracefully, then the coordinator.
     ///
     /// # Errors
     /// The first store's that failed to; the others are stopped all the same.

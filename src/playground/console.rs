@@ -44,7 +44,7 @@ pub struct Console {
     /// Whether the thread reads already.
     is_asked: bool,
     is_terminal: bool,
-    /// How a terminal was before its lines were edited. The thread that edits one does not end in order when the process does.
+    /// How a terminal was before its lines were edited. The thread that edits one does not clean up when the process does.
     edited: Option<Termios>,
 }
 
@@ -76,7 +76,7 @@ impl Console {
         Ok(Self { asks, lines, is_asked: false, is_terminal, edited })
     }
 
-    /// Whether somebody sits there.
+    /// Whether the input is a terminal.
     pub fn is_terminal(&self) -> bool {
         self.is_terminal
     }

@@ -22,7 +22,7 @@ impl Editor {
     /// # Errors
     /// When the terminal cannot be used.
     pub fn open() -> Result<Self, PlaygroundError> {
-        // Ctrl-C stays a signal, which ends the playground in order. Pasted lines are commands, one after the other.
+        // Ctrl-C stays a signal, which ends the playground gracefully. Pasted lines are commands, one after the other.
         let config = Config::builder().enable_signals(true).bracketed_paste(false).auto_add_history(true);
         let config = config.completion_type(CompletionType::List).build();
         let editor = rustyline::Editor::with_history(config, MemHistory::new()).map_err(terminal)?;

@@ -2,9 +2,9 @@
 
 use std::io;
 
+use client::admin::AskError;
 use client::{ClientError, PdError};
 use observe::LogError;
-use overview::AskError;
 use server::node::NodeError;
 use types::{ErrorCode, RegionId, RequestError, StoreId};
 
@@ -23,7 +23,7 @@ pub enum PlaygroundError {
     /// A region refused.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The placement driver or a store refused what it was asked over HTTP.
+    /// The coordinator or a store refused what it was asked over HTTP.
     #[error(transparent)]
     Ctl(#[from] AskError),
     /// A region was not moved.
@@ -60,7 +60,7 @@ pub enum PlaygroundError {
         known: Vec<StoreId>,
     },
     /// No store that runs has a peer of such a region.
-    #[error("there is no region {0} on a store that runs: `regions` shows those that there are")]
+    #[error("there is no region {0} on a store that runs: `regions` lists the regions")]
     UnknownRegion(RegionId),
     /// The store is running.
     #[error("store {0} is running: `kill {0}` ends it")]
@@ -69,7 +69,7 @@ pub enum PlaygroundError {
     #[error("store {0} is not running: `restart {0}` starts it")]
     NotRunning(StoreId),
     /// The region has no leader on a running store.
-    #[error("region {0} has no leader just now: `regions` shows who has, `stores` who is missing")]
+    #[error("region {0} has no leader just now: `regions` shows the leaders, `stores` the stores that are down")]
     NoLeader(RegionId),
     /// A region gave no answer.
     #[error("region {0} gave no answer in time: see the log")]
@@ -96,7 +96,7 @@ pub enum PlaygroundError {
     /// Threads or signal handlers cannot be had.
     #[error("cannot start threads: {0}; raise the limit of processes")]
     Threads(#[source] io::Error),
-    /// Nobody reads what is shown, or nothing can be read.
+    /// The output is closed, or the input cannot be read.
     #[error("cannot use the terminal: {0}")]
     Terminal(#[from] io::Error),
     /// The process was asked to end.

@@ -5,10 +5,9 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::admin::{self, AskError, Whom, read};
 use client::http::Method;
 use overview::answers::{OperatorState, Region};
-use overview::cluster::read;
-use overview::{AskError, Whom};
 use serde_json::{Value, json};
 use slog::info;
 use tokio::time::{Instant, sleep};
@@ -19,19 +18,19 @@ use super::error::PlaygroundError;
 use crate::ctl::operator::{merge, move_peer};
 
 /// How long an answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long moves are waited for; those that take longer go on by themselves.
-const MOVE_PATIENCE: Duration = Duration::from_secs(120);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How often it is looked how far they are.
+/// How often their progress is checked.
 const MOVE_LOOK: Duration = Duration::from_millis(200);
 
-/// What the placement driver calls an operator that is under way, and one that did what it was to do.
+/// What the coordinator calls an operator that is under way, and one that did what it was to do.
 const RUNNING: &str = "RUNNING";
 const SUCCESS: &str = "SUCCESS";
 
-/// What the placement driver calls a store that has left.
+/// What the coordinator calls a store that has left.
 const TOMBSTONE: &str = "Tombstone";
 
 /// How emptying a store went.
@@ -44,16 +43,16 @@ pub enum Removal {
 }
 
 impl Cluster {
-    fn ctl(&self) -> overview::Cluster {
+    fn ctl(&self) -> admin::Cluster {
         let (address, _) = self.coordinator_addresses();
-        overview::Cluster::new(vec![address.to_owned()], PATIENCE)
+        admin::Cluster::new(vec![address.to_owned()], TIMEOUT)
     }
 
     fn wait<T>(&self, work: impl Future<Output = Result<T, AskError>>) -> Result<T, PlaygroundError> {
         self.around.runtime.block_on(self.around.interrupt.or(work))
     }
 
-    /// Has the placement driver move regions at once: all stores share one disk, however full that is, and are here to be
+    /// Has the coordinator move regions at once: all stores share one disk, however full that is, and are here to be
     /// played with.
     ///
     /// # Errors
@@ -77,7 +76,7 @@ impl Cluster {
     /// Replaces a region's peer on one store by one on another, and waits for the end of that.
     ///
     /// # Errors
-    /// When the placement driver refuses, or gives up.
+    /// When the coordinator refuses, or gives up.
     pub fn move_peer(&self, region: RegionId, from: StoreId, to: StoreId) -> Result<(), PlaygroundError> {
         self.operate(region, move_peer(region.0, from.0, to.0))
     }
@@ -85,17 +84,17 @@ impl Cluster {
     /// Merges a region into its neighbour, and waits for the end of that.
     ///
     /// # Errors
-    /// When the placement driver refuses, or gives up.
+    /// When the coordinator refuses, or gives up.
     pub fn merge(&self, region: RegionId, into: RegionId) -> Result<(), PlaygroundError> {
         self.operate(region, merge(region.0, into.0))
     }
 
-    /// Has the placement driver take an operator up, and waits for its end.
-    fn operate(&self, region: RegionId, wish: Value) -> Result<(), PlaygroundError> {
+    /// Has the coordinator add an operator, and waits for its end.
+    fn operate(&self, region: RegionId, request: Value) -> Result<(), PlaygroundError> {
         let ctl = self.ctl();
         let ended = async {
-            ctl.add_operator(wish).await?;
-            let deadline = Instant::now() + MOVE_PATIENCE;
+            ctl.add_operator(request).await?;
+            let deadline = Instant::now() + MOVE_TIMEOUT;
             loop {
                 let state = ctl.pd(Method::Get, &format!("/operators/{region}"), None).await?;
                 let state: OperatorState = read(Whom::Pd, state)?;
@@ -108,7 +107,7 @@ impl Cluster {
         match self.wait(ended)?.as_str() {
             SUCCESS => Ok(()),
             RUNNING => {
-                let reason = format!("it takes longer than {} s and goes on by itself", MOVE_PATIENCE.as_secs());
+                let reason = format!("it takes longer than {} s and goes on by itself", MOVE_TIMEOUT.as_secs());
                 Err(PlaygroundError::NotMoved { region, reason })
             }
             other => Err(PlaygroundError::NotMoved { region, reason: format!("the operator ended as {other}") }),
@@ -138,10 +137,10 @@ impl Cluster {
 }
 
 /// Has a store emptied, and waits; gives how many regions it still holds, none when it has left the cluster.
-async fn empty(ctl: &overview::Cluster, store: StoreId, mut left: impl FnMut(u64)) -> Result<u64, AskError> {
+async fn empty(ctl: &admin::Cluster, store: StoreId, mut left: impl FnMut(u64)) -> Result<u64, AskError> {
     let asked = ctl.pd(Method::Delete, &format!("/store/{store}"), None).await;
     let mut told = None;
-    let deadline = Instant::now() + MOVE_PATIENCE;
+    let deadline = Instant::now() + MOVE_TIMEOUT;
     loop {
         let now = ctl.store(store).await?;
         if now.store.state_name == TOMBSTONE {

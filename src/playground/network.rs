@@ -1,4 +1,4 @@
-//! The network between the stores, which can be cut: every store reaches each other one through a door of its own, a
+//! The network between the stores, which can be cut: every store reaches each other one through a proxy of its own, a
 //! socket of the loopback interface that passes on what comes in.
 //!
 //! While two stores are apart their connections are broken, and new ones end as soon as they are made. The coordinator
@@ -18,10 +18,10 @@ use types::StoreId;
 /// An address, once it is found.
 type Found = Pin<Box<dyn Future<Output = Result<String, ResolveError>> + Send>>;
 
-/// Bytes that wait in a door, for each direction.
+/// Bytes that wait in a proxy, for each direction.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Who is apart from whom: stores of different sides are; those that are on no side are together on one of their own.
+/// The partition: stores of different sides are apart. The stores that are on no side form one more side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sides(pub Vec<BTreeSet<StoreId>>);
 
@@ -36,7 +36,7 @@ impl Sides {
     }
 }
 
-/// The network; clones are the same. Its doors end with the runtime.
+/// The network; clones are the same. Its proxies end with the runtime.
 #[derive(Clone)]
 pub struct Network(Arc<Shared>);
 
@@ -46,27 +46,27 @@ struct Shared {
     /// How many connections there are from one store to another.
     connections: watch::Sender<BTreeMap<Pair, usize>>,
     /// Where one store reaches another; bounded by the pairs of stores.
-    doors: Mutex<BTreeMap<Pair, Door>>,
+    proxies: Mutex<BTreeMap<Pair, Proxy>>,
 }
 
 /// From one store to another.
 type Pair = (StoreId, StoreId);
 
 /// A way from one store to another.
-struct Door {
+struct Proxy {
     address: String,
     /// Where it leads.
     target: watch::Sender<String>,
 }
 
 impl Network {
-    /// A whole network, whose doors are kept by `runtime`.
+    /// A whole network, whose proxies are kept by `runtime`.
     pub fn new(runtime: Handle) -> Self {
         let (sides, connections) = (watch::Sender::default(), watch::Sender::default());
-        Self(Arc::new(Shared { runtime, sides, connections, doors: Mutex::default() }))
+        Self(Arc::new(Shared { runtime, sides, connections, proxies: Mutex::default() }))
     }
 
-    /// Parts the stores, and waits until their connections are broken. Whoever was apart before is not any more.
+    /// Parts the stores, and waits until their connections are broken. An earlier partition ends.
     pub async fn part(&self, sides: Sides) {
         let mut connections = self.0.connections.subscribe();
         self.0.sides.send_replace(sides.clone());
@@ -87,12 +87,12 @@ impl Network {
         Arc::new(View { from, network: self.clone(), outside })
     }
 
-    /// The address of the door from one store to another, which leads to `target` from now on.
-    fn door(&self, pair: Pair, target: String) -> io::Result<String> {
-        let mut doors = self.0.doors.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(door) = doors.get(&pair) {
-            door.target.send_replace(target);
-            return Ok(door.address.clone());
+    /// The address of the proxy from one store to another, which leads to `target` from now on.
+    fn proxy(&self, pair: Pair, target: String) -> io::Result<String> {
+        let mut proxies = self.0.proxies.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(proxy) = proxies.get(&pair) {
+            proxy.target.send_replace(target);
+            return Ok(proxy.address.clone());
         }
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         listener.set_nonblocking(true)?;
@@ -101,7 +101,7 @@ impl Network {
         let connections = self.0.connections.clone();
         let keeper = Keeper { pair, target: leads_to, sides: self.0.sides.subscribe(), connections };
         self.0.runtime.spawn(keeper.keep(listener));
-        doors.insert(pair, Door { address: address.clone(), target });
+        proxies.insert(pair, Proxy { address: address.clone(), target });
         Ok(address)
     }
 }
@@ -117,13 +117,13 @@ impl AddressResolver for View {
     fn resolve(&self, to: StoreId) -> Found {
         let (network, pair, target) = (self.network.clone(), (self.from, to), self.outside.resolve(to));
         Box::pin(async move {
-            let door = network.door(pair, target.await?);
-            door.map_err(|error| ResolveError::Unavailable { store: to, cause: error.to_string() })
+            let proxy = network.proxy(pair, target.await?);
+            proxy.map_err(|error| ResolveError::Unavailable { store: to, cause: error.to_string() })
         })
     }
 }
 
-/// Passes on what comes through one door.
+/// Passes on what comes through one proxy.
 #[derive(Clone)]
 struct Keeper {
     pair: Pair,
@@ -167,7 +167,7 @@ impl Keeper {
 
     async fn pass(mut self, mut caller: TcpStream) -> io::Result<()> {
         let (from, to) = self.pair;
-        // Counted before it looks, so that whoever cuts the network waits for it.
+        // Counted before it reads the partition, so that a new partition waits for this connection.
         let _counted = Counted::new(self.pair, self.connections.clone());
         if !self.sides.borrow_and_update().joins(from, to) {
             return Ok(());
@@ -244,7 +244,7 @@ mod tests {
         let (one, two, three) = (StoreId(1), StoreId(2), StoreId(3));
         let view = network.seen_from(one, Arc::new(At(echo().await)));
         let (to_two, to_three) = (view.resolve(two).await.unwrap(), view.resolve(three).await.unwrap());
-        assert_eq!(view.resolve(two).await.unwrap(), to_two, "a store keeps its door");
+        assert_eq!(view.resolve(two).await.unwrap(), to_two, "a store keeps its proxy");
         let [mut cut, mut whole] =
             [TcpStream::connect(&to_two).await.unwrap(), TcpStream::connect(&to_three).await.unwrap()];
         assert_eq!((round_trip(&mut cut).await.unwrap(), round_trip(&mut whole).await.unwrap()), (7, 7));
@@ -264,9 +264,9 @@ mod tests {
     async fn a_door_leads_to_where_its_store_is_now() {
         let network = Network::new(Handle::current());
         let gone = network.seen_from(StoreId(1), Arc::new(At("127.0.0.1:1".to_owned())));
-        let door = gone.resolve(StoreId(2)).await.unwrap();
+        let proxy = gone.resolve(StoreId(2)).await.unwrap();
         let moved = network.seen_from(StoreId(1), Arc::new(At(echo().await)));
-        assert_eq!(moved.resolve(StoreId(2)).await.unwrap(), door);
-        assert_eq!(round_trip(&mut TcpStream::connect(&door).await.unwrap()).await.unwrap(), 7);
+        assert_eq!(moved.resolve(StoreId(2)).await.unwrap(), proxy);
+        assert_eq!(round_trip(&mut TcpStream::connect(&proxy).await.unwrap()).await.unwrap(), 7);
     }
 }

@@ -36,7 +36,7 @@ impl Progress {
     /// Shows that `done` keys are done.
     ///
     /// # Errors
-    /// When nobody reads it.
+    /// When the output is closed.
     pub fn update(&mut self, done: u64) -> io::Result<()> {
         match self {
             Self::Bar(bar) => bar.set_position(done),

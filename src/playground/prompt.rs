@@ -1,4 +1,4 @@
-//! What may be said at the prompt.
+//! The commands of the prompt.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ pub enum PromptCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Have a region led by its peer on a store.
+    /// Transfer a region's leadership to its peer on a store.
     Transfer {
         /// The region's id.
         #[arg(value_name = "REGION")]
@@ -44,7 +44,7 @@ pub enum PromptCommand {
         #[arg(value_name = "STORE")]
         store: u64,
     },
-    /// Cut regions at keys.
+    /// Split regions at keys.
     Split {
         /// The keys; each begins a region then.
         #[arg(value_name = "KEY…", required = true, allow_hyphen_values = true)]
@@ -85,7 +85,7 @@ pub enum PromptCommand {
         #[arg(value_name = "STORE…|STORE…", required = true)]
         words: Vec<String>,
     },
-    /// Mend the network.
+    /// Reconnect all stores.
     Heal,
     /// Show the regions as they change, until Enter.
     Watch,
@@ -118,7 +118,7 @@ pub enum PromptCommand {
     },
     /// Show this list.
     Help,
-    /// Stop everything in order and end.
+    /// Stop everything gracefully and quit.
     #[command(visible_alias = "exit")]
     Quit,
 }
@@ -149,15 +149,15 @@ pub enum PromptError {
         /// The commands.
         meant: Vec<String>,
     },
-    /// The command wants other words behind it.
-    #[error("{problem}; say it as: {usage}")]
+    /// The command needs other arguments.
+    #[error("{problem}; usage: {usage}")]
     Usage {
         /// What is wrong.
         problem: String,
-        /// How it is said.
+        /// The usage.
         usage: String,
     },
-    /// The sides of a cut are not said as they should be.
+    /// The sides of a cut are not valid.
     #[error("{0:?} is no side: write the stores of each side by their ids, and a bar between two sides, such as 1|2 3")]
     Sides(String),
     /// The line cannot be split into words.
@@ -209,17 +209,17 @@ fn explain(first: &str, error: &clap::Error) -> PromptError {
         return PromptError::Unknown { given: first.to_owned(), nearest };
     };
     let problem = match error.kind() {
-        ErrorKind::MissingRequiredArgument => format!("{first:?} wants more words"),
-        ErrorKind::UnknownArgument | ErrorKind::TooManyValues => format!("{first:?} wants fewer words"),
+        ErrorKind::MissingRequiredArgument => format!("{first:?} needs more arguments"),
+        ErrorKind::UnknownArgument | ErrorKind::TooManyValues => format!("{first:?} takes fewer arguments"),
         _ => match error.get(ContextKind::InvalidValue) {
-            Some(ContextValue::String(value)) => format!("{value:?} does not fit"),
-            _ => format!("{first:?} is not said like this"),
+            Some(ContextValue::String(value)) => format!("{value:?} is not valid"),
+            _ => format!("{first:?} has invalid arguments"),
         },
     };
     PromptError::Usage { problem, usage }
 }
 
-/// How a command is said; `None` when there is no such command.
+/// The usage of a command; `None` when there is no such command.
 fn usage_of(name: &str) -> Option<String> {
     Line::command().find_subcommand(name).map(usage)
 }
@@ -352,11 +352,11 @@ mod tests {
     #[test]
     fn wrong_words_are_answered_with_the_usage() {
         for (line, problem) in [
-            ("kill", "wants more words"),
+            ("kill", "needs more arguments"),
             ("kill two", "\"two\" does not fit"),
-            ("put a", "wants more words"),
-            ("put a b c", "wants fewer words"),
-            ("scan a b 3 4", "wants fewer words"),
+            ("put a", "needs more arguments"),
+            ("put a b c", "takes fewer arguments"),
+            ("scan a b 3 4", "takes fewer arguments"),
             ("get \"a", "quotation mark"),
         ] {
             let error = parse(line).unwrap_err().to_string();

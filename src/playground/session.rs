@@ -1,4 +1,4 @@
-//! Doing what is said at the prompt.
+//! Runs the commands of the prompt.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -32,10 +32,10 @@ const SCAN_VALUE_BYTES: usize = 64;
 /// How long regions get to elect their leaders before they are shown all the same.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether they have.
+/// How often the elections are checked.
 const ELECTION_LOOK: Duration = Duration::from_millis(20);
 
-/// How often `watch` looks.
+/// How often `watch` refreshes.
 const WATCH_LOOK: Duration = Duration::from_millis(500);
 
 /// Whether the session goes on.
@@ -45,7 +45,7 @@ enum Flow {
     Quit,
 }
 
-/// A cluster, and somebody who plays with it.
+/// A cluster and its user.
 pub struct Session {
     cluster: Cluster,
     client: RawClient,
@@ -98,7 +98,7 @@ impl Session {
     /// Shows where everything is and how it is.
     ///
     /// # Errors
-    /// When nobody reads it.
+    /// When the output is closed.
     pub fn show(&self) -> io::Result<()> {
         let (address, status) = self.cluster.coordinator_addresses();
         let stores = self.cluster.stores();
@@ -244,7 +244,7 @@ impl Session {
 
     fn remove_store(&mut self, store: StoreId) -> Result<String, PlaygroundError> {
         let left = |regions| {
-            // Nobody may be reading any more; that is no reason to stop half-way.
+            // The output may be closed; the removal goes on.
             let _ = writeln!(io::stdout(), "store {store} still holds {}", counted(regions));
         };
         Ok(match self.cluster.remove(store, left)? {
@@ -264,7 +264,7 @@ impl Session {
             Ok::<_, PlaygroundError>(())
         };
         self.around.runtime.block_on(self.around.interrupt.or(parted))?;
-        Ok("the network is cut; `heal` mends it".to_owned())
+        Ok("the network is cut; `heal` reconnects the stores".to_owned())
     }
 
     /// Shows the regions until Enter; where commands come from a pipe, shows them once.
@@ -305,12 +305,12 @@ impl Session {
         self.around.runtime.block_on(self.around.interrupt.or(request))
     }
 
-    /// Stops everything in order.
+    /// Stops everything gracefully.
     ///
     /// # Errors
-    /// When a store cannot be stopped in order. Nothing that was acknowledged is lost by that.
+    /// When a store cannot be stopped gracefully. Nothing that was acknowledged is lost by that.
     pub fn end(self) -> Result<(), PlaygroundError> {
-        // Nobody may be reading any more; that is no reason to stop in disorder.
+        // The output may be closed; the stop goes on.
         let _ = writeln!(io::stdout(), "stopping");
         self.cluster.stop(|store, step| {
             if step == StopProgress::Stopped {

@@ -120,7 +120,7 @@ fn inspect_all<'a>(nodes: impl Iterator<Item = &'a StoreNode>) -> Vec<(&'a Store
         for view in node.handle().regions() {
             let sender = sender.clone();
             let inspector = Responder::new(move |status: Option<RegionStatus>| {
-                // Whoever answers after the time is over is not heard.
+                // A late answer is dropped.
                 let _ = sender.send(status);
             });
             node.handle().inspect(view.descriptor.id, inspector);

@@ -37,7 +37,7 @@ impl Watch {
     /// Shows what it is now.
     ///
     /// # Errors
-    /// When nobody reads it.
+    /// When the output is closed.
     pub fn show(&mut self, text: String) -> io::Result<()> {
         match self {
             Self::Place(place) => place.set_message(text),
@@ -50,11 +50,11 @@ impl Watch {
         Ok(())
     }
 
-    /// Leaves the screen to what follows, with what was shown last on it. `entered` says that somebody pressed Enter on the
+    /// Leaves the screen to what follows, with what was shown last on it. `entered` says that the user pressed Enter on the
     /// terminal, which left the place for the line below.
     ///
     /// # Errors
-    /// When nobody reads it.
+    /// When the output is closed.
     pub fn end(self, entered: bool) -> io::Result<()> {
         if let Self::Place(place) = self {
             let last = place.message();

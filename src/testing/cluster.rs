@@ -203,7 +203,7 @@ impl Cluster<'_, '_> {
         self.cluster.disturb(profile, steps)
     }
 
-    /// Mends everything that can be mended, and starts the stores that are down.
+    /// Ends all faults that can end, and starts the stores that are down.
     pub fn heal(&mut self) {
         self.cluster.heal();
     }

@@ -1,9 +1,9 @@
 //! Whole clusters in one thread and from one seed, for testing what is built on an embedded store.
 //!
 //! A [`Scenario`] makes a cluster whose stores run the code that serves users: elections, replication, recovery. Time,
-//! order, chance, network and disks are the simulator's, so that a run is a function of its seed: what fails once fails
+//! order, random numbers, network and disks are the simulator's, so that a run is a function of its seed: what fails once fails
 //! every time. What you build lives in the stores' processes: a **program** is given a [`Node`] with the ordinary
-//! [`Store`](crate::Store), and ends without warning when its process does. [`Cluster`] is the hand that lets time pass,
+//! [`Store`](crate::Store), and ends without warning when its process does. [`Cluster`] lets time pass,
 //! disturbs and heals.
 //!
 //! ```
@@ -24,7 +24,7 @@
 //! Beside what the scenario says, the simulator's own checkers watch the stores. `docs/testing.md` tells what is
 //! simulated and what is not, and `examples/counter.rs` finds a bug in a small service.
 //!
-//! What a program must not do, because the same seed would not do the same again: look at a real clock, draw chance from
+//! What a program must not do, because the same seed would not do the same again: look at a real clock, take random numbers from
 //! elsewhere than [`Node::random`], start threads, iterate over unordered maps, block.
 
 mod cluster;

@@ -33,7 +33,7 @@ impl WireNetwork {
         Self { host, waiting: Arc::default() }
     }
 
-    /// The process ends: nobody is answered any more.
+    /// The process ends: no request gets an answer any more.
     pub(super) fn close(&self) {
         let responders = std::mem::take(&mut self.waiting.lock().responders);
         drop(responders);

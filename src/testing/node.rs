@@ -13,7 +13,7 @@ use types::seed::Rng;
 use types::{Instant, StoreId};
 
 /// A store's process. Programs that run in it share it by cloning; when the process ends they are dropped wherever they
-/// wait. Whoever keeps a clone of it beyond that keeps a dead store.
+/// wait. A clone that is kept longer has a dead store.
 #[derive(Clone)]
 pub struct Node(Rc<Inner>);
 

@@ -1,4 +1,4 @@
-//! Who lives in which process, and how they are made to go on.
+//! The programs of each process, and how they are run.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,14 +21,14 @@ use super::node::Node;
 /// What is started in every process when it begins.
 type Program = Box<dyn Fn(Node) -> LocalBoxFuture<'static, ()>>;
 
-/// Everyone who lives in a process. Clones are the same.
+/// The programs of all processes. Clones are the same.
 #[derive(Clone)]
 pub(super) struct Residents(Rc<RefCell<Inner>>);
 
 struct Inner {
     seed: Seed,
     timeout: Duration,
-    /// Counts processes, for their streams of chance.
+    /// Counts processes, for their streams of random numbers.
     processes: u64,
     programs: Vec<Program>,
     homes: BTreeMap<StoreId, Home>,
@@ -110,7 +110,7 @@ impl Guests for Residents {
     }
 
     fn run(&mut self, store: StoreId) -> Option<Instant> {
-        // Taken out while its programs run, so that they are not in the way of anybody.
+        // Taken out while its programs run, so that they can borrow the others.
         let mut home = self.remove(store)?;
         home.timers.beat();
         home.pool.run_until_stalled();

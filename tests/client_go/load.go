@@ -20,7 +20,7 @@ const (
 	stepsPerMilestone = 60
 )
 
-// unknown counts the client's errors, as there may be while a store is down: nobody knows whether such a request was
+// unknown counts the client's errors, as there may be while a store is down: it is unknown whether such a request was
 // executed.
 type unknown struct {
 	writes, reads, swaps atomic.Int64

@@ -65,8 +65,8 @@ type mover struct {
 
 func newMover(ctx context.Context, endpoints []string) (*mover, error) {
 	// A split waits until leaders tell of the new regions.
-	patience := pd.WithCustomTimeoutOption(time.Minute)
-	client, err := pd.NewClientWithContext(ctx, endpoints, pd.SecurityOption{}, patience)
+	longTimeout := pd.WithCustomTimeoutOption(time.Minute)
+	client, err := pd.NewClientWithContext(ctx, endpoints, pd.SecurityOption{}, longTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", endpoints, err)
 	}
@@ -201,7 +201,7 @@ func (m *mover) arrive(ctx context.Context) error {
 	return until(ctx, func() (bool, string, error) { return m.whole(ctx) })
 }
 
-// whole tells whether every region has all of its voters and nobody else, all of whom keep up, and else of one that has
+// whole tells whether every region has all of its voters and no other member, all of whom keep up, and else of one that has
 // not.
 func (m *mover) whole(ctx context.Context) (bool, string, error) {
 	regions, err := m.regions(ctx)

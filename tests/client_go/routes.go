@@ -13,7 +13,7 @@ import (
 // allRegions is more than there ever are.
 const allRegions = 10_000
 
-// watcher asks the coordinator where keys lie, over and over, in each way that a client has. Whatever splits and moves
+// watcher asks the coordinator where keys lie, over and over, in each way that a client has. However regions split and move
 // meanwhile, every answer must make sense by itself, no key may be without a region, no region may go back, and answers
 // about a region that has not changed between them must agree.
 //

@@ -89,7 +89,7 @@ func (s *splitter) byCoordinatorScattered(ctx context.Context, keys [][]byte) (r
 }
 
 // check checks what the coordinator says of a split, one region of which begins at each key when all of it is done. The
-// coordinator may lose its patience with a region whose leader was killed.
+// coordinator may time out on a region whose leader was killed.
 func (s *splitter) check(
 	ctx context.Context, keys [][]byte, header *pdpb.ResponseHeader, percentage uint64, regions []uint64,
 ) (bool, string, error) {

@@ -19,7 +19,7 @@ func until(ctx context.Context, condition func() (bool, string, error)) error {
 	}
 }
 
-// pause lets a moment pass between two looks at what nobody announces.
+// pause lets a moment pass between two polls.
 func pause(ctx context.Context) error {
 	select {
 	case <-time.After(20 * time.Millisecond):

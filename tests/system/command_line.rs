@@ -143,7 +143,7 @@ fn a_store_that_waits_for_others_says_how_many() {
     }
 }
 
-/// The address in a line of the log that says that somebody serves.
+/// The address in a line of the log that says that a process serves.
 fn address(line: &str) -> String {
     let (_, rest) = line.split_once("[address=").unwrap();
     rest.split(']').next().unwrap().to_owned()

@@ -24,7 +24,7 @@ impl Ctl {
         run(&[&["ctl", "--pd", &self.pd], words].concat(), "")
     }
 
-    /// How it ends when nobody reads what it says.
+    /// How it ends when its output is closed.
     fn ends_unread(&self, words: &[&str]) -> Option<i32> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_raftyard"));
         command.args([&["ctl", "--pd", &self.pd], words].concat());
@@ -150,10 +150,10 @@ fn orders_name_their_cluster(ctl: &Ctl) {
     assert!(!ctl.ends(&["store"]).1.contains("cluster"));
 }
 
-/// Every line of a table has room on the terminal.
+/// Every line of a table fits the terminal.
 fn tables_fit(ctl: &Ctl) {
     let (status, shown) = Terminal::start(&["ctl", "--pd", &ctl.pd, "store"], 24, 80).end();
-    assert!(status == Some(0) && shown.contains("… no room here for status"), "{shown}");
+    assert!(status == Some(0) && shown.contains("… too narrow for status"), "{shown}");
     assert!(shown.lines().all(|line| line.trim_end().chars().count() <= 80), "{shown}");
 }
 
@@ -183,7 +183,7 @@ async fn regions_are_cut(ctl: &Ctl) {
         assert!(shown.contains(part), "{part} is missing in\n{shown}");
     }
     assert_eq!(shown.lines().count(), 1 + 5, "{shown}");
-    until("the placement driver knows the parts", async || {
+    until("the coordinator knows the parts", async || {
         let regions = ctl.json(&["region"]);
         let keys: Vec<&str> =
             regions["regions"].as_array().unwrap().iter().map(|region| region["start_key"].as_str().unwrap()).collect();
@@ -201,7 +201,7 @@ async fn leaders_are_handed_over(ctl: &Ctl) {
     assert_eq!(ctl.says(&["transfer", &number, &to]), format!("region {number} is led by store {to}"));
 
     let led_by = async |store: &str| {
-        until("the placement driver knows the leader", async || {
+        until("the coordinator knows the leader", async || {
             let leader = id(&ctl.json(&["region", &number])["leader"]["store_id"]);
             if leader == store { Ok(()) } else { Err(format!("it is store {leader}")) }
         })
@@ -210,7 +210,7 @@ async fn leaders_are_handed_over(ctl: &Ctl) {
     led_by(&to).await;
     let to = follower(&ctl.json(&["region", &number]));
     // A leader that is new does not know yet who has caught up.
-    until("the placement driver takes it up", async || {
+    until("the coordinator takes it up", async || {
         let (status, said) = ctl.ends(&["operator", "add", "transfer-leader", &number, &to]);
         if status == Some(0) { Ok(()) } else { Err(said) }
     })
@@ -230,7 +230,7 @@ async fn regions_merge(ctl: &Ctl) {
     let at = |key: &str| id(&ctl.json(&["region", "key", key])["id"]);
     let (source, target) = (at("t"), at("m"));
     assert!(ctl.fails(4, &["region", "thaw", &source]).contains("not frozen"));
-    until("the placement driver takes the merge up", async || {
+    until("the coordinator takes the merge up", async || {
         let (status, said) = ctl.ends(&["operator", "add", "merge", &source, &target]);
         if status == Some(0) { Ok(()) } else { Err(said) }
     })
@@ -249,7 +249,7 @@ fn stores_do_as_they_are_told(ctl: &Ctl) {
     let one = id(&ctl.json(&["store"])["stores"][0]["store"]["id"]);
     let compacted = ctl.json(&["compact", &one, "--from", "a", "--to", "m"]);
     assert_eq!((compacted.as_array().unwrap().len(), id(&compacted[0]["store_id"])), (1, one));
-    // Nobody needs one where all members were there from the beginning.
+    // No member needs one where all members were there from the beginning.
     assert_eq!(ctl.says(&["snapshots"]), "no snapshot is on its way");
     assert_eq!(ctl.json(&["snapshots"]), Value::Array(Vec::new()));
     let region = id(&ctl.json(&["region", "key", "t"])["id"]);
@@ -264,14 +264,14 @@ fn settings_are_shown_and_set(ctl: &Ctl) {
     assert_eq!(ctl.says(&["config", "get", "schedule.store-limit"]), "77");
     assert!(ctl.fails(2, &["config", "show", "schedule.stoer-limit"]).contains("`raftyard ctl config` lists them"));
     assert!(ctl.fails(4, &["config", "set", "schedule.stoer-limit", "1"]).contains("stoer-limit"));
-    // Three stores have no room for five replicas, so that nothing moves.
+    // Three stores cannot hold five replicas, so that nothing moves.
     assert_eq!(ctl.says(&["config", "set", "replication.max-replicas", "5"]), "replication.max-replicas is 5");
     let warned = ctl.says(&["config", "set", "replication.max-replicas", "3"]);
     assert!(warned.contains("warning: each region keeps 3 replicas of 5"), "{warned}");
 }
 
 fn refusals_have_statuses_of_their_own(ctl: &Ctl) {
-    assert!(ctl.fails(2, &["region", "key", r"\q"]).contains("escape that is none"));
+    assert!(ctl.fails(2, &["region", "key", r"\q"]).contains("invalid escape"));
     assert!(ctl.fails(2, &["--hex", "split", "m"]).contains("not hex"));
     assert!(ctl.fails(2, &["compact", "--from", "t", "--to", "m"]).contains("no key lies between"));
     assert_eq!(ctl.ends(&["split"]).0, Some(2));
@@ -283,11 +283,11 @@ fn refusals_have_statuses_of_their_own(ctl: &Ctl) {
     assert!(ctl.fails(4, &["operator", "cancel", "999"]).contains("999"));
     let (status, said) = run(&["ctl", "--pd", "127.0.0.1:1", "store"], "");
     assert_eq!(status, Some(3), "{said}");
-    assert!(said.contains("the placement driver cannot be reached") && said.contains("--pd"), "{said}");
-    // A store's status port is no placement driver.
+    assert!(said.contains("the coordinator cannot be reached") && said.contains("--pd"), "{said}");
+    // A store's status port is no coordinator.
     let status_address = &ctl.json(&["store"])["stores"][0]["store"]["status_address"];
     let (status, said) = run(&["ctl", "--pd", status_address.as_str().unwrap(), "store"], "");
-    assert!(status == Some(1) && said.contains("is it the placement driver"), "{said}");
+    assert!(status == Some(1) && said.contains("is it the coordinator"), "{said}");
     // Nor is the port that clients ask.
     let address = &ctl.json(&["store"])["stores"][0]["store"]["address"];
     for command in [&["store"][..], &["get", "fruit"]] {
@@ -296,7 +296,7 @@ fn refusals_have_statuses_of_their_own(ctl: &Ctl) {
     }
     let (status, said) = run(&["ctl", "--pd", "nowhere", "store"], "");
     assert_eq!(status, Some(2), "{said}");
-    // Somebody who reads one line and goes is no error.
+    // A reader that closes the pipe after one line is no error.
     assert_eq!(ctl.ends_unread(&["region"]), Some(0));
     // The first that answers is asked.
     let (status, said) = run(&["ctl", "--pd", &format!("127.0.0.1:1,{}", ctl.pd), "store"], "");

@@ -18,7 +18,7 @@ use crate::support::program::Program;
 const DASHBOARDS: [&str; 3] = ["cluster", "stores", "placement"];
 
 /// How long an expression may stay without a value; only one that never gets any waits for so long.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A pause between two rounds of questions: Prometheus has something new every two seconds.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -129,7 +129,7 @@ fn every_panel_and_every_alert_has_an_answer() {
     runtime.block_on(async {
         let mut waiting = panel_expressions();
         waiting.extend(alert_expressions(&prometheus).await);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut without_value = Vec::new();
             for expression in waiting {
@@ -205,7 +205,7 @@ fn has_value(answer: &Value) -> bool {
 
 /// The data of an answer of Prometheus.
 async fn ask(prometheus: &str, path: &str) -> Value {
-    let answer = request(prometheus, Method::Get, path, None, PATIENCE, &Security::default()).await.unwrap();
+    let answer = request(prometheus, Method::Get, path, None, TIMEOUT, &Security::default()).await.unwrap();
     let body: Value = serde_json::from_slice(&answer.body).unwrap();
     assert_eq!(answer.status, 200, "{path}: {body:#}");
     body["data"].clone()

@@ -37,7 +37,7 @@ const KEYS: [&str; 6] = ["a", "f", "k", "p", "t", "z"];
 const MANY: u64 = 2000;
 const FEW: u64 = 150;
 /// Longer than an operation is tried.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A member's process.
 struct Member {
@@ -49,7 +49,7 @@ struct Member {
 
 impl Member {
     /// Starts a member in a namespace, and waits until it is open or says why it is not.
-    async fn start(place: &Place, how: &str, members: &[u64]) -> Result<Self, String> {
+    async fn start(place: &Host, how: &str, members: &[u64]) -> Result<Self, String> {
         let program = Path::new(env!("CARGO_BIN_EXE_raftyard")).parent().unwrap().join("examples/member");
         let mut command = Command::new(program);
         let (id, data) = (place.id.to_string(), place.dir.join("data"));
@@ -81,7 +81,7 @@ impl Member {
             }
             waiting.lock().unwrap().clear();
         });
-        if timeout(PATIENCE, is_open).await.unwrap().unwrap().is_some() {
+        if timeout(TIMEOUT, is_open).await.unwrap().unwrap().is_some() {
             return Ok(Self { child, requests, last: AtomicU64::new(0), answers });
         }
         let output = child.wait_with_output().unwrap();
@@ -94,7 +94,7 @@ impl Member {
         self.answers.lock().unwrap().insert(number, answered);
         let line = format!("{number} {request}\n");
         self.requests.lock().unwrap().write_all(line.as_bytes()).map_err(|error| error.to_string())?;
-        let answer = timeout(PATIENCE, answer).await.map_err(|_| "no answer".to_owned())?;
+        let answer = timeout(TIMEOUT, answer).await.map_err(|_| "no answer".to_owned())?;
         let answer = answer.map_err(|_| "the member has ended".to_owned())?;
         if answer.starts_with("failed") { Err(answer) } else { Ok(answer) }
     }
@@ -109,7 +109,7 @@ impl Drop for Member {
 }
 
 /// A machine: a namespace, and a directory with the member's certificate and data.
-struct Place {
+struct Host {
     id: u64,
     namespace: Namespace,
     dir: std::path::PathBuf,
@@ -123,7 +123,7 @@ fn address(member: u64) -> String {
     format!("{}:7400", host(member))
 }
 
-fn places(bridge: &Namespace, dir: &Path) -> Result<Vec<Place>, String> {
+fn places(bridge: &Namespace, dir: &Path) -> Result<Vec<Host>, String> {
     let authority = Authority::new("the members'");
     let place = |id: u64| {
         let (namespace, dir) = (connect(bridge, &format!("member-{id}"), &host(id))?, dir.join(id.to_string()));
@@ -134,7 +134,7 @@ fn places(bridge: &Namespace, dir: &Path) -> Result<Vec<Place>, String> {
         for (file, name) in [(files.ca, "ca.pem"), (files.cert, "cert.pem"), (files.key, "key.pem")] {
             std::fs::rename(file, dir.join(name)).unwrap();
         }
-        Ok(Place { id, namespace, dir })
+        Ok(Host { id, namespace, dir })
     };
     (1..=MEMBERS).map(place).collect()
 }

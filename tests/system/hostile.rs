@@ -22,7 +22,7 @@ use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_SCAN_PAIRS, MAX_VAL
 use types::seed::Rng;
 
 use crate::support::raft_message::{entry, kind, message, nested_groups};
-use crate::support::wait::{PATIENCE, until};
+use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, http, run};
 
 /// With this a client of HTTP/2 begins.
@@ -183,7 +183,7 @@ fn oversized_everything() {
         let scan = RawScanRequest { start_key: key(1), limit: MAX_SCAN_PAIRS + 1, ..Default::default() };
         assert_refused!(&cluster, raw_scan, scan, "scan of 10241 pairs");
 
-        // A get of a key that nobody can have put is answered one way or the other.
+        // A get of a key that no client can have put is answered one way or the other.
         let nowhere = RawGetRequest { key: key(MAX_KEY_BYTES + 1), ..Default::default() };
         let answer = ask!(&cluster, raw_get, nowhere).unwrap();
         assert!(answer.not_found || !answer.error.is_empty() || answer.region_error.is_some(), "{answer:?}");
@@ -215,7 +215,7 @@ async fn exchange(cluster: &Cluster, place: usize, hello: Hello, first: Option<F
         let welcome = answers.message().await?.ok_or_else(|| Status::unknown("the stream ended without a word"))?;
         Ok(Exchange { frames, answers, welcome })
     };
-    timeout(PATIENCE, opened).await.expect("a store answers a Hello")
+    timeout(TIMEOUT, opened).await.expect("a store answers a Hello")
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn stores_that_do_not_belong_here_are_refused() {
     });
 }
 
-/// Somebody speaks in the name of a region's leader to one of its followers, with everything right but the raft messages.
+/// An impostor speaks in the name of a region's leader to one of its followers, with everything right but the raft messages.
 #[test]
 fn damaged_raft_messages_harm_nobody() {
     run(async {
@@ -277,7 +277,7 @@ fn damaged_raft_messages_harm_nobody() {
             nested_groups(1 << 20, false),
             nested_groups(1 << 20, true),
             [say(kind::HEARTBEAT).0, nested_groups(1 << 20, true)].concat(),
-            // Commits what nobody has; panics a raft that believes it.
+            // Commits what no member has; panics a raft that believes it.
             say(kind::HEARTBEAT).number(8, applied + 1_000_000).0,
             say(kind::HEARTBEAT).number(8, u64::MAX).0,
             say(kind::APPEND).number(5, term).number(6, applied).number(8, u64::MAX).0,
@@ -320,10 +320,10 @@ fn damaged_raft_messages_harm_nobody() {
                 disk_full: false,
                 ended: Vec::new(),
             };
-            // Also for a region that is not there, and from nobody.
+            // Also for a region that is not there, and without a sender.
             let elsewhere = RegionMessage { region_id: u64::MAX, ..message.clone() };
-            let nobody = RegionMessage { from: None, ..message.clone() };
-            messages.extend([message, elsewhere, nobody]);
+            let anonymous = RegionMessage { from: None, ..message.clone() };
+            messages.extend([message, elsewhere, anonymous]);
         }
         println!("{} raft messages", messages.len());
         let batch = Frame { kind: Some(frame::Kind::Batch(Batch { messages, ..Batch::default() })) };

@@ -16,7 +16,7 @@ const ONE_OF_EACH_REGION: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
 /// Ids that are drawn before the loss: more than are reserved at once.
 const DRAWN: u32 = 5000;
 
-/// Stores that report often, so that nobody has to wait until they know something.
+/// Stores that report often, so that the test need not wait until they know something.
 async fn cluster() -> Cluster {
     Cluster::start(ClusterShape::default().setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 100)).await
 }

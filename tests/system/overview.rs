@@ -36,17 +36,17 @@ async fn overview(address: &str) -> Result<Value, String> {
     http::json(address, "/overview").await
 }
 
-/// The kinds of the grave problems, but for a full disk: that is the machine's.
-fn grave(overview: &Value) -> Vec<&str> {
+/// The kinds of the critical problems, but for a full disk: that is the machine's.
+fn critical(overview: &Value) -> Vec<&str> {
     let problems = overview["problems"].as_array().unwrap().iter().filter(|problem| problem["grave"] == true);
     problems.map(|problem| problem["kind"].as_str().unwrap()).filter(|kind| *kind != "disk-full").collect()
 }
 
 async fn a_well_cluster_has_no_grave_problem(cluster: &Cluster) {
     for address in [&cluster.stores[0].status_address, &cluster.coordinator.status_address] {
-        until("the cluster is well", async || {
+        until("the cluster is healthy", async || {
             let seen = overview(address).await?;
-            if grave(&seen).is_empty() { Ok(()) } else { Err(format!("{}", seen["problems"])) }
+            if critical(&seen).is_empty() { Ok(()) } else { Err(format!("{}", seen["problems"])) }
         })
         .await;
         let seen = overview(address).await.unwrap();
@@ -72,19 +72,19 @@ async fn status(address: &str, request: &str, host: &str, headers: &str) -> io::
 
 async fn foreign_pages_are_refused(cluster: &Cluster) {
     let (store, pd) = (&cluster.stores[0].status_address, &cluster.coordinator.address);
-    // Orders that change nothing: there is no such region.
-    for (address, look, order) in [
+    // Commands that change nothing: there is no such region.
+    for (address, query, command) in [
         (store, "GET /status", "POST /regions/999999/consistency-check"),
         (pd, "GET /pd/api/v1/stores", "DELETE /pd/api/v1/operators/999999"),
     ] {
         let own = format!("Origin: http://{address}\r\nSec-Fetch-Site: same-origin\r\n");
         let foreign = "Origin: http://evil.example\r\nSec-Fetch-Site: cross-site\r\n";
         let language = "Accept-Language: en\r\n";
-        assert_eq!(status(address, look, "any.name", "").await.unwrap(), "200");
-        assert_eq!(status(address, order, "any.name", "").await.unwrap(), "404", "a program gives orders");
-        assert_eq!(status(address, order, address, &own).await.unwrap(), "404", "the port's own page does");
-        assert_eq!(status(address, order, address, foreign).await.unwrap(), "403");
-        assert_eq!(status(address, look, "evil.example", language).await.unwrap(), "403 name");
+        assert_eq!(status(address, query, "any.name", "").await.unwrap(), "200");
+        assert_eq!(status(address, command, "any.name", "").await.unwrap(), "404", "a program sends commands");
+        assert_eq!(status(address, command, address, &own).await.unwrap(), "404", "the port's own page does");
+        assert_eq!(status(address, command, address, foreign).await.unwrap(), "403");
+        assert_eq!(status(address, query, "evil.example", language).await.unwrap(), "403 name");
     }
 }
 
@@ -130,7 +130,7 @@ fn fewer_copies_are_asked_for_on_a_terminal(cluster: &Cluster) {
         terminal.end().0
     };
     let replicas = || ctl_json(cluster, &["config"])["replication"]["max-replicas"].as_u64();
-    // Three stores have no room for more than three replicas, so nothing moves.
+    // Three stores cannot hold more than three replicas, so nothing moves.
     assert_eq!(start(&["config", "set", "replication.max-replicas", "5"]).end().0, Some(0));
     assert_eq!((answer(&["config", "set", "replication.max-replicas", "1"], "\n"), replicas()), (Some(4), Some(5)));
     assert_eq!((answer(&["config", "set", "max-replicas", "4"], "y\n"), replicas()), (Some(0), Some(4)));
@@ -174,9 +174,9 @@ async fn lost_quorums_are_told(cluster: &mut Cluster) {
     until("the regions are known to have no quorum", async || {
         let seen = overview(status_address).await?;
         let lost = seen["regions"].as_array().unwrap().iter().filter(|region| region["has_quorum"] == false).count();
-        // The placement driver misses the stores some seconds later than the regions miss their leaders.
-        let silent = grave(&seen).iter().filter(|kind| **kind == "store-silent").count();
-        let is_told = lost == 3 && silent == 2 && grave(&seen)[0] == "no-quorum";
+        // The coordinator misses the stores some seconds later than the regions miss their leaders.
+        let silent = critical(&seen).iter().filter(|kind| **kind == "store-silent").count();
+        let is_told = lost == 3 && silent == 2 && critical(&seen)[0] == "no-quorum";
         if is_told { Ok(()) } else { Err(format!("{}", seen["problems"])) }
     })
     .await;
@@ -199,9 +199,9 @@ async fn lost_quorums_are_told(cluster: &mut Cluster) {
 async fn stores_tell_without_the_placement_driver(cluster: &mut Cluster) {
     cluster.coordinator.kill();
     let status_address = &cluster.stores[0].status_address;
-    until("the placement driver is missed", async || {
+    until("the coordinator is missed", async || {
         let seen = overview(status_address).await?;
-        let is_told = seen["placement_driver"] == false && grave(&seen).contains(&"pd-silent");
+        let is_told = seen["placement_driver"] == false && critical(&seen).contains(&"pd-silent");
         let all = (seen["region_count"].as_u64(), seen["stores"].as_array().map(Vec::len));
         if is_told && all == (Some(3), Some(3)) { Ok(()) } else { Err(format!("{seen}")) }
     })

@@ -225,7 +225,7 @@ fn a_leader_that_is_cut_off_is_followed_by_another() {
     ];
     let (status, said) = run(&["playground", "--regions", "1"], &commands.join("\n"));
     assert_eq!(status, Some(1), "{said}");
-    assert_eq!(answer(&said, "partition 1|2 3"), "the network is cut; `heal` mends it", "{said}");
+    assert_eq!(answer(&said, "partition 1|2 3"), "the network is cut; `heal` reconnects the stores", "{said}");
     assert_eq!(answer(&said, "put fruit apple"), "ok", "{said}");
     let leader = rows(&answer(&said, "regions"), "4").first().map(|row| cell(row, 3)).unwrap();
     assert!(["2", "3"].contains(&leader.as_str()), "store {leader} leads:\n{said}");

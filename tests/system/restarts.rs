@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use types::KeyRange;
 
 use crate::support::process::Process;
-use crate::support::wait::{PATIENCE, until};
+use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, run};
 
 /// A key of each region of the default shape.
@@ -85,7 +85,7 @@ fn what_was_acknowledged_survives_the_death_of_all_stores() {
         let known =
             |key: &String, value: &String| acknowledged.get(key) == Some(value) || unknown.get(key) == Some(value);
         let phantoms: Vec<_> = found.iter().filter(|(key, value)| !known(key, value)).collect();
-        assert!(phantoms.is_empty(), "nobody wrote {phantoms:?}");
+        assert!(phantoms.is_empty(), "no client wrote {phantoms:?}");
         cluster.assert_no_panic();
     });
 }
@@ -142,7 +142,7 @@ fn a_store_whose_state_engine_fell_back_replays_its_log() {
         kill_and_restart_all(&mut cluster).await;
         cluster.caught_up().await;
         assert_eq!((everything(&cluster).await, checksum(&cluster).await), before);
-        // Nobody has written since the restart, so every command was executed from the log, on every store.
+        // No client has written since the restart, so every command was executed from the log, on every store.
         let replayed = executed(&cluster).await;
         println!("executed before: {executed_before:?}; replayed: {replayed:?}");
         for (store, (replayed, before)) in replayed.iter().zip(&executed_before).enumerate() {
@@ -226,7 +226,7 @@ fn a_killed_leader_is_replaced_before_clients_give_up() {
                 let client = client.clone();
                 puts.spawn(async move { client.put(region.to_owned(), format!("after {round}")).await });
             }
-            while let Some(put) = timeout(PATIENCE, puts.join_next()).await.expect("puts end") {
+            while let Some(put) = timeout(TIMEOUT, puts.join_next()).await.expect("puts end") {
                 writes += 1;
                 failures.extend(put.expect("a put does not panic").err().map(|error| error.to_string()));
             }

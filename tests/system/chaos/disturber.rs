@@ -33,7 +33,7 @@ impl Disturber {
         Self { cluster, network, clocks, open: BTreeMap::new(), cuts: BTreeMap::new() }
     }
 
-    /// Carries out all steps, each at its time. Nothing is wrong any more when it returns, but nobody has had time to
+    /// Carries out all steps, each at its time. Nothing is wrong any more when it returns, but no process has had time to
     /// recover.
     ///
     /// # Panics
@@ -108,7 +108,7 @@ impl Disturber {
 
     fn kill(&mut self, fault: Fault) {
         let concerned = self.concerned(fault);
-        // One right after the other: nobody has time to notice the death of the one before.
+        // One right after the other: no process has time to notice the death of the one before.
         for party in concerned {
             let process = self.process(party);
             if process.is_running() {
@@ -117,7 +117,7 @@ impl Disturber {
         }
     }
 
-    /// Starts whom no other fault keeps down. Nobody waits until it serves: the next fault may hit it while it recovers.
+    /// Starts a process unless another fault keeps it down. Does not wait until it serves: the next fault may hit it while it recovers.
     fn start_again(&mut self, fault: Fault) {
         for party in self.concerned(fault) {
             let is_store = matches!(party, Party::Store(_));
@@ -154,7 +154,7 @@ impl Disturber {
         }
     }
 
-    /// Whatever is done to a process, it goes on or is killed; it has no reason to stop by itself.
+    /// Under every fault, a process goes on or is killed; it has no reason to stop by itself.
     fn assert_nobody_gave_up(&mut self) {
         let Cluster { stores, coordinator, .. } = &mut self.cluster;
         for process in stores.iter_mut().chain([coordinator]) {

@@ -3,7 +3,7 @@
 //!
 //! - every process runs on, no process has panicked or given up, and all regions serve,
 //! - the history of what the clients saw is linearizable, compare-and-swap has counted right, timestamps have only grown,
-//! - everything that was acknowledged is there, nothing that nobody wrote,
+//! - everything that was acknowledged is there, and nothing that no client wrote,
 //! - and all stores hold the same on disk.
 //!
 //! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets fall,

@@ -2,10 +2,10 @@
 //! test on one bridge.
 //!
 //! Nothing of it has a name outside of the test: the test's thread leaves the machine's namespace for one without a
-//! name, in which the bridge is, and holds the others by open files. When the test and its processes have ended, in whatever
+//! name, in which the bridge is, and holds the others by open files. When the test and its processes have ended, in any
 //! way, the kernel takes all of it down.
 //!
-//! - A *cut* gives the receiver a hardware address on the sender's side that nobody has: packets leave and are lost.
+//! - A *cut* gives the receiver a hardware address on the sender's side that no interface has: packets leave and are lost.
 //! - *Isolating* takes the link down.
 //! - *Slow* is a token bucket that delays packets, and drops them where the queue is too long. Not every kernel has it.
 

@@ -12,7 +12,7 @@ use types::seed::Rng;
 /// Lanes of faults of processes, and as many of the network.
 const LANES: usize = 2;
 
-/// Somebody who talks over the network.
+/// A process that talks over the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Party {
     /// A store, by its place in the cluster.
@@ -45,12 +45,12 @@ pub enum Fault {
     PauseStores { but: Option<usize> },
     /// The clocks of a store jump, at the beginning and at the end.
     Jump(usize),
-    /// What one sends the other does not arrive. Nobody is told.
+    /// What one sends the other does not arrive. No error is reported.
     Cut { from: Party, to: Party },
     /// The store and the others lose what they send each other. It still hears of clients and of the coordinator: a leader
     /// that does not know that there is a new one.
     Part(Party),
-    /// Nothing that it sends or is sent arrives. Nobody is told.
+    /// Nothing that it sends or is sent arrives. No error is reported.
     Isolate(Party),
     /// What it sends arrives late.
     Slow(Party),
@@ -170,9 +170,9 @@ impl Lane {
     }
 
     fn cut(&mut self) -> (Fault, Duration) {
-        let from = self.anybody();
+        let from = self.any_party();
         let to = loop {
-            let to = self.anybody();
+            let to = self.any_party();
             if to != from {
                 break to;
             }
@@ -189,7 +189,7 @@ impl Lane {
         Party::Store(self.rng.below(self.stores as u64) as usize)
     }
 
-    fn anybody(&mut self) -> Party {
+    fn any_party(&mut self) -> Party {
         if self.rng.one_in(5) { Party::Clients } else { self.process() }
     }
 

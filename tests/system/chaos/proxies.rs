@@ -6,7 +6,7 @@
 //!
 //! A cut direction is not read any more: like a network that loses packets, it neither delivers nor tells, and what was
 //! on its way arrives when it is mended. What proxies cannot do is to keep a connection from being opened, since the
-//! kernel does that before anybody is asked.
+//! kernel does that before the proxy is asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -206,7 +206,7 @@ mod tests {
 
     use super::*;
     use crate::support::run;
-    use crate::support::wait::PATIENCE;
+    use crate::support::wait::TIMEOUT;
 
     /// A server that sends back what it is sent, behind a proxy, and a connection to it.
     async fn echo(proxies: &mut Proxies, dir: &tempfile::TempDir) -> TcpStream {
@@ -226,7 +226,7 @@ mod tests {
     async fn round_trip(socket: &mut TcpStream) -> io::Result<[u8; 4]> {
         let mut answer = [0; 4];
         socket.write_all(b"ping").await?;
-        let read = timeout(PATIENCE, socket.read_exact(&mut answer)).await.expect("an answer or an error comes");
+        let read = timeout(TIMEOUT, socket.read_exact(&mut answer)).await.expect("an answer or an error comes");
         read.map(|_| answer)
     }
 
@@ -245,14 +245,14 @@ mod tests {
                 let early = timeout(DELAY, socket.read_exact(&mut answer)).await;
                 assert!(early.is_err(), "{from} -> {to} is cut, and {early:?} came through");
                 proxies.set_cut(from, to, false);
-                timeout(PATIENCE, socket.read_exact(&mut answer)).await.unwrap().unwrap();
+                timeout(TIMEOUT, socket.read_exact(&mut answer)).await.unwrap().unwrap();
                 assert_eq!(answer, *b"ping");
             }
             proxies.set_isolated(Party::Store(0), true);
             socket.write_all(b"ping").await.unwrap();
             proxies.set_isolated(Party::Store(0), false);
             let mut answer = [0; 4];
-            timeout(PATIENCE, socket.read_exact(&mut answer)).await.unwrap().unwrap();
+            timeout(TIMEOUT, socket.read_exact(&mut answer)).await.unwrap().unwrap();
         });
     }
 
@@ -267,7 +267,7 @@ mod tests {
             round_trip(&mut socket).await.unwrap();
             proxies.reset(Party::Store(0));
             let mut byte = [0];
-            let end = timeout(PATIENCE, socket.read(&mut byte)).await.unwrap();
+            let end = timeout(TIMEOUT, socket.read(&mut byte)).await.unwrap();
             assert_eq!(end.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
             round_trip(&mut TcpStream::connect(address).await.unwrap()).await.unwrap();
         });

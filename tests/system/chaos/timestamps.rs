@@ -31,7 +31,7 @@ struct Shared {
 struct Seen(BTreeSet<u64>);
 
 impl Seen {
-    /// The newest that is known: whatever is asked for from now on must be above it.
+    /// The newest that is known: every later timestamp must be above it.
     fn newest(&self) -> Option<u64> {
         self.0.last().copied()
     }

@@ -15,7 +15,7 @@ const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/client_java");
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
 /// Longest silence of a registry, in Maven's own words and in those of its later versions.
-const PATIENCE: [&str; 2] = ["-Dmaven.wagon.rto=60000", "-Daether.connector.requestTimeout=60000"];
+const TIMEOUT: [&str; 2] = ["-Dmaven.wagon.rto=60000", "-Daether.connector.requestTimeout=60000"];
 
 /// What Maven says when it could not fetch an artifact, as against a project that is wrong.
 const NOT_HERE: [&str; 4] =
@@ -39,7 +39,7 @@ impl Program {
             return skip(CLIENT, "there is no Java compiler");
         }
         let mut fetch = Command::new("mvn");
-        fetch.args(["--quiet", "--batch-mode", "-Dstyle.color=never", COPY]).args(PATIENCE);
+        fetch.args(["--quiet", "--batch-mode", "-Dstyle.color=never", COPY]).args(TIMEOUT);
         fetch.arg(format!("-DoutputDirectory={}", program.libraries().display()));
         let fetched = match run(&mut fetch) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return skip(CLIENT, "Maven is not installed"),

@@ -144,7 +144,7 @@ pub fn live(test: &str, directory: &Path, argument: &str, death: Option<(&str, u
         Some(libc::SIGKILL),
         "the child ended with {status} after {said:?}, to die at {death:?}"
     );
-    assert!(!was_cut_short || death.is_some(), "nobody killed the child, and it died after {said:?}");
+    assert!(!was_cut_short || death.is_some(), "the child was not killed, and it died after {said:?}");
     Life { said, was_cut_short }
 }
 

@@ -51,10 +51,10 @@ impl Clients {
     }
 }
 
-/// Checks that nobody has told of anything that must not be.
+/// Checks that no process has logged anything that must not be.
 ///
 /// # Panics
-/// When somebody has.
+/// When a process has.
 pub fn check_logs(cluster: &Cluster) {
     cluster.assert_no_panic();
     cluster.stores.iter().for_each(|store| store.assert_never_told(DIFFERS));

@@ -1,7 +1,7 @@
-//! Real stores that come, go, split their regions and lose their disks, while clients work on them. Whatever moves,
+//! Real stores that come, go, split their regions and lose their disks, while clients work on them. In every test,
 //!
 //! - the history of what the clients saw is linearizable, and everything that was acknowledged is there;
-//! - in the end every region has its three voters where they should be, and nobody else holds any of it;
+//! - in the end every region has its three voters where they should be, and no other store holds any of it;
 //! - no process has panicked, and no replica differed from the others when they were compared, which they are all the time.
 //!
 //! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.

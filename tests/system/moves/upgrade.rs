@@ -79,7 +79,7 @@ pub async fn one_by_one(seed: u64, released: &Path) {
     check_same(&stop(&mut cluster.stores).await, &page);
 }
 
-/// Stops a process in order, and starts it on its data with the program of this version.
+/// Stops a process gracefully, and starts it on its data with the program of this version.
 async fn upgrade(process: &mut Process) {
     let ended = process.stop().await;
     assert!(ended.status.success(), "{} ended with {}:\n{}", process.name, ended.status, ended.log);

@@ -31,7 +31,7 @@ pub async fn store() {
 
     let (old, before) = (placement.id(&cluster.stores[0]).await, placement.routes().await.unwrap());
     wipe(&mut cluster.stores[0]);
-    // Its id, its votes and its data were one. With the address alone it is nobody, and must not pass for who it was (D14).
+    // Its id, its votes and its data were one. With the address alone it is a new store, and must not pass for the old one (D14).
     refused(&mut cluster.stores[0]).await;
     let others = placement.ids(&cluster.stores[1..]).await;
     placement.settled_on(&others).await;

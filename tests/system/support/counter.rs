@@ -11,7 +11,7 @@ use std::time::Duration;
 use tikv_client::RawClient;
 use tokio::task::JoinSet;
 
-use crate::support::wait::PATIENCE;
+use crate::support::wait::TIMEOUT;
 
 /// A task whose request failed at once does not flood the stores with further ones.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
@@ -20,7 +20,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contention {
     pub swapped: u64,
-    /// Somebody else was faster.
+    /// Another client was faster.
     pub refused: u64,
     /// Requests that said they did nothing, of increments that the list had nevertheless: the client had sent them twice,
     /// or an attempt before had ended unknown.
@@ -40,7 +40,7 @@ impl std::ops::AddAssign for Contention {
 /// Has `tasks` tasks raise the counter `each` times, and checks that it adds up.
 ///
 /// # Panics
-/// When an increment is missing, counted twice, or was made by nobody.
+/// When an increment is missing, counted twice, or was made by no client.
 pub async fn count(client: &RawClient, key: &str, tasks: u64, each: u64) -> Contention {
     let client = client.with_atomic_for_cas();
     let mut running = JoinSet::new();
@@ -106,5 +106,5 @@ async fn read(client: &RawClient, key: &str) -> String {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("counter {key} cannot be read"))
+    tokio::time::timeout(TIMEOUT, read).await.unwrap_or_else(|_| panic!("counter {key} cannot be read"))
 }

@@ -42,7 +42,7 @@ impl History {
         let outcome = if ended { Outcome::Known(self.begin()) } else { Outcome::Unknown };
         let mut operations = self.operations.lock().unwrap();
         for (key, action) in actions {
-            // Nobody tells these clients apart.
+            // The checker does not tell these clients apart.
             operations.entry(key).or_default().push(Operation { client: ClientId(0), action, begin, outcome });
         }
     }

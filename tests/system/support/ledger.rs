@@ -1,5 +1,5 @@
 //! Keys that are written once and never changed: each that was acknowledged must be there at the end, byte by byte, and
-//! nothing that nobody wrote. They have a column family to themselves.
+//! nothing that no client wrote. They have a column family to themselves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl Page {
         }
         let written = self.acknowledged.iter().chain(&self.unknown).filter(holds).count();
         let phantoms = found.len() - written;
-        if phantoms > 0 { Err(format!("{phantoms} keys have values that nobody wrote")) } else { Ok(()) }
+        if phantoms > 0 { Err(format!("{phantoms} keys have values that no client wrote")) } else { Ok(()) }
     }
 }
 
@@ -131,7 +131,7 @@ mod tests {
             assert!(page.check(&found(lost)).unwrap_err().contains("lost"), "{lost:?}");
         }
         for phantom in [&[("a", "1"), ("b", "1")][..], &[("a", "1"), ("c", "3")]] {
-            assert!(page.check(&found(phantom)).unwrap_err().contains("nobody wrote"), "{phantom:?}");
+            assert!(page.check(&found(phantom)).unwrap_err().contains("no client wrote"), "{phantom:?}");
         }
     }
 }

@@ -4,13 +4,13 @@
 //! twice, and with another writer's value in between the first one comes back. No store could help that, so there are
 //! two kinds of workers:
 //!
-//! - One half writes as programs do, with the client's repetitions, each to registers of its own. Nobody can tell twice from
+//! - One half writes as programs do, with the client's repetitions, each to registers of its own. No reader can tell twice from
 //!   once there, unless something takes effect after its call has ended; and that nothing does is what is checked.
 //! - The other half writes to registers that they share, and sends each write once. An error leaves its outcome unknown.
 //!
 //! Batches are another matter: where tikv-client 0.4 fails to look up the region of some keys, it drops them and calls the
-//! batch written. Whoever takes the coordinator away has them written by our own client instead, once each. And its scans
-//! are wrong in the last region, wherever that begins: whoever has regions split has them done by our own client, too.
+//! batch written. A test that takes the coordinator away has them written by our own client instead, once each. And its scans
+//! are wrong in the last region, wherever that begins: a test that splits regions has them done by our own client, too.
 
 // Each of the tests that share this uses a part of it.
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ use crate::support::wait::until;
 /// Each owner has a register with each of these beginnings, so that they lie in all regions of
 /// [`ClusterShape::default`](crate::support::ClusterShape).
 const PREFIXES: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
-/// Owners of registers that belong to nobody: this many beyond the workers.
+/// Owners of registers that belong to no worker: this many beyond the workers.
 const SHARED_OWNERS: u64 = 4;
 /// tikv-client's scans are reliable up to the last split key, and no further.
 const SCAN_END: &str = "w";
@@ -67,7 +67,7 @@ pub struct Load {
 }
 
 struct Shared {
-    /// How many owners of registers there are: the workers, and nobody.
+    /// How many owners of registers there are: the workers, and the extra ones.
     owners: u64,
     history: History,
     counts: Counts,
@@ -210,7 +210,7 @@ impl Worker {
         }
     }
 
-    /// A value that nobody else writes: it names its writer, and the writer numbers its values.
+    /// A value that no other client writes: it names its writer, and the writer numbers its values.
     fn new_value(&mut self, register: &str) -> String {
         self.written += 1;
         format!("{register}/{}.{}", self.number, self.written)
@@ -231,7 +231,7 @@ impl Worker {
         if self.writes_once { self.client.with_backoff(Backoff::no_backoff()) } else { self.client.clone() }
     }
 
-    fn anybody(&mut self) -> u64 {
+    fn any_owner(&mut self) -> u64 {
         self.rng.below(self.shared.owners)
     }
 
@@ -278,7 +278,7 @@ impl Worker {
     }
 
     async fn get(&mut self) {
-        let owner = self.anybody();
+        let owner = self.any_owner();
         let register = self.some_register(owner);
         let begin = self.shared.history.begin();
         let result = self.client.get(register.clone()).await;
@@ -287,7 +287,7 @@ impl Worker {
     }
 
     async fn batch_get(&mut self) {
-        let owner = self.anybody();
+        let owner = self.any_owner();
         let registers = PREFIXES.map(|prefix| register(prefix, owner));
         let begin = self.shared.history.begin();
         let result = self.client.batch_get(registers.clone()).await;

@@ -29,7 +29,7 @@ pub struct Lookups {
 }
 
 impl Lookups {
-    /// Starts a task that asks the placement driver at an address.
+    /// Starts a task that asks the coordinator at an address.
     pub async fn start(address: &str, seed: u64) -> Self {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let pd = PdClient::connect(PdConfig::new([address]), logger).await.expect("the coordinator serves");

@@ -1,4 +1,4 @@
-//! The placement driver as people see it.
+//! The coordinator as people see it.
 
 // Each of the tests that share this uses a part of it.
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use crate::support::{Cluster, http};
 /// More regions than any test has.
 const MAX_REGIONS: u32 = 10_000;
 
-/// The placement driver of a cluster. It outlives borrows of the cluster, so that its stores can be killed meanwhile.
+/// The coordinator of a cluster. It outlives borrows of the cluster, so that its stores can be killed meanwhile.
 #[derive(Clone)]
 pub struct Placement {
     address: String,
@@ -41,11 +41,11 @@ impl Placement {
         self.ask("DELETE", &format!("/store/{store}"), &Value::Null).await.unwrap();
     }
 
-    /// Spreads the peers of all regions over the stores, as far as their operators leave room for that.
+    /// Spreads the peers of all regions over the stores, as far as their operators allow.
     pub async fn scatter(&self) {
         let Ok(routes) = self.routes().await else { return };
         let regions: Vec<u64> = routes.iter().map(|route| route.descriptor.id.0).collect();
-        // Regions that have an operator or are where they should be are refused; whoever waits asks again.
+        // Regions that have an operator or are where they should be are refused; the caller asks again.
         let _ = self.ask("POST", "/operators", &json!({ "name": "scatter-regions", "region_ids": regions })).await;
     }
 
@@ -92,7 +92,7 @@ impl Placement {
             let found = found.filter(|store| store["address"] == *process.address);
             ours.extend(found.filter_map(|store| Some((StoreId(store["id"].as_u64()?), has_left))));
         }
-        ours.into_iter().max().ok_or_else(|| format!("nobody knows {}", process.name))
+        ours.into_iter().max().ok_or_else(|| format!("the coordinator does not know {}", process.name))
     }
 
     /// The id of the newest store that has a process's address.
@@ -141,7 +141,7 @@ impl Placement {
         .await;
     }
 
-    /// Has peers moved by chance, each from one of some stores to another, until so many moves were successful.
+    /// Has peers moved at random, each from one of some stores to another, until so many moves were successful.
     pub async fn shuffle(&self, rng: &mut Rng, stores: &BTreeSet<StoreId>, moves: usize) {
         let mut moved = 0;
         until("peers have moved", async || {
@@ -169,9 +169,9 @@ impl Placement {
     }
 
     /// Asks for an operator, and waits until it has ended. Whether it was successful.
-    async fn has_done(&self, name: &str, region: RegionId, mut wish: Value) -> Result<bool, String> {
-        (wish["name"], wish["region_id"]) = (json!(name), json!(region.0));
-        self.ask("POST", "/operators", &wish).await?;
+    async fn has_done(&self, name: &str, region: RegionId, mut request: Value) -> Result<bool, String> {
+        (request["name"], request["region_id"]) = (json!(name), json!(region.0));
+        self.ask("POST", "/operators", &request).await?;
         let status = until("an operator ends", async || {
             let operator = self.ask("GET", &format!("/operators/{region}"), &Value::Null).await?;
             if operator["status"] == "RUNNING" { Err(operator.to_string()) } else { Ok(operator["status"].clone()) }
@@ -201,11 +201,11 @@ impl Placement {
     pub async fn refuses_merge(&self) -> String {
         let routes = self.routes().await.unwrap();
         let [source, target] = [0, 1].map(|at| routes[at].descriptor.id.0);
-        let wish = json!({ "name": "merge-region", "source_region_id": source, "target_region_id": target });
-        self.ask("POST", "/operators", &wish).await.expect_err("a store of an older version is to merge regions")
+        let request = json!({ "name": "merge-region", "source_region_id": source, "target_region_id": target });
+        self.ask("POST", "/operators", &request).await.expect_err("a store of an older version is to merge regions")
     }
 
-    /// Has regions end in a neighbour, drawn by chance, and cut again where the two met, until so many were.
+    /// Has regions end in a neighbour, drawn at random, and cut again where the two met, until so many were.
     pub async fn merge_and_cut(&self, rng: &mut Rng, wanted: usize) {
         let mut cuts = Vec::new();
         until("regions have merged", async || {
@@ -216,8 +216,8 @@ impl Placement {
             if rng.below(2) == 0 {
                 std::mem::swap(&mut source, &mut target);
             }
-            let wish = json!({ "source_region_id": source.id.0, "target_region_id": target.id.0 });
-            if self.has_done("merge-region", source.id, wish).await? {
+            let request = json!({ "source_region_id": source.id.0, "target_region_id": target.id.0 });
+            if self.has_done("merge-region", source.id, request).await? {
                 cuts.push(String::from_utf8_lossy(&cut).into_owned());
             }
             let merged = cuts.len();
@@ -233,7 +233,7 @@ impl Placement {
         }
     }
 
-    /// Hands leaderships over, drawn by chance, until so many were.
+    /// Hands leaderships over, drawn at random, until so many were.
     pub async fn hand_over(&self, rng: &mut Rng, wanted: usize) {
         let mut done = 0;
         until("leaderships are handed over", async || {
@@ -242,16 +242,16 @@ impl Placement {
             let leader = region.leader.as_ref().map(|leader| leader.store_id);
             let followers: Vec<_> = stores(region).filter(|store| Some(*store) != leader).collect();
             let Some(to) = one_of(rng, &followers.iter().collect::<Vec<_>>()) else {
-                return Err(format!("{region:?} has nobody to hand over to"));
+                return Err(format!("{region:?} has no member to hand over to"));
             };
-            let wish = json!({ "to_store_id": to.0 });
-            done += usize::from(self.has_done("transfer-leader", region.descriptor.id, wish).await?);
+            let request = json!({ "to_store_id": to.0 });
+            done += usize::from(self.has_done("transfer-leader", region.descriptor.id, request).await?);
             if done >= wanted { Ok(()) } else { Err(format!("{done} of {wanted} are")) }
         })
         .await;
     }
 
-    /// Waits until all keys are in regions that each have a leader and three voters, and nobody else, on the wanted stores.
+    /// Waits until all keys are in regions that each have a leader and three voters, and no other member, on the wanted stores.
     pub async fn settled_on(&self, wanted: &BTreeSet<StoreId>) {
         until("every region is fully replicated", async || {
             let routes = self.routes().await?;

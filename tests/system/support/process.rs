@@ -306,7 +306,7 @@ fn before_exec(limits: Limits, namespace: Option<RawFd>) -> io::Result<()> {
     let check = |result: i32| if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
     // SAFETY: plain system calls with values of their own.
     unsafe {
-        // Whatever becomes of the test, its processes do not outlive it.
+        // However the test ends, its processes do not outlive it.
         check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
         if let Some(bytes) = limits.file_bytes {
             check(libc::setrlimit(libc::RLIMIT_FSIZE, &libc::rlimit { rlim_cur: bytes, rlim_max: bytes }))?;

@@ -54,7 +54,7 @@ pub fn entry(term: u64, index: u64, data: &[u8]) -> Vec<u8> {
     Fields::default().number(2, term).number(3, index).bytes(4, data).0
 }
 
-/// Groups within groups of a field that nobody knows, closed again or not.
+/// Groups within groups of an unknown field, closed again or not.
 pub fn nested_groups(depth: usize, closed: bool) -> Vec<u8> {
     let (open, close) = ([0x9B, 0x06], [0x9C, 0x06]);
     let mut bytes = open.repeat(depth);

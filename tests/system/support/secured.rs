@@ -13,7 +13,7 @@ use crate::support::certificates::{Authority, open};
 use crate::support::process::{Process, this_version};
 use crate::support::wait::until;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three stores and a coordinator, and the certificates of their clients.
 pub struct Secured {
@@ -59,7 +59,7 @@ impl Secured {
     }
 
     pub async fn ask(&self, address: &str, method: Method, path: &str) -> Result<Answer, HttpError> {
-        request(address, method, path, None, PATIENCE, &open(&self.client)).await
+        request(address, method, path, None, TIMEOUT, &open(&self.client)).await
     }
 
     pub fn endpoints(&self) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! Spans of keys, each used by one task alone, which knows what every request must answer.
 //!
 //! Each task has a client of its own. tikv-client 0.4 looks a scanned region up twice, by its key and then by its id, and goes
-//! on at the end that it was told first: when another task learns of a split in between, keys are left out, whatever the
+//! on at the end that it was told first: when another task learns of a split in between, keys are left out, regardless of the
 //! server does.
 
 use std::collections::BTreeMap;
@@ -83,7 +83,7 @@ impl Keepers {
     }
 }
 
-/// A key that keepers use, drawn by chance.
+/// A key that keepers use, drawn at random.
 pub fn some_key(rng: &mut Rng) -> String {
     let letter = LETTERS[rng.below(LETTERS.len() as u64) as usize];
     key(letter, rng.below(KEYS))

@@ -216,7 +216,7 @@ async fn compare_and_swap(client: &RawClient) {
     assert_eq!(swap(None, "three").await, (None, true));
 }
 
-/// Values do not expire here, and nobody is left to believe that they do.
+/// Values do not expire here, and no client is left to believe that they do.
 async fn time_to_live(client: &RawClient) {
     let refused = client.put_with_ttl("mortal".to_owned(), "value".to_owned(), 10).await.unwrap_err();
     assert!(refused.to_string().contains("ttl is not enabled"), "{refused}");
@@ -271,7 +271,7 @@ fn nothing_acknowledged_is_lost_while_stores_are_killed() {
 }
 
 /// Nothing is down, so that no request may fail: what a client meets when it is late is all for it to mend by itself. Only of a
-/// swap may nobody know what became of it, when its leader is deposed; the counters add up nevertheless.
+/// swap may the outcome be unknown, when its leader is deposed; the counters add up nevertheless.
 #[test]
 fn every_request_succeeds_while_regions_split_and_move() {
     run(async {
@@ -376,10 +376,10 @@ fn clients_speak_tls_and_show_certificates() {
         let answer = cluster.ask(&cluster.endpoints()[0], Method::Get, "/status").await.unwrap();
         assert!(String::from_utf8_lossy(&answer.body).contains("certificate_expires_at"), "{answer:?}");
 
-        // A status port answers every client, and takes orders from those alone that show a certificate.
+        // A status port answers every client, and takes commands only from clients that show a certificate.
         let status = cluster.stores[1].status_address.clone();
-        let order = cluster.ask(&status, Method::Post, "/regions/1/split").await.unwrap();
-        assert_ne!(order.status, 403, "{order:?}");
+        let command = cluster.ask(&status, Method::Post, "/regions/1/split").await.unwrap();
+        assert_ne!(command.status, 403, "{command:?}");
         let url = format!("https://{status}");
         let curl = |arguments: &[&str]| {
             let mut curl = Command::new("curl");
@@ -388,9 +388,9 @@ fn clients_speak_tls_and_show_certificates() {
         match curl(&[&format!("{url}/readyz")]) {
             Ok(answer) => {
                 assert!(String::from_utf8_lossy(&answer.stdout).contains("ready"), "{answer:?}");
-                let order = curl(&["-X", "POST", &format!("{url}/compact")]).unwrap();
-                let told = String::from_utf8_lossy(&order.stdout).into_owned();
-                assert!(told.contains("show a certificate to give orders"), "{told}");
+                let command = curl(&["-X", "POST", &format!("{url}/compact")]).unwrap();
+                let told = String::from_utf8_lossy(&command.stdout).into_owned();
+                assert!(told.contains("show a certificate to send commands"), "{told}");
             }
             Err(error) => println!("curl is not installed, and is left out: {error}"),
         }

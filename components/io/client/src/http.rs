@@ -1,4 +1,4 @@
-//! One question over HTTP: to a store's status port, or to the placement driver's paths for people.
+//! One question over HTTP: to a store's status port, or to the coordinator's paths for people.
 //!
 //! Each has a connection of its own, which ends with its answer: people ask seldom.
 

@@ -2,9 +2,10 @@
 //!
 //! - [`RawClient`] reads and writes keys. It finds the region of each key, asks the region's leader, and retries when
 //!   an answer allows it. Load generators, benches, tests and tools use it.
-//! - [`PdClient`] talks to the placement driver. Stores register, send reports and learn addresses with it, and
+//! - [`PdClient`] talks to the coordinator. Stores register, send reports and learn addresses with it, and
 //!   [`RawClient`] finds regions with it.
-//! - [`http::request`] sends one HTTP request to a store's status port or to the placement driver.
+//! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
+//! - [`admin`] asks a whole cluster over HTTP, for `raftyard ctl` and the status page.
 //! - [`testify`] asks a store what it knows about its cluster.
 //!
 //! Invariants:
@@ -13,10 +14,11 @@
 //! - Each call ends by its deadline. Every cache and queue has a bound.
 //! - A region error guarantees that the request had no effect. Only then does the client send the request again.
 //!
-//! A store must never need this crate to serve reads and writes, because it must serve without a placement driver.
+//! A store must never need this crate to serve reads and writes, because it must serve without a coordinator.
 //!
 //! Reading order: [`pd`], then [`raw`]; [`http`] and [`witness`] are independent.
 
+pub mod admin;
 pub mod http;
 pub mod pd;
 pub mod raw;

@@ -1,4 +1,4 @@
-//! What the placement driver and the stores answer, as far as tables show it. Fields that are not there have their
+//! What the coordinator and the stores answer, as far as tables show it. Fields that are not there have their
 //! defaults: another version may have fewer.
 
 #![allow(missing_docs, reason = "fields are named as in the answers")]
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::range::HexKey;
 use types::{RegionId, StoreId, hex};
 
-use crate::census::Ailment;
+use crate::ailment::Ailment;
 
 /// Stores.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -21,7 +21,7 @@ pub struct Stores {
     pub stores: Vec<Store>,
 }
 
-/// A store as the placement driver knows it.
+/// A store as the coordinator knows it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Store {
@@ -80,7 +80,7 @@ pub struct StoreIdentity {
     pub state_name: String,
     /// When it was last heard of, in nanoseconds since the Unix epoch.
     pub last_heartbeat: u64,
-    /// What it is to placement.
+    /// Its labels, by which replicas are kept apart.
     pub labels: Vec<Label>,
 }
 
@@ -94,7 +94,7 @@ pub struct Label {
     pub value: String,
 }
 
-/// How a store is. A placement driver that does not tell the sizes in bytes tells them rounded, as text. `region_size` is in
+/// How a store is. A coordinator that does not tell the sizes in bytes tells them rounded, as text. `region_size` is in
 /// MiB.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -135,7 +135,7 @@ impl StoreStatus {
     }
 }
 
-/// How a store is by its own word. TiKV's stores tell nothing of this.
+/// How a store is by its own answer. TiKV's stores tell nothing of this.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct StoreNow {
@@ -206,7 +206,7 @@ pub struct StoreRegion {
     pub leader: Option<Peer>,
 }
 
-/// A region as the placement driver knows it. Flows since the heartbeat before; the size in MiB.
+/// A region as the coordinator knows it. Flows since the heartbeat before; the size in MiB.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Region {
@@ -253,7 +253,7 @@ pub struct Epoch {
     pub version: u64,
 }
 
-/// A peer. The placement driver writes its role as a number and a name, a store as a name alone.
+/// A peer. The coordinator writes its role as a number and a name, a store as a name alone.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Peer {
@@ -263,7 +263,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Whether the peer has a role, which is given in small letters: the placement driver writes `IncomingVoter`, a store
+    /// Whether the peer has a role, which is given in small letters: the coordinator writes `IncomingVoter`, a store
     /// `incoming_voter`.
     pub fn is(&self, role: &str) -> bool {
         self.role_name
@@ -282,7 +282,7 @@ pub struct DownPeer {
     pub down_seconds: u64,
 }
 
-/// What the placement driver does with a region. TiKV's tells a summary in place of the steps.
+/// What the coordinator does with a region. TiKV's tells a summary in place of the steps.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Operator {
@@ -329,7 +329,7 @@ pub struct Snapshot {
     pub peer_store_id: u64,
     pub phase: String,
     pub bytes_done: u64,
-    /// Zero while nobody knows.
+    /// Zero while it is unknown.
     pub bytes_total: u64,
     pub seconds: f64,
     pub cancelled: Option<String>,

@@ -1,47 +1,28 @@
-//! How a running cluster is, and what is wrong with it.
+//! The health of a running cluster, as a pure function of the answers of the coordinator and the stores.
 //!
-//! The cluster is well only when that is proven: each key has a region, each region has a leader that serves and all of its
-//! replicas, and repairs can proceed. A question without an answer is a problem too.
+//! A [`Poll`] holds one answer of each process. [`Doubts`] compares successive polls, because some findings are normal for a moment
+//! and wrong when they last. An [`Overview`] has the verdict. `raftyard ctl`, the status page and the coordinator's metrics all show
+//! that overview, and the simulator checks it. `client::admin` collects the answers over HTTP.
 //!
-//! **Judging** is a pure function of the answers, which are collected in [`Told`]. [`Doubts`] remembers what is normal for a moment
-//! and wrong when it lasts. An [`Overview`] has the verdict. `raftyard ctl`, the status page and the coordinator's metrics show
-//! that overview, and the simulator checks it.
+//! Invariants:
+//! - The cluster is healthy only when that is proven: each key has a region, each region has a leader that serves and all of its
+//!   replicas, and repairs can proceed. A question without an answer is a problem too.
+//! - The crate uses no network, clock or thread.
 //!
-//! **Asking** needs the feature `ask`. `Cluster` asks the placement driver and the stores over HTTP, one question each; `Gathered`
-//! asks many stores the same. `Watch` asks all of them, and remembers the overview for a moment. While the placement driver is
-//! away, the overview is made of the stores' answers alone.
-//!
-//! Reading order: [`answers`], [`told`], [`quorum`], [`doubts`], [`census`], [`problem`], [`overview`]; then `cluster`, `gathered`,
-//! `hearing`, `watch`.
+//! Reading order: [`ailment`], [`answers`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
 
+pub mod ailment;
 pub mod answers;
-pub mod census;
-#[cfg(feature = "ask")]
-pub mod cluster;
+mod census;
 pub mod doubts;
-#[cfg(feature = "ask")]
-pub mod error;
-#[cfg(feature = "ask")]
-pub mod gathered;
-#[cfg(feature = "ask")]
-pub mod hearing;
 pub mod overview;
+pub mod poll;
 pub mod problem;
 pub mod quorum;
-pub mod told;
-#[cfg(feature = "ask")]
-pub mod watch;
 
-pub use census::{Ailment, Counts};
+pub use ailment::{Ailment, Counts};
 pub use doubts::Doubts;
 pub use overview::{Overview, RegionRow, StoreRow};
+pub use poll::Poll;
 pub use problem::Problem;
-pub use quorum::Voices;
-pub use told::Told;
-#[cfg(feature = "ask")]
-pub use {
-    cluster::Cluster,
-    error::{AskError, Whom},
-    gathered::{Gathered, signed},
-    watch::Watch,
-};
+pub use quorum::Probes;

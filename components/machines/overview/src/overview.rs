@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::ailment::{Ailment, Counts};
 use crate::answers::{HexBytes, Operator, Region, Store};
-use crate::census::{Ailment, Census, Counts, is_missing};
+use crate::census::{Census, is_missing};
+use crate::poll::Poll;
 use crate::problem::{Problem, find};
-use crate::quorum::Voices;
-use crate::told::Told;
+use crate::quorum::Probes;
 
 /// Most operators that are shown.
 const MAX_OPERATORS: usize = 100;
@@ -20,15 +21,16 @@ const MAX_OPERATORS: usize = 100;
 pub struct Overview {
     /// When it was asked, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// Whether the placement driver answers. If not, stores and regions are told by the stores.
+    /// Whether the coordinator answers. If not, stores and regions are told by the stores.
     pub placement_driver: bool,
-    /// The gravest first.
+    /// The most severe first.
     pub problems: Vec<Problem>,
     pub stores: Vec<StoreRow>,
     /// How many regions there are, and how many of them problems were looked for in.
     pub region_count: usize,
     pub regions_checked: usize,
-    pub unwell_regions: Counts,
+    #[serde(rename = "unwell_regions")]
+    pub unhealthy_regions: Counts,
     /// Those that were looked at, by key.
     #[serde(skip)]
     pub regions: Vec<RegionRow>,
@@ -42,7 +44,7 @@ pub struct StoreRow {
     pub address: String,
     pub status_address: String,
     pub version: String,
-    /// "No answer", or the placement driver's word: Up, Disconnected, Down or Offline.
+    /// "No answer", or the coordinator's state: Up, Disconnected, Down or Offline.
     pub state: String,
     #[serde(rename = "is_well")]
     pub is_healthy: bool,
@@ -100,9 +102,9 @@ pub struct OperatorRow {
 
 impl Overview {
     /// Makes an overview of the answers that came at a time of day.
-    pub fn new(told: &Told, unix_ms: u64) -> Self {
-        let census = Census::take(told);
-        let regions: Vec<RegionRow> = told.regions.iter().map(|region| region_row(told, &census, region)).collect();
+    pub fn new(poll: &Poll, unix_ms: u64) -> Self {
+        let census = Census::take(poll);
+        let regions: Vec<RegionRow> = poll.regions.iter().map(|region| region_row(poll, &census, region)).collect();
         let mut flows: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for region in &regions {
             let (written, read) = flows.entry(region.leader.unwrap_or(0)).or_default();
@@ -111,18 +113,18 @@ impl Overview {
         }
         let store = |store: &Store| {
             let (written_bytes, read_bytes) = flows.get(&store.store.id).copied().unwrap_or_default();
-            StoreRow { written_bytes, read_bytes, ..store_row(&told.voices, store) }
+            StoreRow { written_bytes, read_bytes, ..store_row(&poll.probes, store) }
         };
         Self {
             unix_ms,
-            placement_driver: told.pd_error.is_none(),
-            problems: find(told, &census, unix_ms),
-            stores: told.stores.iter().map(store).collect(),
-            region_count: told.region_count.max(regions.len()),
+            placement_driver: poll.pd_error.is_none(),
+            problems: find(poll, &census, unix_ms),
+            stores: poll.stores.iter().map(store).collect(),
+            region_count: poll.region_count.max(regions.len()),
             regions_checked: regions.len(),
-            unwell_regions: census.counts(),
+            unhealthy_regions: census.counts(),
             regions,
-            operators: told.operators.iter().take(MAX_OPERATORS).map(operator_row).collect(),
+            operators: poll.operators.iter().take(MAX_OPERATORS).map(operator_row).collect(),
         }
     }
 
@@ -142,16 +144,16 @@ impl Overview {
     }
 }
 
-fn store_row(voices: &Voices, store: &Store) -> StoreRow {
+fn store_row(probes: &Probes, store: &Store) -> StoreRow {
     let (identity, status) = (&store.store, &store.status);
-    let now = voices.answers.get(&store.id());
-    let is_silent = voices.silent.contains(&store.id());
+    let now = probes.answers.get(&store.id());
+    let is_silent = probes.silent.contains(&store.id());
     let state = match identity.state_name.as_str() {
         _ if is_silent => "No answer",
         "" => "Up",
         state => state,
     };
-    // The placement driver knows the release of the protocol, which for TiKV's stores is the store's own.
+    // The coordinator knows the release of the protocol, which for TiKV's stores is the store's own.
     let version = now.map(|now| if now.version.is_empty() { &identity.version } else { &now.version });
     StoreRow {
         id: identity.id,
@@ -169,15 +171,15 @@ fn store_row(voices: &Voices, store: &Store) -> StoreRow {
     }
 }
 
-fn region_row(told: &Told, census: &Census, region: &Region) -> RegionRow {
-    let (voices, has_quorum) = (&told.voices, !census.lost.contains_key(&region.id));
+fn region_row(poll: &Poll, census: &Census, region: &Region) -> RegionRow {
+    let (probes, has_quorum) = (&poll.probes, !census.lost.contains_key(&region.id));
     // The last report of a silent store would stay for ever.
-    let is_current = has_quorum && !region.leader_store().is_some_and(|store| voices.silent.contains(&store));
+    let is_current = has_quorum && !region.leader_store().is_some_and(|store| probes.silent.contains(&store));
     let member = |peer: &crate::answers::Peer| {
         let store = peer.store_id;
-        let state = if voices.silent.contains(&store.into()) {
+        let state = if probes.silent.contains(&store.into()) {
             "no answer"
-        } else if is_missing(told, region, peer) {
+        } else if is_missing(poll, region, peer) {
             "down"
         } else if region.pending_peers.iter().any(|pending| pending.store_id == store) {
             "pending"
@@ -194,7 +196,7 @@ fn region_row(told: &Told, census: &Census, region: &Region) -> RegionRow {
         end_key: region.end_key.clone(),
         has_quorum,
         ailments: census.ailments(region.id),
-        leader: voices.leader(region).filter(|_| has_quorum).map(|store| store.0),
+        leader: probes.leader(region).filter(|_| has_quorum).map(|store| store.0),
         members,
         approximate_size: region.approximate_size,
         approximate_keys: region.approximate_keys,

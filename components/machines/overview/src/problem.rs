@@ -14,7 +14,7 @@ use serde::{Serialize, Serializer};
 use types::StoreId;
 
 use crate::census::Census;
-use crate::told::Told;
+use crate::poll::Poll;
 
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
@@ -25,7 +25,7 @@ const LISTED: usize = 100;
 /// Defines the kinds with their names.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal,)+) => {
-        /// Kinds of problems, the gravest first.
+        /// Kinds of problems, the most severe first.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind {
             $($(#[$doc])* $kind,)+
@@ -97,7 +97,7 @@ impl Serialize for Kind {
 }
 
 impl Kind {
-    /// Whether people should look at once: data cannot be used, or may be lost when one more thing breaks.
+    /// Whether the problem needs action now: data cannot be used, or may be lost when one more thing breaks.
     pub fn is_critical(self) -> bool {
         self <= Self::PdSilent
     }
@@ -107,8 +107,9 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Problem {
     pub kind: Kind,
-    /// Whether people should look at once.
-    pub grave: bool,
+    /// See [`Kind::is_critical`]. Other problems are warnings.
+    #[serde(rename = "grave")]
+    pub is_critical: bool,
     /// A sentence that names the stores and regions.
     pub text: String,
     pub store_ids: Vec<u64>,
@@ -118,7 +119,7 @@ pub struct Problem {
 
 impl Problem {
     fn new(kind: Kind, text: String) -> Self {
-        Self { kind, grave: kind.is_critical(), text, store_ids: Vec::new(), region_ids: Vec::new() }
+        Self { kind, is_critical: kind.is_critical(), text, store_ids: Vec::new(), region_ids: Vec::new() }
     }
 
     fn of_store(kind: Kind, store: StoreId, text: String) -> Self {
@@ -134,19 +135,19 @@ impl Problem {
     }
 }
 
-/// Everything that is wrong at a time of day, the gravest first.
-pub(crate) fn find(told: &Told, census: &Census, unix_ms: u64) -> Vec<Problem> {
-    let mut problems = regions::find(told, census);
-    problems.extend(stores::find(told, unix_ms));
-    problems.extend(repairs::find(told));
-    problems.extend(told.pd_error.as_ref().map(|error| {
-        let text = format!("The placement driver does not answer ({error}). Stores serve on, but no region is moved.");
+/// Everything that is wrong at a time of day, the most severe first.
+pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
+    let mut problems = regions::find(poll, census);
+    problems.extend(stores::find(poll, unix_ms));
+    problems.extend(repairs::find(poll));
+    problems.extend(poll.pd_error.as_ref().map(|error| {
+        let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
         Problem::new(Kind::PdSilent, text)
     }));
-    for (what, cause) in &told.untold {
-        problems.push(Problem::new(Kind::NotChecked, format!("The placement driver did not tell {what}: {cause}.")));
+    for (what, cause) in &poll.unanswered {
+        problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }
-    let (checked, all) = (told.regions.len(), told.region_count);
+    let (checked, all) = (poll.regions.len(), poll.region_count);
     if checked < all {
         problems
             .push(Problem::new(Kind::NotChecked, format!("Only the first {checked} of {all} regions were examined.")));

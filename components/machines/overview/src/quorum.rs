@@ -13,12 +13,12 @@ const RECENT: Duration = Duration::from_secs(15);
 
 /// The stores' answers to a question for their status.
 #[derive(Clone, Debug, Default)]
-pub struct Voices {
+pub struct Probes {
     /// Those that answered.
     pub answers: BTreeMap<StoreId, StoreNow>,
     /// Those whose status port gave no answer, and why.
     pub unanswered: BTreeMap<StoreId, String>,
-    /// Those of them that the other stores miss too, or that the placement driver has not heard of lately. Also stores
+    /// Those of them that the other stores miss too, or that the coordinator has not heard of lately. Also stores
     /// that were given up while regions still name them.
     pub silent: BTreeSet<StoreId>,
 }
@@ -32,7 +32,7 @@ pub enum Loss {
     NoLeader,
 }
 
-impl Voices {
+impl Probes {
     /// A store's evidence, if the store gave some.
     pub fn vitals(&self, store: StoreId) -> Option<&Vitals> {
         self.answers.get(&store)?.vitals.as_ref()
@@ -49,7 +49,7 @@ impl Voices {
         members.filter_map(|store| Some((store, self.vitals(store).filter(|vitals| vitals.led.contains(&region.id))?)))
     }
 
-    /// The store that leads a region. The placement driver remembers a leader that is gone.
+    /// The store that leads a region. The coordinator remembers a leader that is gone.
     pub(crate) fn leader(&self, region: &Region) -> Option<StoreId> {
         let reported = region.leader_store();
         let claimant = self.claimants(region).map(|(store, _)| store).max_by_key(|store| Some(*store) == reported);
@@ -62,16 +62,16 @@ impl Voices {
         silences.min().is_some_and(|shortest| *shortest > 0)
     }
 
-    /// Finds the silent stores among those that did not answer. When the placement driver answers, its word on them counts, too.
+    /// Finds the silent stores among those that did not answer. When the coordinator answers, its state of them counts, too.
     pub fn judge(&mut self, stores: &[Store], has_pd: bool) {
-        // Only the placement driver's clock is in this: clocks differ.
+        // Only the coordinator's clock is in this: clocks differ.
         let newest = stores.iter().map(|store| store.store.last_heartbeat).max().unwrap_or(0);
         let is_heard = |store: &Store| has_pd && is_heard(store, newest) && !self.is_missed(store.id());
         let is_silent = |store: &&Store| self.unanswered.contains_key(&store.id()) && !is_heard(store);
         self.silent = stores.iter().filter(is_silent).map(Store::id).collect();
     }
 
-    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the placement driver does not list
+    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the coordinator does not list
     /// them among its `stores`. Leaders report members as down only after minutes.
     pub fn miss_lost_stores(&mut self, stores: &[Store], regions: &[Region]) {
         let listed: BTreeSet<StoreId> = stores.iter().map(Store::id).collect();
@@ -121,7 +121,7 @@ impl Voices {
     }
 }
 
-/// Whether the placement driver has heard of a store lately, when the newest report of all stores came at `newest`.
+/// Whether the coordinator has heard of a store lately, when the newest report of all stores came at `newest`.
 fn is_heard(store: &Store, newest: u64) -> bool {
     let since = Duration::from_nanos(newest.saturating_sub(store.store.last_heartbeat));
     !["Disconnected", "Down"].contains(&&*store.store.state_name) && since < RECENT
@@ -139,35 +139,35 @@ mod tests {
         serde_json::from_value(json!({ "id": 7, "peers": peers, "leader": { "store_id": leader } })).unwrap()
     }
 
-    fn voices(silent: &[u64], leaderless: &[u64], well: &[u64]) -> Voices {
+    fn probes(silent: &[u64], leaderless: &[u64], healthy: &[u64]) -> Probes {
         let lacking = StoreNow { regions_without_leader: vec![7], ..StoreNow::default() };
         let lacking = leaderless.iter().map(|store| (StoreId(*store), lacking.clone()));
-        let well = well.iter().map(|store| (StoreId(*store), StoreNow::default()));
+        let healthy = healthy.iter().map(|store| (StoreId(*store), StoreNow::default()));
         let silent = silent.iter().copied().map(StoreId).collect();
-        Voices { answers: lacking.chain(well).collect(), silent, ..Voices::default() }
+        Probes { answers: lacking.chain(healthy).collect(), silent, ..Probes::default() }
     }
 
     #[test]
     fn a_region_needs_most_of_its_voters() {
         let three = [(1, "Voter"), (2, "Voter"), (3, "")];
-        assert_eq!(voices(&[2], &[], &[1, 3]).loss(&region(2, &three)), None, "the others elect a leader");
+        assert_eq!(probes(&[2], &[], &[1, 3]).loss(&region(2, &three)), None, "the others elect a leader");
         let lost = Some(Loss::Silent(vec![StoreId(2), StoreId(3)]));
-        assert_eq!(voices(&[2, 3], &[], &[1]).loss(&region(2, &three)), lost);
-        assert_eq!(voices(&[2, 3], &[], &[1]).loss(&region(1, &three)), lost, "its leader cannot do anything either");
+        assert_eq!(probes(&[2, 3], &[], &[1]).loss(&region(2, &three)), lost);
+        assert_eq!(probes(&[2, 3], &[], &[1]).loss(&region(1, &three)), lost, "its leader cannot do anything either");
         let with_learner = [(1, "Voter"), (2, "learner"), (3, "Learner")];
-        assert_eq!(voices(&[2, 3], &[], &[1]).loss(&region(1, &with_learner)), None);
+        assert_eq!(probes(&[2, 3], &[], &[1]).loss(&region(1, &with_learner)), None);
         let replacing = [(1, "Voter"), (2, "Voter"), (3, "DemotingVoter"), (4, "IncomingVoter")];
-        assert_eq!(voices(&[3], &[], &[1, 2, 4]).loss(&region(1, &replacing)), None);
-        assert!(voices(&[2, 3], &[], &[1, 4]).loss(&region(1, &replacing)).is_some(), "one of three old voters");
+        assert_eq!(probes(&[3], &[], &[1, 2, 4]).loss(&region(1, &replacing)), None);
+        assert!(probes(&[2, 3], &[], &[1, 4]).loss(&region(1, &replacing)).is_some(), "one of three old voters");
     }
 
     #[test]
     fn the_leaders_store_knows_best_whether_there_is_one() {
         let three = [(1, "Voter"), (2, "Voter"), (3, "Voter")];
-        assert_eq!(voices(&[], &[3], &[1, 2]).loss(&region(1, &three)), None, "store 3 is cut off");
-        assert_eq!(voices(&[], &[1, 3], &[2]).loss(&region(1, &three)), Some(Loss::NoLeader));
-        assert_eq!(voices(&[1], &[3], &[2]).loss(&region(1, &three)), Some(Loss::NoLeader));
-        assert_eq!(voices(&[], &[], &[1, 2, 3]).loss(&region(0, &three)), None);
+        assert_eq!(probes(&[], &[3], &[1, 2]).loss(&region(1, &three)), None, "store 3 is cut off");
+        assert_eq!(probes(&[], &[1, 3], &[2]).loss(&region(1, &three)), Some(Loss::NoLeader));
+        assert_eq!(probes(&[1], &[3], &[2]).loss(&region(1, &three)), Some(Loss::NoLeader));
+        assert_eq!(probes(&[], &[], &[1, 2, 3]).loss(&region(0, &three)), None);
     }
 
     #[test]
@@ -184,12 +184,12 @@ mod tests {
             store(5, "Up", 0),
         ];
         let unanswered = [1, 2, 3, 4].map(|id| (StoreId(id), "refused".to_owned())).into();
-        let mut voices = Voices { unanswered, ..Voices::default() };
-        voices.judge(&stores, true);
-        assert_eq!(voices.silent, [3, 4].map(StoreId).into(), "store 2 is 15 s behind the others, not more");
-        voices.judge(&stores[..1], true);
-        assert!(voices.silent.is_empty());
-        voices.judge(&stores, false);
-        assert_eq!(voices.silent, [1, 2, 3, 4].map(StoreId).into(), "the placement driver's last word is old");
+        let mut probes = Probes { unanswered, ..Probes::default() };
+        probes.judge(&stores, true);
+        assert_eq!(probes.silent, [3, 4].map(StoreId).into(), "store 2 is 15 s behind the others, not more");
+        probes.judge(&stores[..1], true);
+        assert!(probes.silent.is_empty());
+        probes.judge(&stores, false);
+        assert_eq!(probes.silent, [1, 2, 3, 4].map(StoreId).into(), "the coordinator's last state is old");
     }
 }

@@ -1,4 +1,4 @@
-//! Whenever a region has not served for a minute, health does not say that all is well.
+//! Whenever a region has not served for a minute, health does not say that the cluster is healthy.
 //!
 //! The ledger says which regions serve. The verdict is that of `raftyard ctl health`, from the answers that the stores and the
 //! coordinator would give. So unlike the checkers in `check`, this one looks into the processes. It plans no event and draws no
@@ -11,7 +11,7 @@ use std::time::Duration;
 use coordinator::{RegionInfo, StoreHealth, StoreView, View};
 use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
 use overview::problem::Kind;
-use overview::{Doubts, Overview, Told};
+use overview::{Doubts, Overview, Poll};
 use parking_lot::Mutex;
 use region::Role;
 use store::{StoreHandle, StoreState, Trouble};
@@ -20,7 +20,7 @@ use types::{Instant, LogIndex, RegionId};
 use crate::node::{Node, Running};
 use crate::simulation::{Simulation, Wrong};
 
-/// For so long a region may not serve while health says that all is well.
+/// For so long a region may not serve while health says that the cluster is healthy.
 const OUTAGE: Duration = Duration::from_secs(60);
 
 /// The time between two looks.
@@ -68,20 +68,20 @@ impl Simulation {
         if now.since(since) < OUTAGE {
             return Ok(());
         }
-        let ((mut doubts, first), mut told) = (inquiry.unwrap_or_else(|| (Doubts::default(), now)), self.told());
-        doubts.weigh(&mut told, now);
+        let ((mut doubts, first), mut poll) = (inquiry.unwrap_or_else(|| (Doubts::default(), now)), self.poll());
+        doubts.weigh(&mut poll, now);
         if doubts.is_open(first) {
             self.health.inquiry = Some((doubts, first));
             return Ok(());
         }
         self.health.verdicts += 1;
         // A minor problem elsewhere, such as a missing replica, must not cover for the outage.
-        let problems = Overview::new(&told, 0).problems;
-        if problems.iter().any(|problem| problem.grave || problem.kind == Kind::StatusSilent) {
+        let problems = Overview::new(&poll, 0).problems;
+        if problems.iter().any(|problem| problem.is_critical || problem.kind == Kind::StatusSilent) {
             return Ok(());
         }
         Err(format!(
-            "health: region {region} has not served since {since}, and health finds no grave problem: {problems:?}"
+            "health: region {region} has not served since {since}, and health finds no critical problem: {problems:?}"
         ))
     }
 
@@ -111,33 +111,33 @@ impl Simulation {
     }
 
     /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages hardest to see.
-    fn told(&self) -> Told {
+    fn poll(&self) -> Poll {
         let answer = Arc::new(Mutex::new(None));
         let home = &self.nodes[self.home()];
         if let Some(coordinator) = self.at_work(home).and_then(|running| running.coordinator.as_ref()) {
             let answer = Arc::clone(&answer);
             coordinator.query(move |view| *answer.lock() = view.ok().map(of_coordinator));
         }
-        let Some(mut told) = answer.lock().take() else {
-            return Told { pd_error: Some("no answer".to_owned()), ..Told::default() };
+        let Some(mut poll) = answer.lock().take() else {
+            return Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() };
         };
-        for store in told.stores.iter().map(Store::id) {
+        for store in poll.stores.iter().map(Store::id) {
             match self.nodes.iter().find(|node| node.store == store).and_then(|node| self.at_work(node)) {
                 Some(running) => {
                     let mut now = of_store(&running.stepper.handle());
                     now.vitals.take_if(|_| self.health.hides_vitals);
-                    told.voices.answers.insert(store, now);
+                    poll.probes.answers.insert(store, now);
                 }
-                None => _ = told.voices.unanswered.insert(store, "no answer".to_owned()),
+                None => _ = poll.probes.unanswered.insert(store, "no answer".to_owned()),
             }
         }
-        told.voices.judge(&told.stores, true);
-        told
+        poll.probes.judge(&poll.stores, true);
+        poll
     }
 }
 
 /// The part of the coordinator's answers that can show an outage.
-fn of_coordinator(view: View<'_>) -> Told {
+fn of_coordinator(view: View<'_>) -> Poll {
     let store = |store: StoreView<'_>| {
         let state_name = if store.health == StoreHealth::Up { "Up" } else { "Disconnected" }.to_owned();
         let (id, last_heartbeat) =
@@ -157,10 +157,10 @@ fn of_coordinator(view: View<'_>) -> Told {
         leader: info.leader().as_ref().map(peer),
         ..Region::default()
     };
-    Told {
+    Poll {
         stores: view.stores(true).map(store).collect(),
         regions: view.regions().map(region).collect(),
-        ..Told::default()
+        ..Poll::default()
     }
 }
 
@@ -217,9 +217,9 @@ mod tests {
         simulation.health.hides_vitals = hides_vitals;
         simulation.found()?;
         pass(&mut simulation, Duration::from_secs(8))?;
-        let (mut told, mut doubts) = (simulation.told(), Doubts::default());
-        doubts.weigh(&mut told, simulation.now);
-        assert!(!doubts.is_open(simulation.now) && Overview::new(&told, 0).problems.is_empty(), "{doubts:?}\n{told:?}");
+        let (mut poll, mut doubts) = (simulation.poll(), Doubts::default());
+        doubts.weigh(&mut poll, simulation.now);
+        assert!(!doubts.is_open(simulation.now) && Overview::new(&poll, 0).problems.is_empty(), "{doubts:?}\n{poll:?}");
         assert!(simulation.health.outages.is_empty(), "an idle region serves");
         fault(&mut simulation);
         for at in 0..3 {
@@ -261,6 +261,6 @@ mod tests {
     #[test]
     fn health_that_misses_an_outage_is_found() {
         let wrong = outage(true, rest_apply).unwrap_err();
-        assert!(wrong.starts_with("health: region ") && wrong.ends_with("no grave problem: []"), "{wrong}");
+        assert!(wrong.starts_with("health: region ") && wrong.ends_with("no critical problem: []"), "{wrong}");
     }
 }

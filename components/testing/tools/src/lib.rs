@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 pub mod suite;
 
-/// Crates whose whole behaviour is a function of what is handed in (ARCHITECTURE.md, "Determinism").
+/// Crates whose whole behaviour is a function of what is handed in (`docs/design/workspace.md`, "Determinism").
 pub const DETERMINISTIC: &[&str] = &[
     "types",
     "engine",
@@ -20,6 +20,7 @@ pub const DETERMINISTIC: &[&str] = &[
     "sim",
     "snapshot",
     "routes",
+    "overview",
     "node",
 ];
 
@@ -35,4 +36,26 @@ pub const FOLDERS: &[&str] = &["base", "machines", "drivers", "io", "front", "te
 pub fn directory_of(name: &str) -> Option<PathBuf> {
     let mut directories = FOLDERS.iter().map(|folder| Path::new("components").join(folder).join(name));
     directories.find(|directory| root().join(directory).is_dir())
+}
+
+/// The files below a directory, as sorted paths from that directory. Hidden names and `target` are left out.
+///
+/// # Panics
+/// When a directory cannot be read.
+pub fn files(directory: &Path) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in directory.read_dir().expect("the directory can be read") {
+        let entry = entry.expect("the directory can be read");
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.') || name == "target" {
+            continue;
+        }
+        if entry.path().is_dir() {
+            found.extend(files(&entry.path()).into_iter().map(|file| format!("{name}/{file}")));
+        } else {
+            found.push(name);
+        }
+    }
+    found.sort();
+    found
 }

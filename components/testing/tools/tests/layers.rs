@@ -1,6 +1,6 @@
 //! The shape of the workspace: which crate may know which, and what each is forbidden to call.
 //!
-//! `ARCHITECTURE.md` draws the layers; this test holds them against what `cargo metadata` says. Rules on normal and build
+//! The folders of `components/` are the layers; this test holds them against what `cargo metadata` says. Rules on normal and build
 //! dependencies keep the product's shape. Dev-dependencies may go sideways too, since a crate's tests may need its
 //! neighbour, but never up: a test that needs a crate from above belongs to that crate, or to the root's `tests/`.
 //!
@@ -11,40 +11,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cargo_metadata::{DependencyKind, MetadataCommand, Package};
-use tools::{DETERMINISTIC, directory_of, root};
+use tools::{DETERMINISTIC, FOLDERS, directory_of, root};
 
-/// Every crate of the workspace and its layer. An edge may point only to a lower layer.
-const LAYERS: &[(&str, u32)] = &[
-    ("types", 0),
-    ("raftyard-proto-generator", 0),
-    ("testkit", 0),
-    ("tools", 0),
-    ("proto", 1),
-    ("net", 2),
-    ("observe", 1),
-    ("engine", 1),
-    ("lease", 1),
-    ("routes", 1),
-    ("region", 2),
-    ("apply", 2),
-    ("placement", 2),
-    ("runtime", 2),
-    ("engine_rocks", 3),
-    ("client", 3),
-    ("transport", 3),
-    ("snapshot", 3),
-    ("store", 4),
-    ("overview", 4),
-    ("node", 5),
-    ("embed", 6),
-    ("coordinator", 6),
-    ("mesh", 7),
-    ("sim", 7),
-    ("server", 8),
-    ("raftyard_sim", 8),
-    ("raftyard", 9),
-    ("features", 10),
+/// The layers from the lowest to the highest, each with its crates in ranks. A layer is a folder of `components/`, and the last one is
+/// the root of the workspace. An edge may point only to a lower layer, or to a lower rank of the same layer.
+const LAYERS: &[(&str, &[&[&str]])] = &[
+    ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
+    ("machines", &[&["lease", "routes"], &["region", "apply", "placement", "overview"]]),
+    ("drivers", &[&["snapshot"], &["store"], &["node"], &["coordinator"]]),
+    ("io", &[&["net", "engine_rocks"], &["transport", "client"]]),
+    ("front", &[&["embed"], &["mesh"], &["server"]]),
+    ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
+    (ROOT, &[&["raftyard"]]),
 ];
+
+const ROOT: &str = "the root";
+
+/// The tests of every layer may use these, so they use no crate of the workspace.
+const FOR_ALL_TESTS: &[&str] = &["testkit", "tools"];
 
 /// Dependencies that only a few crates may name.
 struct Reserved {
@@ -76,9 +60,9 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["tokio", "tokio-stream", "tokio-util", "async-std", "smol", "rayon", "threadpool"],
-        only: &["runtime", "net", "client", "overview", "transport", "mesh", "server", "raftyard", "testkit"],
+        only: &["runtime", "net", "client", "transport", "mesh", "server", "raftyard", "testkit"],
         in_tests: false,
-        why: "these start threads; `client` and `overview` run on their caller's runtime",
+        why: "these start threads; `client` runs on its caller's runtime",
     },
     Reserved {
         dependencies: &["slog-async"],
@@ -94,7 +78,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["client", "transport"],
-        only: &["overview", "mesh", "server", "raftyard"],
+        only: &["mesh", "server", "raftyard"],
         in_tests: false,
         why: "a store's data path needs neither",
     },
@@ -116,7 +100,7 @@ const RESERVED: &[Reserved] = &[
 const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash", "chrono", "time", "tempfile"];
 
 /// The machines that perform no IO, and what would let them.
-const SANS_IO: &[&str] = &["types", "region", "apply", "placement"];
+const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview"];
 const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
 /// Crates in which threads start.
@@ -175,7 +159,8 @@ struct Feature {
 
 /// The workspace's crates and everything that they declare, third-party crates included.
 struct Graph {
-    crates: BTreeSet<String>,
+    /// Each crate with the folder in which it lies.
+    crates: BTreeMap<String, String>,
     edges: Vec<Edge>,
     features: Vec<Feature>,
 }
@@ -184,7 +169,7 @@ impl Graph {
     /// The workspace that this test belongs to. Manifests suffice: nothing is resolved, so no network is needed.
     fn of_workspace() -> Self {
         let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
-        let mut graph = Self { crates: BTreeSet::new(), edges: Vec::new(), features: Vec::new() };
+        let mut graph = Self { crates: BTreeMap::new(), edges: Vec::new(), features: Vec::new() };
         // Code knows a crate of ours by the name of its library; its package has a longer one, for a registry.
         let packages = metadata.workspace_packages();
         let library =
@@ -195,9 +180,11 @@ impl Graph {
             .collect();
         for package in packages {
             let from = names[package.name.as_str()].clone();
+            let directory = package.manifest_path.as_std_path().strip_prefix(root().join("components"));
+            let folder = directory.map_or(ROOT, |directory| directory.iter().next().unwrap().to_str().unwrap());
+            graph.crates.insert(from.clone(), folder.to_owned());
             // It repeats the dev-dependencies of the other crates, and nothing is built from it.
             if from == "features" {
-                graph.crates.insert(from);
                 continue;
             }
             graph.edges.extend(package.dependencies.iter().map(|dependency| Edge {
@@ -212,7 +199,6 @@ impl Graph {
                 enables: enables.clone(),
             };
             graph.features.extend(package.features.iter().map(feature));
-            graph.crates.insert(from);
         }
         graph
     }
@@ -229,26 +215,45 @@ impl Graph {
                 Edge { from: parts[0].to_owned(), to: to.to_owned(), test: parts[1] == "~>", features }
             })
             .collect();
-        let crates = LAYERS.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let crates = positions().map(|at| (at.name.to_owned(), at.folder.to_owned())).collect();
         Self { crates, edges, features: Vec::new() }
     }
 
     /// Every workspace crate that `start` is built from, itself included.
     fn built_from(&self, start: &str) -> BTreeSet<&str> {
         let mut reached = BTreeSet::new();
-        let mut open = vec![self.crates.get(start).unwrap().as_str()];
+        let mut open = vec![self.crates.get_key_value(start).unwrap().0.as_str()];
         while let Some(name) = open.pop() {
             if reached.insert(name) {
                 let built = self.edges.iter().filter(|edge| edge.from == name && !edge.test);
-                open.extend(built.map(|edge| edge.to.as_str()).filter(|to| self.crates.contains(*to)));
+                open.extend(built.map(|edge| edge.to.as_str()).filter(|to| self.crates.contains_key(*to)));
             }
         }
         reached
     }
 }
 
-fn layer(name: &str) -> Option<u32> {
-    LAYERS.iter().find(|(known, _)| *known == name).map(|(_, layer)| *layer)
+/// Where [`LAYERS`] has a crate.
+struct Position {
+    name: &'static str,
+    folder: &'static str,
+    /// Layer and rank; `None` is below all others.
+    height: Option<(usize, usize)>,
+}
+
+fn positions() -> impl Iterator<Item = Position> {
+    LAYERS.iter().enumerate().flat_map(|(layer, &(folder, ranks))| {
+        let names = ranks.iter().enumerate().flat_map(|(rank, names)| names.iter().map(move |name| (rank, *name)));
+        names.map(move |(rank, name)| Position {
+            name,
+            folder,
+            height: (!FOR_ALL_TESTS.contains(&name)).then_some((layer, rank)),
+        })
+    })
+}
+
+fn position(name: &str) -> Option<Position> {
+    positions().find(|at| at.name == name)
 }
 
 /// What is wrong with the graph; one sentence for each fault.
@@ -283,21 +288,24 @@ fn hidden_test_feature(feature: &Feature) -> Vec<String> {
     hidden.map(|test| format!("{of}'s feature {name} switches on {}: only {:?} may", test.what, test.name)).collect()
 }
 
-/// Crates without a layer, and layers without a crate.
+/// Crates without a layer or in the folder of another layer, and layers without a crate.
 fn misplaced_crates(graph: &Graph) -> Vec<String> {
-    let unknown = graph.crates.iter().filter(|name| layer(name).is_none());
-    let gone = LAYERS.iter().filter(|(name, _)| !graph.crates.contains(*name));
-    unknown
-        .map(|name| format!("{name} has no layer: add it to LAYERS here and to ARCHITECTURE.md"))
-        .chain(gone.map(|(name, _)| format!("{name} is in LAYERS but not in the workspace")))
-        .collect()
+    let misplaced =
+        graph.crates.iter().filter(|(name, _)| *name != "mesh").filter_map(|(name, folder)| match position(name) {
+            None => Some(format!("{name} has no layer: add it to LAYERS here and to ARCHITECTURE.md")),
+            Some(at) => {
+                (at.folder != folder).then(|| format!("{name} lies in {folder}, and its layer is {}", at.folder))
+            }
+        });
+    let gone = positions().filter(|at| !graph.crates.contains_key(at.name));
+    misplaced.chain(gone.map(|at| format!("{} is in LAYERS but not in the workspace", at.name))).collect()
 }
 
 fn upward_edge(edge: &Edge) -> Option<String> {
-    let (from, to) = (layer(&edge.from)?, layer(&edge.to)?);
-    let allowed = if edge.test { to <= from } else { to < from };
+    let (from, to) = (position(&edge.from)?, position(&edge.to)?);
+    let allowed = if edge.test { to.height <= from.height } else { to.height < from.height };
     let direction = if edge.test { "upwards" } else { "upwards or sideways" };
-    (!allowed).then(|| format!("{} (layer {from}) depends {direction} on {} (layer {to})", edge.from, edge.to))
+    (!allowed).then(|| format!("{} ({}) depends {direction} on {} ({})", from.name, from.folder, to.name, to.folder))
 }
 
 fn reserved_edge(edge: &Edge) -> Vec<String> {
@@ -359,7 +367,7 @@ fn missing_bans<'a>(name: &str, root_bans: &BTreeSet<&'a str>, own_bans: &BTreeS
 #[test]
 fn the_workspace_keeps_its_layers() {
     let graph = Graph::of_workspace();
-    assert!(graph.edges.len() > LAYERS.len(), "cargo metadata reported almost no dependencies");
+    assert!(graph.edges.len() > positions().count(), "cargo metadata reported almost no dependencies");
     let faults = faults(&graph);
     assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
 }
@@ -372,7 +380,7 @@ fn no_crate_lost_a_ban() {
     let lost: Vec<_> = known.filter(|ban| !root_bans.contains(*ban)).collect();
     assert!(lost.is_empty(), "the root's clippy.toml lacks {lost:?}");
 
-    let members = LAYERS.iter().map(|(name, _)| *name).filter(|name| *name != "raftyard");
+    let members = positions().map(|at| at.name).filter(|name| *name != "raftyard");
     let missing: BTreeMap<_, _> = members
         .map(|name| (name, bans_of(name)))
         .map(|(name, own)| (name, missing_bans(name, &root_bans, &bans(&own)).join(", ")))
@@ -412,6 +420,7 @@ fn a_sound_graph_has_no_faults() {
         "store -> region",
         "store ~> testkit",
         "store ~> tempfile",
+        "transport -> node",
         "embed -> store",
         "server -> embed",
         "server -> tokio",
@@ -422,9 +431,12 @@ fn a_sound_graph_has_no_faults() {
 #[test]
 fn each_bad_edge_is_a_fault() {
     for (edge, expected) in [
-        ("types -> engine", "types (layer 0) depends upwards or sideways on engine (layer 1)"),
-        ("region -> apply", "region (layer 2) depends upwards or sideways on apply (layer 2)"),
-        ("store ~> server", "store (layer 4) depends upwards on server (layer 8)"),
+        ("types -> engine", "types (base) depends upwards or sideways on engine (base)"),
+        ("region -> apply", "region (machines) depends upwards or sideways on apply (machines)"),
+        ("store ~> server", "store (drivers) depends upwards on server (front)"),
+        ("overview -> client", "overview (machines) depends upwards or sideways on client (io)"),
+        ("store ~> sim", "store (drivers) depends upwards on sim (testing)"),
+        ("testkit -> types", "testkit (testing) depends upwards or sideways on types (base)"),
         ("store -> rocksdb", "store names rocksdb"),
         ("store ~> rocksdb", "store names rocksdb"),
         ("server -> raft", "server names raft"),
@@ -485,10 +497,18 @@ fn features_of_tests_stay_in_tests() {
 fn crates_and_layers_must_match() {
     let mut graph = Graph::parse(&[]);
     graph.crates.remove("apply");
-    graph.crates.insert("helpers".to_owned());
+    graph.crates.insert("helpers".to_owned(), "base".to_owned());
     let faults = faults(&graph);
     assert_eq!(faults.len(), 2);
     assert!(faults[0].starts_with("helpers has no layer") && faults[1].starts_with("apply is in LAYERS"));
+}
+
+#[test]
+fn a_crate_must_lie_in_the_folder_of_its_layer() {
+    let mut graph = Graph::parse(&[]);
+    graph.crates.insert("apply".to_owned(), "io".to_owned());
+    assert_eq!(faults(&graph), ["apply lies in io, and its layer is machines"]);
+    assert_eq!(LAYERS.iter().map(|(folder, _)| *folder).collect::<Vec<_>>(), [FOLDERS, &[ROOT]].concat());
 }
 
 #[test]

@@ -40,7 +40,7 @@ labels! {
 }
 
 labels! {
-    /// What became of an order of the placement driver.
+    /// The outcome of an operator step from the coordinator.
     OrderOutcome: "outcome" {
         /// It was carried out.
         CarriedOut = "carried_out",
@@ -70,7 +70,7 @@ pub struct ServerMetrics {
     pub batch_requests: Histogram,
     /// `BatchCommands` streams that stand.
     pub batch_streams: IntGauge,
-    /// Orders of the placement driver, by what became of them.
+    /// Operator steps from the coordinator, by outcome.
     pub orders: ByLabel<OrderOutcome, IntCounter>,
 }
 
@@ -86,7 +86,7 @@ impl ServerMetrics {
             region_errors: scope.counters("grpc_region_error_total", "Region errors that clients were given."),
             batch_requests: scope.sizes("grpc_batch_requests", "Requests per message of a batch stream."),
             batch_streams: scope.gauge("grpc_batch_streams", "Batch streams of clients that stand."),
-            orders: scope.counters("pd_order_total", "Orders of the placement driver, by what became of them."),
+            orders: scope.counters("pd_order_total", "Operator steps from the coordinator, by outcome."),
         }
     }
 

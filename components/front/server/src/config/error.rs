@@ -44,7 +44,7 @@ pub enum ConfigError {
     #[error("{place}: {error}")]
     At {
         /// The place.
-        place: Place,
+        place: Origin,
         /// The error.
         error: Box<ConfigError>,
     },
@@ -55,7 +55,7 @@ pub enum ConfigError {
 
 /// Where a setting is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum Origin {
     /// A line of the configuration file.
     Line {
         /// The file.
@@ -67,7 +67,7 @@ pub enum Place {
     Variable(String),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Line { path, line } => write!(f, "{}:{line}", path.display()),
@@ -108,7 +108,7 @@ impl ConfigError {
     }
 
     /// Says where each setting is written.
-    pub(super) fn locate(self, place_of: &impl Fn(&str) -> Option<Place>) -> Self {
+    pub(super) fn locate(self, place_of: &impl Fn(&str) -> Option<Origin>) -> Self {
         match self {
             Self::Several(errors) => Self::Several(errors.into_iter().map(|error| error.locate(place_of)).collect()),
             Self::Value { key, problem } => match place_of(&key) {

@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use super::derived::{self, Name};
 use super::tikv::Meaning;
-use super::{Config, ConfigError, ENVIRONMENT_PREFIX, Place, defaults, known, text, tikv, value};
+use super::{Config, ConfigError, ENVIRONMENT_PREFIX, Origin, defaults, known, text, tikv, value};
 
 /// A configuration as a file and the environment give it. Flags may still change it.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct Loaded {
     /// Keys and sections of a TiKV configuration that have no effect here.
     pub ignored: BTreeSet<&'static str>,
     read: Config,
-    places: BTreeMap<String, Place>,
+    places: BTreeMap<String, Origin>,
     names: BTreeMap<String, Name>,
 }
 
@@ -73,7 +73,7 @@ struct Setting {
     /// With its section, in lower case.
     key: String,
     value: Value,
-    place: Place,
+    place: Origin,
 }
 
 pub(super) fn load(
@@ -83,7 +83,7 @@ pub(super) fn load(
     let mut settings = file.map_or_else(|| Ok(Vec::new()), read_file)?;
     let variables = environment.into_iter().filter_map(|(name, text)| {
         let key = name.strip_prefix(ENVIRONMENT_PREFIX)?.replace("__", ".");
-        Some(Setting { key: normal(&key), value: Value::String(text), place: Place::Variable(name) })
+        Some(Setting { key: normal(&key), value: Value::String(text), place: Origin::Variable(name) })
     });
     settings.extend(variables);
     // By lines, and variables last: they override the file. One for all labels comes before those for one label.
@@ -131,13 +131,13 @@ fn read_file(path: &Path) -> Result<Vec<Setting>, ConfigError> {
         let shown = toml.lines().nth(line).unwrap_or_default().trim().to_owned();
         let problem = if shown.contains(text::UNREADABLE) { NOT_UTF8.to_owned() } else { problem.to_owned() };
         let error = Box::new(ConfigError::Syntax { problem, line: shown });
-        ConfigError::At { place: Place::Line { path: path.to_owned(), line: line + 1 }, error }
+        ConfigError::At { place: Origin::Line { path: path.to_owned(), line: line + 1 }, error }
     };
     let spans = DeTable::parse(&toml).map_err(|error| refused(&error, error.message()))?;
-    // The first look leaves numbers as they are written. This one reads them.
+    // The first pass leaves numbers as they are written. This one reads them.
     let table = toml.parse::<Table>().map_err(|error| refused(&error, "a number is too large"))?;
     let mut settings = Vec::new();
-    let place = |at| Place::Line { path: path.to_owned(), line: line_of(at) + 1 };
+    let place = |at| Origin::Line { path: path.to_owned(), line: line_of(at) + 1 };
     flatten("", spans.get_ref(), &table, &place, &mut settings);
     Ok(settings)
 }
@@ -149,7 +149,7 @@ fn flatten(
     prefix: &str,
     spans: &DeTable<'_>,
     table: &Table,
-    place: &impl Fn(usize) -> Place,
+    place: &impl Fn(usize) -> Origin,
     settings: &mut Vec<Setting>,
 ) {
     for (name, below) in spans {
@@ -168,7 +168,7 @@ fn flatten(
 struct Loading {
     defaults: Table,
     table: Table,
-    places: BTreeMap<String, Place>,
+    places: BTreeMap<String, Origin>,
     names: BTreeMap<String, Name>,
     ignored: BTreeSet<&'static str>,
 }
@@ -219,7 +219,7 @@ impl Loading {
         self.names.insert(ours.clone(), if ours == key { Name::Ours } else { Name::Tikv });
         let before = self.places.insert(ours.clone(), place.clone());
         match (before, given, &place) {
-            (Some(before @ Place::Line { .. }), Some(given), Place::Line { .. }) if given != value => {
+            (Some(before @ Origin::Line { .. }), Some(given), Origin::Line { .. }) if given != value => {
                 Err(wrong(format!("is {value}, and {ours} is {given} by {before}: remove one of them")))
             }
             _ => Ok(()),

@@ -11,7 +11,7 @@ use super::{ConfigError, paths};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct LogConfig {
-    /// What is logged: `trace`, `debug`, `info`, `warn`, `error` or `critical`, and what is graver.
+    /// The lowest level that is logged: `trace`, `debug`, `info`, `warn`, `error` or `critical`.
     pub level: String,
     /// `text` (the unified log format) or `json`.
     pub format: String,

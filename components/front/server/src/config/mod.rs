@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use store::StoreConfig;
 
 pub use self::coordinator::CoordinatorConfig;
-pub use self::error::{ConfigError, Place};
+pub use self::error::{ConfigError, Origin};
 pub use self::load::Loaded;
 pub use self::log::LogConfig;
 pub use self::raftstore::RaftstoreConfig;
@@ -67,7 +67,7 @@ impl Config {
         load::load(file, environment)
     }
 
-    /// The settings as a store takes them, with chance drawn from `seed`.
+    /// The settings as a store takes them, with random numbers from `seed`.
     pub fn store_config(&self, seed: u64) -> StoreConfig {
         let mut config = self.raftstore.store_config(seed);
         let (server, snapshots) = (&self.server, &mut config.snapshots);

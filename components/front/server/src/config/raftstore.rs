@@ -1,4 +1,4 @@
-//! The section `[raftstore]`: raft, the pollers, splits, and reports to the placement driver.
+//! The section `[raftstore]`: raft, the pollers, splits, and reports to the coordinator.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(super) const MIN_SPLIT_KEYS: u64 = 16;
 pub struct RaftstoreConfig {
     /// How long a raft tick is.
     pub tick_ms: u64,
-    /// Ticks without a leader's word before a follower may campaign; it waits up to twice as long.
+    /// Ticks without a message from the leader before a follower may campaign; it waits up to twice as long.
     pub election_ticks: u32,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
@@ -48,7 +48,7 @@ pub struct RaftstoreConfig {
     pub compact_entries: u64,
     /// Ticks without progress after which a change of members is taken back, because a member that it adds does not catch up.
     pub newcomer_ticks: u32,
-    /// Ticks without a leader's word after which a peer asks whether it still is a member.
+    /// Ticks without a message from the leader after which a peer asks whether it still is a member.
     pub stale_ticks: u32,
     /// Bytes of log behind the flush watermark at which a flush is forced.
     pub max_unflushed_log_bytes: u64,
@@ -56,7 +56,7 @@ pub struct RaftstoreConfig {
     pub max_unflushed_age_ms: u64,
     /// How long a stopping store tries to hand its leaders over.
     pub stop_timeout_ms: u64,
-    /// How often the regions that the store leads are looked over for splits.
+    /// How often the regions that the store leads are checked for splits.
     pub split_region_check_tick_interval_ms: u64,
     /// About how many bytes the parts have that a large region is cut into.
     pub region_split_size: u64,
@@ -76,9 +76,9 @@ pub struct RaftstoreConfig {
     pub split_byte_threshold: u64,
     /// How many times one after the other a region must be found busy before it is cut.
     pub split_detect_times: u32,
-    /// How often each region that is led here is reported to the placement driver, beside when it changes.
+    /// How often each region that is led here is reported to the coordinator, beside when it changes.
     pub pd_heartbeat_interval_ms: u64,
-    /// How often the store is reported to the placement driver.
+    /// How often the store is reported to the coordinator.
     pub pd_store_heartbeat_interval_ms: u64,
     /// How long a member must have been silent to be reported as down.
     pub max_peer_down_ms: u64,
@@ -135,7 +135,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl RaftstoreConfig {
-    /// The settings as the store takes them, with chance drawn from `seed`.
+    /// The settings as the store takes them, with random numbers from `seed`.
     pub fn store_config(&self, seed: u64) -> StoreConfig {
         let mut config = StoreConfig {
             tick: Duration::from_millis(self.tick_ms),
@@ -178,7 +178,7 @@ impl RaftstoreConfig {
             busy_requests_per_second: self.split_qps_threshold,
             busy_bytes_per_second: self.split_byte_threshold,
             busy_checks: self.split_detect_times,
-            // The placement driver plans merges.
+            // The coordinator plans merges.
             merge_quiet_after: Duration::ZERO,
         }
     }

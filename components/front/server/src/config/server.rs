@@ -12,7 +12,7 @@ use crate::address;
 /// Most snapshots in flight in one direction; the transport's own bound lies above it.
 const MAX_SNAPSHOTS: usize = 96;
 
-/// Least of what a message may hold: less has no room for an ordinary request.
+/// Least of what a message may hold: an ordinary request must fit.
 const MIN_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Most of a disk that is kept back.
@@ -33,13 +33,13 @@ pub struct ServerConfig {
     pub advertise_status_addr: String,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// How many hundredths of the disk are kept back for what the process itself has to write.
+    /// The percentage of the disk that is kept back for what the process itself has to write.
     pub reserve_percent: u64,
     /// Most bytes that are kept back.
     pub max_reserve_bytes: u64,
     /// The coordinator's addresses: `host:port` each. A scheme before it is ignored: see [`endpoints`](Self::endpoints).
     pub pd_endpoints: Vec<String>,
-    /// What the store is to placement, such as `zone = "a"`.
+    /// The store's labels, such as `zone = "a"`.
     pub labels: BTreeMap<String, String>,
     /// Threads that serve gRPC.
     pub grpc_threads: usize,

@@ -1,5 +1,5 @@
 //! Keeps foreign web pages out. A browser in which an operator has such a page open reaches this port, and would carry the page's
-//! orders here; a page whose name is made to stand for this machine's address ("DNS rebinding") could read the answers too.
+//! commands here; a page whose name is made to stand for this machine's address ("DNS rebinding") could read the answers too.
 //!
 //! | request | passes when |
 //! |---|---|
@@ -36,7 +36,7 @@ pub(crate) enum Intrusion {
          an advertise-status-addr with that name"
     )]
     Name(String),
-    #[error("a page of {0:?} may not give orders here: use the page of this port, or a program such as curl")]
+    #[error("a page of {0:?} may not send commands here: use the page of this port, or a program such as curl")]
     Origin(String),
 }
 
@@ -89,7 +89,7 @@ impl Guard {
     }
 }
 
-/// Refuses requests behind which a foreign page may be, in the words of the port.
+/// Refuses requests behind which a foreign page may be, in the port's format for errors.
 pub(crate) async fn keep_out<S: Shape>(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     // HTTP/2 names the port in the address and not in a header.
     let host = request.headers().get(header::HOST).map(HeaderValue::as_bytes);
@@ -99,7 +99,7 @@ pub(crate) async fn keep_out<S: Shape>(State(guard): State<Guard>, request: Requ
     };
     let mut response = match guard.check(request.method(), &host, request.headers()) {
         Ok(()) => next.run(request).await,
-        // Kept open, the connection of a foreign page would take the room of a probe.
+        // Kept open, the connection of a foreign page would use up a connection that a probe needs.
         Err(intrusion) => {
             ([(header::CONNECTION, "close")], refuse::<S>(StatusCode::FORBIDDEN, intrusion)).into_response()
         }

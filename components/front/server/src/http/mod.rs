@@ -1,4 +1,4 @@
-//! What the paths of a store's status port and those of the placement driver have in common.
+//! What the paths of a store's status port and those of the coordinator have in common.
 
 pub(crate) mod guard;
 pub(crate) mod refused;

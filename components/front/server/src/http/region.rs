@@ -50,7 +50,7 @@ pub(crate) fn peer(peer: &Peer) -> Value {
     json!({ "id": peer.id.0, "store_id": peer.store_id.0, "role": role_name(peer.role) })
 }
 
-/// A member as placement drivers show it: their tools look for the role's number, and for the name of the protocol.
+/// A member as the coordinator shows it: TiKV's tools look for the role's number, and for the name of the protocol.
 pub(crate) fn numbered_peer(peer: &Peer) -> Value {
     let role_name = proto::metapb::Peer::from(*peer).role().as_str_name();
     json!({ "id": peer.id.0, "store_id": peer.store_id.0, "role": peer.role as u8, "role_name": role_name })
@@ -77,6 +77,6 @@ mod tests {
             without[field] = Value::Null;
             assert_eq!(read_descriptor(&without), None, "{field}");
         }
-        assert_eq!(read_descriptor(&descriptor(&region, numbered_peer)), None, "a placement driver's");
+        assert_eq!(read_descriptor(&descriptor(&region, numbered_peer)), None, "a coordinator's");
     }
 }

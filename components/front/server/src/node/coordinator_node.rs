@@ -4,14 +4,13 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
+use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
 use coordinator::{Coordinator, Leadership, Recovery, StoreJournal, home_region};
 use engine::StoreIdent;
 use futures::future::BoxFuture;
 use net::{Bounds, Port, Security, grpc};
 use observe::metrics::coordinator::DiskPart;
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
-use overview::watch::PATIENCE;
-use overview::{Cluster, Watch};
 use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
@@ -139,7 +138,7 @@ async fn start(
     let shown = serde_json::to_value(config).expect("a configuration is plain data");
     let starting = Starting::new(registry.clone(), shown.clone(), started);
     let guard = Guard::new([&*settings.addr, &*settings.status_addr, &*main.advertised, &*side.advertised]);
-    let own = Cluster::new(vec![main.advertised.clone()], PATIENCE).secured(security.clone());
+    let own = Cluster::new(vec![main.advertised.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
     let page = page::routes(Arc::clone(&cluster_watch));
     let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());

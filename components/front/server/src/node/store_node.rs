@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use axum::Router;
 use client::PdConfig;
+use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
 use mesh::{Carrier, Incoming, LocalStore, TransportOutbox};
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
-use overview::watch::PATIENCE;
-use overview::{Cluster, Watch};
 use proto::metapb;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
@@ -147,7 +146,7 @@ async fn start(
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
     let met = Arc::new(AddressCache::open(&server.data_dir, logger));
-    let cluster = Cluster::new(server.endpoints(), PATIENCE).secured(security.clone());
+    let cluster = Cluster::new(server.endpoints(), STATUS_TIMEOUT).secured(security.clone());
     let page = page::routes(Arc::new(Watch::new(&cluster, {
         let met = Arc::clone(&met);
         move || met.to_ask()

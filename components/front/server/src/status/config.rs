@@ -1,10 +1,10 @@
-//! A store's configuration as it is shown, and as the placement driver reads it.
+//! A store's configuration as it is shown, and as TiKV's `pd-server` reads it.
 
 use serde_json::{Value, json};
 
 use crate::config::Config;
 
-/// Every key with its value, and beside them what the placement driver looks for, under the names and in the units of TiKV:
+/// Every key with its value, and beside them what `pd-server` looks for, under the names and in the units of TiKV:
 /// how large regions may be. It takes what is absent for its own defaults, so what is switched off is left out.
 pub fn shown(config: &Config) -> Value {
     let mut shown = serde_json::to_value(config).expect("a configuration is plain data");

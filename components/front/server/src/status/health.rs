@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use client::admin::Watch;
 use observe::Registry;
 use overview::problem::Kind;
-use overview::{Ailment, Overview, Watch};
+use overview::{Ailment, Overview};
 use prometheus::{IntGauge, IntGaugeVec};
 use tokio::sync::Mutex;
 
@@ -13,9 +14,9 @@ pub(crate) struct HealthMetrics {
     watch: Arc<Watch>,
     registry: Registry,
     with_leader: IntGauge,
-    /// Registered with the first overview: zeros before it would say that the cluster is well.
+    /// Registered with the first overview: zeros before it would say that the cluster is healthy.
     gauges: OnceLock<Gauges>,
-    /// Held during a refresh, so that impatient scrapes do not pile refreshes up.
+    /// Held during a refresh, so that scrapes that time out do not pile refreshes up.
     turn: Arc<Mutex<()>>,
 }
 
@@ -46,11 +47,11 @@ impl HealthMetrics {
             let count = overview.problems.iter().filter(|problem| problem.kind == *kind).count();
             gauges.problems.with_label_values(&[kind.name()]).set(count as i64);
         }
-        let unwell = overview.unwell_regions;
+        let unhealthy = overview.unhealthy_regions;
         for ailment in Ailment::ALL {
-            gauges.regions.with_label_values(&[ailment.name()]).set(unwell.of(ailment) as i64);
+            gauges.regions.with_label_values(&[ailment.name()]).set(unhealthy.of(ailment) as i64);
         }
-        self.with_leader.set(overview.region_count.saturating_sub(unwell.of(Ailment::NoQuorum)) as i64);
+        self.with_leader.set(overview.region_count.saturating_sub(unhealthy.of(Ailment::NoQuorum)) as i64);
     }
 }
 
@@ -59,7 +60,7 @@ impl Gauges {
         let scope = registry.scope("health", &[]);
         Self {
             problems: scope.gauge_family("health_problems", "Problems that `raftyard ctl health` shows.", &["kind"]),
-            regions: scope.gauge_family("health_unwell_regions", "Regions that are unwell, by ailment.", &["ailment"]),
+            regions: scope.gauge_family("health_unwell_regions", "Unhealthy regions, by reason.", &["ailment"]),
         }
     }
 }

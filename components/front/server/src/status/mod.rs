@@ -1,4 +1,4 @@
-//! The status of a process over HTTP, for people, for Prometheus, and for the placement driver, which reads `/config`.
+//! The status of a process over HTTP, for people, for Prometheus, and for TiKV's `pd-server`, which reads `/config`.
 //!
 //! | path | answer |
 //! |---|---|
@@ -11,8 +11,8 @@
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
 //! | `/snapshots` | a store's snapshots in flight, as a JSON array |
 //!
-//! These are for GET, and so are `/`, a page for people, and `/overview`, the data of the page. A store takes orders as well, for
-//! POST; people give them by `raftyard ctl`:
+//! These are for GET, and so are `/`, a page for people, and `/overview`, the data of the page. A store takes commands too, for
+//! POST; users send them with `raftyard ctl`:
 //!
 //! | path | what it does | answer |
 //! |---|---|---|
@@ -99,7 +99,7 @@ impl StatusPort {
         *self.shown.write() = router(source, others);
     }
 
-    /// Answers at `listener` for as long as that stands. Where connections are encrypted, orders are taken from those alone who
+    /// Answers at `listener` for as long as that stands. Where connections are encrypted, commands are taken only from callers that
     /// show a certificate with an allowed name; probes and Prometheus need none.
     ///
     /// # Errors
@@ -108,16 +108,16 @@ impl StatusPort {
         let guard = self.guard.clone();
         let (knows_all, own) = (!security.is_encrypted(), security.clone());
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
-            let is_order = !matches!(*request.method(), Method::GET | Method::HEAD);
-            let mut response = if is_order && !knows_all && !caller.may_order {
-                let reason = "show a certificate to give orders, with one of the names in security.cert-allowed-cn if that has any";
+            let is_command = !matches!(*request.method(), Method::GET | Method::HEAD);
+            let mut response = if is_command && !knows_all && !caller.may_command {
+                let reason = "show a certificate to send commands, with one of the names in security.cert-allowed-cn if that has any";
                 Refused::from(refuse(StatusCode::FORBIDDEN, reason)).into_response()
             } else {
                 request.extensions_mut().insert(own.clone());
                 let mut shown = self.shown.read().clone();
                 shown.call(request).await.unwrap_or_else(|never| match never {})
             };
-            // Kept open, connections of many tools would take the room of a probe.
+            // Kept open, connections of many tools would use up the connections that probes need.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             response
         };
@@ -147,12 +147,12 @@ impl Listener for Doors {
 /// The other side of a connection.
 #[derive(Clone, Copy)]
 struct Caller {
-    may_order: bool,
+    may_command: bool,
 }
 
 impl Connected<IncomingStream<'_, Doors>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Doors>) -> Self {
-        Self { may_order: stream.io().has_allowed_certificate() }
+        Self { may_command: stream.io().has_allowed_certificate() }
     }
 }
 
@@ -162,7 +162,7 @@ type Source = State<Arc<dyn StatusSource>>;
 const LEADERLESS: &str = "regions_without_leader";
 
 /// The longest wait for fresh metrics.
-const METRICS_PATIENCE: Duration = Duration::from_secs(8);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Most ids of regions in an answer that is about something else.
 const MAX_IDS: usize = 100;
@@ -210,7 +210,7 @@ pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Respon
     let given =
         headers.get("x-prometheus-scrape-timeout-seconds").and_then(|seconds| seconds.to_str().ok()?.parse().ok());
     let given = given.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let patience = given.map_or(METRICS_PATIENCE, |given| METRICS_PATIENCE.min(given / 2));
+    let patience = given.map_or(METRICS_TIMEOUT, |given| METRICS_TIMEOUT.min(given / 2));
     let _older_values_do = tokio::time::timeout(patience, source.refresh_metrics()).await;
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     (content_type, source.metrics()).into_response()

@@ -1,4 +1,4 @@
-//! What people may ask of a store over HTTP, beside looking: they do it by `raftyard ctl`.
+//! The commands of a store's status port. `raftyard ctl` sends them.
 
 use std::sync::Arc;
 
@@ -139,7 +139,7 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     info!(store.logger, "compaction begins on request"; "range" => %range);
     let before = state.statistics().disk_bytes;
     let compacting = tokio::task::spawn_blocking(move || {
-        // It goes on when nobody waits for it any more, and keeps others out until its end.
+        // It goes on when the caller has stopped waiting, and keeps others out until its end.
         let _permit = permit;
         state.compact(&range);
         state.statistics().disk_bytes

@@ -13,7 +13,8 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use overview::{Ailment, Watch};
+use client::admin::Watch;
+use overview::Ailment;
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde::Deserialize;
 use serde_json::json;
@@ -22,7 +23,7 @@ use super::refused::{Answer, from_hex, refuse};
 
 const PAGE: &str = include_str!("page.html");
 
-/// Stands in the file in the place of a word that is new in each answer.
+/// The placeholder in the file for a nonce, which is new in each answer.
 const NONCE: &str = "{nonce}";
 
 /// Regions that are shown at a time, and the most that are told.
@@ -35,7 +36,7 @@ pub(crate) fn routes(watch: Arc<Watch>) -> Router {
 }
 
 /// The page. The browser runs the file's own script and takes the file's own styles, and nothing else: a foreign script in the page
-/// would not know the word of this answer.
+/// would not know the nonce of this answer.
 async fn page() -> Response {
     let nonce = format!("{:016x}{:016x}", entropy_seed(), entropy_seed());
     let policy = format!(
@@ -62,7 +63,7 @@ struct Wanted {
 async fn overview(State(watch): State<Arc<Watch>>, wanted: Result<Query<Wanted>, QueryRejection>) -> Answer {
     let Wanted { from, limit, only } = wanted?.0;
     let from = from_hex(&from)?;
-    // The look at a large cluster goes on when the browser stops waiting, so that its next question has an answer.
+    // The poll of a large cluster goes on when the browser stops waiting, so that its next question has an answer.
     let overview = tokio::spawn(async move { watch.overview().await }).await;
     let overview = overview.map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))?;
     let regions: Vec<_> = overview.regions_from(&from, only).take(limit.unwrap_or(REGIONS).min(MAX_REGIONS)).collect();

@@ -1,4 +1,4 @@
-//! What there is to be told.
+//! What a status port asks of its process.
 
 use futures::future::BoxFuture;
 use overview::answers::Vitals;

@@ -1,4 +1,4 @@
-//! What all answers of the placement driver have in common.
+//! What all answers of the coordinator have in common.
 
 use proto::pdpb::{self, ErrorType, ResponseHeader};
 

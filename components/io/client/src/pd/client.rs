@@ -21,7 +21,7 @@ use crate::pd::error::PdError;
 use crate::pd::heartbeats::RegionHeartbeats;
 use crate::pd::leader::LeaderCaller;
 
-/// A region and who leads it, as the placement driver knows it.
+/// A region and who leads it, as the coordinator knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegionRoute {
     /// The region.
@@ -44,7 +44,7 @@ pub enum Layout {
     Ready(Vec<RegionDescriptor>),
 }
 
-/// A client of the placement driver; cheap to clone. Each call finds the leader by itself and ends by
+/// A client of the coordinator; cheap to clone. Each call finds the leader by itself and ends by
 /// [`PdConfig::request_timeout`].
 #[derive(Clone)]
 pub struct PdClient {
@@ -60,12 +60,12 @@ impl PdClient {
         Ok(Self { caller: Arc::new(LeaderCaller::connect(config, logger).await?) })
     }
 
-    /// A client for a cluster that is known, whose placement driver may be away: the first call looks for the leader.
+    /// A client for a cluster that is known, whose coordinator may be away: the first call looks for the leader.
     pub fn of_cluster(config: PdConfig, cluster: ClusterId, logger: Logger) -> Self {
         Self { caller: Arc::new(LeaderCaller::of_cluster(config, cluster.0, logger)) }
     }
 
-    /// The cluster that the placement driver is of.
+    /// The cluster that the coordinator is of.
     pub fn cluster_id(&self) -> ClusterId {
         self.caller.cluster_id().into()
     }
@@ -75,7 +75,7 @@ impl PdClient {
         &self.caller.config().security
     }
 
-    /// The placement driver's members.
+    /// The coordinator's members.
     pub async fn get_members(&self) -> Result<pdpb::GetMembersResponse, PdError> {
         self.call("GetMembers", |mut pd, header| async move {
             pd.get_members(pdpb::GetMembersRequest { header: Some(header) }).await
@@ -91,7 +91,7 @@ impl PdClient {
                 pd.alloc_id(pdpb::AllocIdRequest { header: Some(header), count }).await
             })
             .await?;
-        // A placement driver that does not know about batches gives one and leaves the count out.
+        // A coordinator that does not know about batches gives one and leaves the count out.
         let given = answer.count.max(1);
         let first = (answer.id + 1).checked_sub(u64::from(given));
         match first {
@@ -258,7 +258,7 @@ impl PdClient {
         Ok(Layout::Ready(regions.collect::<Result<_, _>>()?))
     }
 
-    /// Whether the placement driver is our own coordinator.
+    /// Whether the coordinator is Raftyard's, not TiKV's `pd-server`.
     ///
     /// # Errors
     /// When it cannot be reached.

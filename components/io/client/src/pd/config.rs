@@ -1,4 +1,4 @@
-//! What may be tuned about the placement driver's client.
+//! What may be tuned about the coordinator's client.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use net::{Security, limits};
 /// Endpoints and times.
 #[derive(Clone, Debug)]
 pub struct PdConfig {
-    /// Where the placement driver's members listen, as `host:port` or with a scheme. One that answers is enough: it
+    /// Where the coordinator's members listen, as `host:port` or with a scheme. One that answers is enough: it
     /// names the others.
     pub endpoints: Vec<String>,
     /// Longest wait for a connection.
@@ -22,7 +22,7 @@ pub struct PdConfig {
     pub backoff_max: Duration,
     /// Most region heartbeats that wait to be sent, and most orders that wait to be taken.
     pub heartbeat_queue: usize,
-    /// How connections are protected: those to the placement driver, and those to stores that are found through it.
+    /// How connections are protected: those to the coordinator, and those to stores that are found through it.
     pub security: Security,
 }
 

@@ -1,22 +1,22 @@
-//! Why the placement driver did not do what was asked.
+//! Why the coordinator did not do what was asked.
 
 use proto::pdpb;
 use types::ErrorCode;
 
-/// Why a call to the placement driver failed.
+/// Why a call to the coordinator failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PdError {
     /// No endpoint was given.
-    #[error("no placement driver endpoint is given: set at least one as host:port")]
+    #[error("no coordinator endpoint is given: set at least one as host:port")]
     NoEndpoints,
     /// An endpoint is not an address.
-    #[error("placement driver endpoint {0:?} is not an address: write it as host:port")]
+    #[error("coordinator endpoint {0:?} is not an address: write it as host:port")]
     BadEndpoint(String),
     /// Another kind of process listens there.
-    #[error("{0} is no placement driver; is it the address of a store? Name the placement driver's")]
+    #[error("{0} is no coordinator; is it the address of a store? Name the coordinator's")]
     NoPd(String),
     /// Nobody answered in time.
-    #[error("placement driver did not answer {call} in time ({cause}): check that one of {endpoints:?} is running")]
+    #[error("coordinator did not answer {call} in time ({cause}): check that one of {endpoints:?} is running")]
     Unreachable {
         /// The call.
         call: &'static str,
@@ -26,15 +26,15 @@ pub enum PdError {
         endpoints: Vec<String>,
     },
     /// The endpoints belong to another cluster than before.
-    #[error("placement driver is of cluster {found}, not of {expected}: check the endpoints")]
+    #[error("coordinator is of cluster {found}, not of {expected}: check the endpoints")]
     OtherCluster {
         /// The cluster that was connected to at first.
         expected: u64,
         /// The cluster that answers now.
         found: u64,
     },
-    /// The placement driver refused, in its own words.
-    #[error("placement driver refused {call}: {kind:?}: {message}")]
+    /// The coordinator refused, in its own words.
+    #[error("coordinator refused {call}: {kind:?}: {message}")]
     Refused {
         /// The call.
         call: &'static str,
@@ -44,7 +44,7 @@ pub enum PdError {
         message: String,
     },
     /// The call itself failed and would fail again.
-    #[error("placement driver refused {call}: {code:?}: {message}")]
+    #[error("coordinator refused {call}: {code:?}: {message}")]
     Status {
         /// The call.
         call: &'static str,
@@ -54,7 +54,7 @@ pub enum PdError {
         message: String,
     },
     /// An answer makes no sense.
-    #[error("placement driver answered {call} without sense: {problem}")]
+    #[error("coordinator sent an invalid answer to {call}: {problem}")]
     Answer {
         /// The call.
         call: &'static str,
@@ -78,7 +78,7 @@ impl PdError {
         })
     }
 
-    /// Whether the placement driver does not know the call.
+    /// Whether the coordinator does not know the call.
     pub const fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Status { code: tonic::Code::Unimplemented, .. })
     }

@@ -15,10 +15,10 @@ use crate::pd::leader::{LeaderCaller, backoff};
 /// Heartbeats between the queue and the socket.
 const IN_FLIGHT: usize = 16;
 
-/// Something that came from the placement driver.
+/// Something that came from the coordinator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum HeartbeatEvent {
-    /// The stream was opened, for the first time or again: the placement driver may know nothing, so send the
+    /// The stream was opened, for the first time or again: the coordinator may know nothing, so send the
     /// heartbeat of every region that this store leads.
     Opened,
     /// An order for a region, or an answer that asks for nothing. Check its epoch: it may be stale.
@@ -110,7 +110,7 @@ impl Task {
         })
     }
 
-    /// Serves one stream to its end. Says whether the placement driver ever answered on it.
+    /// Serves one stream to its end. Says whether the coordinator ever answered on it.
     async fn stream(&mut self, channel: Channel) -> (Status, bool) {
         // What waited for an older stream is older than what is sent after `Opened`.
         while self.waiting.try_recv().is_ok() {}
@@ -142,7 +142,7 @@ async fn forward(
     Status::cancelled("nobody sends any more")
 }
 
-/// Opens the stream and hands on what comes. The real placement driver answers nothing, not even that the stream is
+/// Opens the stream and hands on what comes. TiKV's `pd-server` answers nothing, not even that the stream is
 /// open, before a first heartbeat came: so heartbeats are sent while this still waits.
 async fn listen(
     channel: Channel,

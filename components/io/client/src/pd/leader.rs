@@ -1,4 +1,4 @@
-//! Which member of the placement driver answers, and how it is found again.
+//! Which member of the coordinator answers, and how it is found again.
 
 use std::error::Error;
 use std::time::Duration;
@@ -132,7 +132,7 @@ impl LeaderCaller {
             if Instant::now() >= deadline {
                 return Err(self.unreachable(call, cause));
             }
-            slog::debug!(self.logger, "placement driver did not answer"; "call" => call, "cause" => cause);
+            slog::debug!(self.logger, "coordinator did not answer"; "call" => call, "cause" => cause);
             self.search(generation).await?;
             pause(&mut backoff, deadline).await;
         }
@@ -160,7 +160,7 @@ impl LeaderCaller {
                 Ok(true)
             }
             Err(error) => {
-                slog::debug!(self.logger, "placement driver's leader was not found"; "cause" => %error);
+                slog::debug!(self.logger, "coordinator's leader was not found"; "cause" => %error);
                 Ok(false)
             }
         }
@@ -198,7 +198,7 @@ async fn find(config: &PdConfig, endpoints: &[String]) -> Result<Found, PdError>
         match ask(config, address).await {
             Ok(found) => return Ok(found),
             Err(error @ PdError::BadEndpoint(_)) => return Err(error),
-            // A placement driver that is silent may come back.
+            // A coordinator that is silent may come back.
             Err(PdError::NoPd(_)) if last.is_some() => {}
             Err(error) => last = Some(error),
         }

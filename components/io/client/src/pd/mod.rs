@@ -1,4 +1,4 @@
-//! The client of the placement driver.
+//! The client of the coordinator.
 //!
 //! Reading order: [`client`] has the calls, `leader` finds the member that answers them, [`heartbeats`] keeps the
 //! stream of region heartbeats open.

@@ -11,7 +11,7 @@ impl PdClient {
     /// Takes ids for the regions that a split of `region` makes: `count` of them.
     ///
     /// # Errors
-    /// [`PdError::Refused`] when the placement driver knows the region at a later epoch, or forbids splits.
+    /// [`PdError::Refused`] when the coordinator knows the region at a later epoch, or forbids splits.
     pub async fn ask_batch_split(
         &self,
         region: &RegionDescriptor,

@@ -7,11 +7,10 @@ use types::range::HexKey;
 
 use super::{Kind, Problem, agree, capital, name};
 use crate::census::{Census, is_missing};
-use crate::doubts::{Doubt, gaps};
+use crate::poll::{Doubt, Poll};
 use crate::quorum::Loss;
-use crate::told::Told;
 
-pub(super) fn find(told: &Told, census: &Census) -> Vec<Problem> {
+pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
     let mut problems = without_quorum(census);
     let (frozen, stalled) = (&census.frozen, &census.stalled);
     problems.extend(of_regions(Kind::RegionsFrozen, frozen, || {
@@ -21,9 +20,9 @@ pub(super) fn find(told: &Told, census: &Census) -> Vec<Problem> {
     problems.extend(of_regions(Kind::RegionsStalled, stalled, || {
         format!("{} no write: the leader's entries are not committed or not applied.", agree(stalled, "takes", "take"))
     }));
-    problems.extend(without_region(told));
-    problems.extend(short_of_replicas(told, census));
-    problems.extend(members(told, census));
+    problems.extend(without_region(poll));
+    problems.extend(short_of_replicas(poll, census));
+    problems.extend(members(poll, census));
     problems
 }
 
@@ -54,9 +53,9 @@ fn without_quorum(census: &Census) -> Vec<Problem> {
     lost.into_iter().filter_map(problem).collect()
 }
 
-fn without_region(told: &Told) -> Option<Problem> {
-    let mut gaps = gaps(told);
-    gaps.retain(|gap| told.lasting.contains(&Doubt::Gap(gap.start.clone())));
+fn without_region(poll: &Poll) -> Option<Problem> {
+    let mut gaps = poll.gaps();
+    gaps.retain(|gap| poll.lasting.contains(&Doubt::Gap(gap.start.clone())));
     let first = gaps.first()?;
     let key = |key: &[u8], end: &str| {
         if key.is_empty() { format!("the {end} key") } else { format!("{} (hex)", HexKey(key)) }
@@ -64,19 +63,19 @@ fn without_region(told: &Told) -> Option<Problem> {
     let (from, to) = (key(&first.start, "first"), key(&first.end, "last"));
     let more = if gaps.len() > 1 { format!(", and for {} more ranges", gaps.len() - 1) } else { String::new() };
     let text = format!(
-        "The placement driver knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
+        "The coordinator knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
     );
     Some(Problem::new(Kind::NoRegion, text))
 }
 
-fn short_of_replicas(told: &Told, census: &Census) -> Option<Problem> {
-    let short = told.regions.iter().filter(|region| census.short.contains(&region.id));
-    let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(told, region, peer)));
+fn short_of_replicas(poll: &Poll, census: &Census) -> Option<Problem> {
+    let short = poll.regions.iter().filter(|region| census.short.contains(&region.id));
+    let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(poll, region, peer)));
     let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
-    let is_listed = |id: &u64| told.stores.iter().any(|store| store.store.id == *id);
+    let is_listed = |id: &u64| poll.stores.iter().any(|store| store.store.id == *id);
     let why = if stores.is_empty() {
         "there are fewer voters than replication.max-replicas asks for".to_owned()
-    } else if told.pd_error.is_none() && !stores.iter().any(is_listed) {
+    } else if poll.pd_error.is_none() && !stores.iter().any(is_listed) {
         let was = agree(&stores, "was", "were");
         format!("{} {was} given up, and no other store has taken over yet", name("store", &stores))
     } else {
@@ -86,21 +85,21 @@ fn short_of_replicas(told: &Told, census: &Census) -> Option<Problem> {
     Some(of_regions(Kind::ReplicasMissing, &census.short, rest)?.of_stores(&stores))
 }
 
-/// One problem for all members on a store that are in the same trouble.
-fn members(told: &Told, census: &Census) -> Vec<Problem> {
+/// One problem for all members on a store that have the same problem.
+fn members(poll: &Poll, census: &Census) -> Vec<Problem> {
     let mut found: BTreeMap<(Kind, StoreId), BTreeSet<u64>> = BTreeMap::new();
     let mut lagging = BTreeSet::new();
-    for region in &told.regions {
+    for region in &poll.regions {
         // Every member of a region that does not serve waits, and the region's problem says why.
         let is_explained = !census.ailments(region.id).is_empty();
         let mut is_named = false;
         for peer in &region.peers {
             let store = StoreId(peer.store_id);
-            let is_behind = told.voices.vitals(store).is_some_and(|vitals| vitals.behind.contains(&region.id));
-            let is_pending = told.lasting.contains(&Doubt::Pending(region.id, store)) || is_behind && !is_explained;
+            let is_behind = poll.probes.vitals(store).is_some_and(|vitals| vitals.behind.contains(&region.id));
+            let is_pending = poll.lasting.contains(&Doubt::Pending(region.id, store)) || is_behind && !is_explained;
             let kind = if region.down_peers.iter().any(|down| down.peer.store_id == store.0) {
                 Kind::MembersDown
-            } else if is_pending && !is_missing(told, region, peer) {
+            } else if is_pending && !is_missing(poll, region, peer) {
                 Kind::MembersPending
             } else {
                 continue;
@@ -110,15 +109,15 @@ fn members(told: &Told, census: &Census) -> Vec<Problem> {
         }
         if !is_named
             && !is_explained
-            && told.voices.claimants(region).any(|(_, vitals)| vitals.lagging.contains(&region.id))
+            && poll.probes.claimants(region).any(|(_, vitals)| vitals.lagging.contains(&region.id))
         {
             lagging.insert(region.id);
         }
     }
     let problem = |((kind, store), regions): ((Kind, StoreId), BTreeSet<u64>)| {
         let (members, is) = (agree(&regions, "member", "members"), agree(&regions, "is", "are"));
-        let trouble = if kind == Kind::MembersDown { "down" } else { "not up to date yet" };
-        let text = format!("The {members} of {} on store {store} {is} {trouble}.", name("region", &regions));
+        let state = if kind == Kind::MembersDown { "down" } else { "not up to date yet" };
+        let text = format!("The {members} of {} on store {store} {is} {state}.", name("region", &regions));
         Problem::of_store(kind, store, text).of_regions(&regions)
     };
     let lag = || format!("{} a voter that does not catch up with the leader.", agree(&lagging, "has", "have"));

@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use super::{Kind, Problem, agree, capital, name};
-use crate::doubts::{Doubt, obstacle};
-use crate::told::Told;
+use crate::doubts::obstacle;
+use crate::poll::{Doubt, Poll};
 
-pub(super) fn find(told: &Told) -> Vec<Problem> {
+pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let mut problems = Vec::new();
-    if let Some(setting) = told.settings.halted_by {
+    if let Some(setting) = poll.settings.halted_by {
         let text = format!("Repairs are switched off by the setting {setting}: a lost replica is not replaced.");
         problems.push(Problem::new(Kind::RepairsStalled, text));
     }
-    for store in told.stores.iter().filter(|store| told.lasting.contains(&Doubt::Drain(store.id()))) {
+    for store in poll.stores.iter().filter(|store| poll.lasting.contains(&Doubt::Drain(store.id()))) {
         let (id, because) = (store.id(), obstacle(store).unwrap_or_default());
         let what = if store.draining.is_some() { "drain" } else { "replacement" };
         let text = format!("The {what} of store {id} stands still: {because}.");
         problems.push(Problem::of_store(Kind::RepairsStalled, id, text));
     }
-    let still = told.operators.iter().map(|operator| operator.region_id);
-    let still: BTreeSet<u64> = still.filter(|region| told.lasting.contains(&Doubt::Operator(*region))).collect();
+    let still = poll.operators.iter().map(|operator| operator.region_id);
+    let still: BTreeSet<u64> = still.filter(|region| poll.lasting.contains(&Doubt::Operator(*region))).collect();
     if let Some(first) = still.first() {
         let (operators, stand) = (agree(&still, "operator", "operators"), agree(&still, "stands", "stand"));
         let text = format!(
@@ -29,13 +29,13 @@ pub(super) fn find(told: &Told) -> Vec<Problem> {
         problems.push(Problem::new(Kind::RepairsStalled, text).of_regions(&still));
     }
     // A store that leaves, or is silent, takes no replica anyway.
-    let low = told.stores.iter().filter(|store| {
-        store.status.is_low_on_space && store.draining.is_none() && !told.voices.silent.contains(&store.id())
+    let low = poll.stores.iter().filter(|store| {
+        store.status.is_low_on_space && store.draining.is_none() && !poll.probes.silent.contains(&store.id())
     });
     let low: BTreeSet<u64> = low.map(|store| store.store.id).collect();
     if !low.is_empty() {
         let text = format!(
-            "{} {} past schedule.low-space-ratio: no repair can place a replica there. Make room, or add a store.",
+            "{} {} past schedule.low-space-ratio: no repair can place a replica there. Free space, or add a store.",
             capital(&name("store", &low)),
             agree(&low, "is", "are")
         );

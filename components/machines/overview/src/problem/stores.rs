@@ -1,13 +1,12 @@
-//! Processes, their disks, and the wires between them.
+//! Processes, their disks, and the links between them.
 
 use std::collections::BTreeSet;
 
 use super::{Kind, NAMED, Problem, name};
 use crate::answers::Store;
-use crate::doubts::Doubt;
-use crate::told::Told;
+use crate::poll::{Doubt, Poll};
 
-/// A disk with less than this part of it free is nearly full. The room that a store keeps back for itself does not count as free.
+/// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not count as free.
 const NEARLY_FULL: f64 = 0.05;
 
 /// A disk is slow when the log's writes take so long on average.
@@ -21,47 +20,47 @@ const CERTIFICATE_DAYS: u64 = 30;
 
 const DAY_SECONDS: u64 = 86_400;
 
-pub(super) fn find(told: &Told, unix_ms: u64) -> Vec<Problem> {
-    let mut problems: Vec<Problem> = told.stores.iter().flat_map(|store| of_store(told, store, unix_ms)).collect();
-    problems.extend(cuts(told));
-    let expiry = certificate("the coordinator", told.coordinator.certificate_expires_at, unix_ms);
+pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = poll.stores.iter().flat_map(|store| of_store(poll, store, unix_ms)).collect();
+    problems.extend(cuts(poll));
+    let expiry = certificate("the coordinator", poll.coordinator.certificate_expires_at, unix_ms);
     problems.extend(expiry.map(|text| Problem::new(Kind::CertificateExpires, text)));
-    if told.coordinator.disk_full {
+    if poll.coordinator.disk_full {
         let text = "The disk of the coordinator is full: the coordinator works in its reserve.";
         problems.push(Problem::new(Kind::DiskNearlyFull, text.to_owned()));
     }
     problems
 }
 
-fn of_store(told: &Told, store: &Store, unix_ms: u64) -> Vec<Problem> {
+fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     let (id, identity, status) = (store.id(), &store.store, &store.status);
     let mut problems = Vec::new();
     let mut add = |kind, text| problems.push(Problem::of_store(kind, id, text));
-    let now = told.voices.answers.get(&id);
+    let now = poll.probes.answers.get(&id);
     let state = identity.state_name.as_str();
-    if let Some(cause) = told.voices.unanswered.get(&id) {
-        if told.voices.silent.contains(&id) {
+    if let Some(cause) = poll.probes.unanswered.get(&id) {
+        if poll.probes.silent.contains(&id) {
             add(Kind::StoreSilent, format!("Store {id} ({}) does not answer: {cause}.", identity.address));
         } else {
             let text = format!(
-                "The status port of store {id} does not answer ({cause}). The placement driver heard from the store a moment ago."
+                "The status port of store {id} does not answer ({cause}). The coordinator heard from the store a moment ago."
             );
             add(Kind::StatusSilent, text);
         }
     } else if ["Disconnected", "Down"].contains(&state) {
-        let text = format!("Store {id} ({}) is {state}: the placement driver does not hear from it.", identity.address);
+        let text = format!("Store {id} ({}) is {state}: the coordinator does not hear from it.", identity.address);
         add(Kind::StoreSilent, text);
     }
     let is_full = status.capacity() > 0 && status.available() == 0;
     if is_full || now.is_some_and(|now| now.disk_full) {
-        add(Kind::DiskFull, format!("The disk of store {id} is full: the store takes no writes until there is room."));
+        add(Kind::DiskFull, format!("The disk of store {id} is full: the store takes no writes until space is freed."));
     } else if (status.available() as f64) < status.capacity() as f64 * NEARLY_FULL {
         let percent = status.available() * 100 / status.capacity();
         add(Kind::DiskNearlyFull, format!("The disk of store {id} is nearly full: {percent} % of it is free."));
     }
     let Some(now) = now else { return problems };
     match &now.vitals {
-        Some(vitals) if told.lasting.contains(&Doubt::Hang(id)) => {
+        Some(vitals) if poll.lasting.contains(&Doubt::Hang(id)) => {
             let seconds = vitals.hangs_ms / 1000;
             add(
                 Kind::StoreHangs,
@@ -94,7 +93,7 @@ fn of_store(told: &Told, store: &Store, unix_ms: u64) -> Vec<Problem> {
     // One store alone may only be cut off from leaders that the others have.
     if now.vitals.is_none()
         && more > 0
-        && (!told.voices.silent.is_empty() || told.voices.leaderless().values().any(|stores| *stores > 1))
+        && (!poll.probes.silent.is_empty() || poll.probes.leaderless().values().any(|stores| *stores > 1))
     {
         let text = format!("Store {id} knows no leader of {} regions.", now.regions_without_leader_count);
         problems.push(Problem::of_store(Kind::NoQuorum, id, text));
@@ -103,12 +102,12 @@ fn of_store(told: &Told, store: &Store, unix_ms: u64) -> Vec<Problem> {
 }
 
 /// One problem for all pairs of stores that do not hear each other.
-fn cuts(told: &Told) -> Option<Problem> {
+fn cuts(poll: &Poll) -> Option<Problem> {
     let pair = |doubt: &Doubt| match doubt {
         Doubt::Cut(one, other) => Some([one.0, other.0]),
         _ => None,
     };
-    let pairs: Vec<[u64; 2]> = told.lasting.iter().filter_map(pair).collect();
+    let pairs: Vec<[u64; 2]> = poll.lasting.iter().filter_map(pair).collect();
     let mut named: Vec<String> = pairs.iter().take(NAMED).map(|[one, other]| format!("{one} and {other}")).collect();
     named.extend((pairs.len() > NAMED).then(|| format!("{} more pairs", pairs.len() - NAMED)));
     let text = format!("Stores {} are cut off from each other: check the network between them.", named.join("; "));

@@ -10,56 +10,56 @@ use types::Instant;
 const NOW_SECONDS: u64 = 1_800_000_000;
 
 /// The overview when the same answers have come for long.
-fn lasting(told: &Told) -> Overview {
-    let (mut told, mut doubts) = (told.clone(), Doubts::default());
-    doubts.weigh(&mut told, Instant::ORIGIN);
-    doubts.weigh(&mut told, Instant::ORIGIN + GRACE);
+fn lasting(poll: &Poll) -> Overview {
+    let (mut poll, mut doubts) = (poll.clone(), Doubts::default());
+    doubts.weigh(&mut poll, Instant::ORIGIN);
+    doubts.weigh(&mut poll, Instant::ORIGIN + GRACE);
     assert!(!doubts.is_open(Instant::ORIGIN));
-    Overview::new(&told, NOW_SECONDS * 1000)
+    Overview::new(&poll, NOW_SECONDS * 1000)
 }
 
-fn find(told: &Told) -> Vec<Problem> {
-    lasting(told).problems
+fn find(poll: &Poll) -> Vec<Problem> {
+    lasting(poll).problems
 }
 
-fn kinds(told: &Told) -> Vec<Kind> {
-    find(told).into_iter().map(|problem| problem.kind).collect()
+fn kinds(poll: &Poll) -> Vec<Kind> {
+    find(poll).into_iter().map(|problem| problem.kind).collect()
 }
 
-fn counts(told: &Told) -> [usize; 4] {
-    Ailment::ALL.map(|ailment| lasting(told).unwell_regions.of(ailment))
+fn counts(poll: &Poll) -> [usize; 4] {
+    Ailment::ALL.map(|ailment| lasting(poll).unhealthy_regions.of(ailment))
 }
 
 /// Regions 7 and 9, led by store 2, on stores that give their evidence.
-fn proven() -> Told {
-    let mut told = told(regions([7, 9]));
-    told.regions[0].end_key.0 = "m".into();
-    told.regions[1].start_key.0 = "m".into();
-    told.settings.replicas = Some(3);
-    for (store, now) in &mut told.voices.answers {
+fn proven() -> Poll {
+    let mut poll = poll(regions([7, 9]));
+    poll.regions[0].end_key.0 = "m".into();
+    poll.regions[1].start_key.0 = "m".into();
+    poll.settings.replicas = Some(3);
+    for (store, now) in &mut poll.probes.answers {
         let silence_ms = (1..=3).filter(|other| *other != store.0).map(|other| (other, 0)).collect();
         now.vitals = Some(Vitals { silence_ms, ..Vitals::default() });
     }
-    vitals(&mut told, 2).led = [7, 9].into();
-    assert_eq!(find(&told), []);
-    told
+    vitals(&mut poll, 2).led = [7, 9].into();
+    assert_eq!(find(&poll), []);
+    poll
 }
 
-fn vitals(told: &mut Told, store: u64) -> &mut Vitals {
-    told.voices.answers.get_mut(&StoreId(store)).unwrap().vitals.as_mut().unwrap()
+fn vitals(poll: &mut Poll, store: u64) -> &mut Vitals {
+    poll.probes.answers.get_mut(&StoreId(store)).unwrap().vitals.as_mut().unwrap()
 }
 
-/// Three stores of an earlier release that are well, with room on their disks.
-fn told(regions: Value) -> Told {
+/// Three stores of an earlier release that are healthy, with free space on their disks.
+fn poll(regions: Value) -> Poll {
     let store = |id: u64| -> Store {
         let identity = json!({ "id": id, "address": format!("store-{id}:1"), "state_name": "Up" });
         let status = json!({ "capacity_bytes": 1000, "available_bytes": 500 });
         serde_json::from_value(json!({ "store": identity, "status": status })).unwrap()
     };
-    let mut told = Told { stores: vec![store(1), store(2), store(3)], ..Told::default() };
-    told.voices.answers = [1, 2, 3].map(|id| (StoreId(id), StoreNow::default())).into();
-    told.regions = serde_json::from_value(regions).unwrap();
-    told
+    let mut poll = Poll { stores: vec![store(1), store(2), store(3)], ..Poll::default() };
+    poll.probes.answers = [1, 2, 3].map(|id| (StoreId(id), StoreNow::default())).into();
+    poll.regions = serde_json::from_value(regions).unwrap();
+    poll
 }
 
 fn regions(ids: impl IntoIterator<Item = u64>) -> Value {
@@ -67,28 +67,28 @@ fn regions(ids: impl IntoIterator<Item = u64>) -> Value {
     ids.into_iter().map(|id| json!({ "id": id, "peers": peers, "leader": { "store_id": 2 } })).collect()
 }
 
-fn silence(told: &mut Told, stores: &[u64]) {
+fn silence(poll: &mut Poll, stores: &[u64]) {
     for store in stores.iter().copied().map(StoreId) {
-        told.voices.answers.remove(&store);
-        told.voices.unanswered.insert(store, "refused".to_owned());
-        told.voices.silent.insert(store);
+        poll.probes.answers.remove(&store);
+        poll.probes.unanswered.insert(store, "refused".to_owned());
+        poll.probes.silent.insert(store);
     }
 }
 
-fn texts(told: &Told) -> Vec<String> {
-    find(told).into_iter().map(|problem| problem.text).collect()
+fn texts(poll: &Poll) -> Vec<String> {
+    find(poll).into_iter().map(|problem| problem.text).collect()
 }
 
 #[test]
 fn a_cluster_that_is_well_has_no_problem() {
-    assert_eq!(find(&told(regions([7, 9]))), []);
+    assert_eq!(find(&poll(regions([7, 9]))), []);
 }
 
 #[test]
 fn regions_without_a_quorum_come_first() {
-    let mut told = told(regions([7, 9]));
-    silence(&mut told, &[2, 3]);
-    let problems = find(&told);
+    let mut poll = poll(regions([7, 9]));
+    silence(&mut poll, &[2, 3]);
+    let problems = find(&poll);
     let kinds: Vec<Kind> = problems.iter().map(|problem| problem.kind).collect();
     assert_eq!(kinds, [Kind::NoQuorum, Kind::StoreSilent, Kind::StoreSilent, Kind::ReplicasMissing]);
     let expected =
@@ -100,10 +100,10 @@ fn regions_without_a_quorum_come_first() {
 
 #[test]
 fn one_silent_store_of_three_costs_no_quorum() {
-    let mut told = told(regions([7]));
-    silence(&mut told, &[2]);
+    let mut poll = poll(regions([7]));
+    silence(&mut poll, &[2]);
     assert_eq!(
-        texts(&told),
+        texts(&poll),
         [
             "Store 2 (store-2:1) does not answer: refused.",
             "Region 7 lacks a replica: the members on store 2 are out of reach."
@@ -113,91 +113,91 @@ fn one_silent_store_of_three_costs_no_quorum() {
 
 #[test]
 fn many_regions_make_one_sentence() {
-    let mut told = told(regions(1..=500));
-    silence(&mut told, &[2, 3]);
-    let problem = &find(&told)[0];
+    let mut poll = poll(regions(1..=500));
+    silence(&mut poll, &[2, 3]);
+    let problem = &find(&poll)[0];
     assert!(problem.text.starts_with("Regions 1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 490 more have"), "{problem:?}");
     assert_eq!(problem.region_ids.len(), LISTED);
 }
 
 #[test]
 fn regions_that_were_not_looked_at_are_told_by_the_stores() {
-    let mut told = told(regions([7]));
+    let mut poll = poll(regions([7]));
     let lacking = StoreNow { regions_without_leader: vec![800], ..StoreNow::default() };
-    told.voices.answers.insert(StoreId(1), lacking.clone());
-    assert_eq!(find(&told), [], "store 1 may be cut off");
-    told.voices.answers.insert(StoreId(2), lacking);
-    assert!(texts(&told)[0].starts_with("Region 800 has no quorum: the members elect no leader."));
+    poll.probes.answers.insert(StoreId(1), lacking.clone());
+    assert_eq!(find(&poll), [], "store 1 may be cut off");
+    poll.probes.answers.insert(StoreId(2), lacking);
+    assert!(texts(&poll)[0].starts_with("Region 800 has no quorum: the members elect no leader."));
 }
 
 #[test]
 fn disks_are_judged_by_what_is_free() {
-    let mut told = told(regions([7]));
-    told.stores[0].status.available_bytes = Some(0);
-    told.stores[1].status.available_bytes = Some(49);
-    told.stores[2].status.available_bytes = Some(50);
+    let mut poll = poll(regions([7]));
+    poll.stores[0].status.available_bytes = Some(0);
+    poll.stores[1].status.available_bytes = Some(49);
+    poll.stores[2].status.available_bytes = Some(50);
     let full = StoreNow { disk_full: true, ..StoreNow::default() };
-    let found = texts(&told);
+    let found = texts(&poll);
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].starts_with("The disk of store 1 is full"), "{found:?}");
     assert_eq!(found[1], "The disk of store 2 is nearly full: 4 % of it is free.");
-    told.voices.answers.insert(StoreId(3), full);
-    assert!(texts(&told)[1].starts_with("The disk of store 3 is full"));
+    poll.probes.answers.insert(StoreId(3), full);
+    assert!(texts(&poll)[1].starts_with("The disk of store 3 is full"));
     // A store that has not reported yet has a disk of no size.
-    told.stores[0].status.capacity_bytes = Some(0);
-    assert_eq!(texts(&told).len(), 2);
+    poll.stores[0].status.capacity_bytes = Some(0);
+    assert_eq!(texts(&poll).len(), 2);
 }
 
 #[test]
 fn members_and_replicas_in_trouble_are_named() {
-    let mut told = told(regions([7, 9]));
-    for region in &mut told.regions {
+    let mut poll = poll(regions([7, 9]));
+    for region in &mut poll.regions {
         region.down_peers = serde_json::from_value(json!([{ "peer": { "store_id": 3 } }])).unwrap();
     }
     let pending = json!([{ "store_id": 1 }, { "store_id": 2, "role_name": "Learner" }]);
-    told.regions[0].pending_peers = serde_json::from_value(pending).unwrap();
+    poll.regions[0].pending_peers = serde_json::from_value(pending).unwrap();
     let now = json!({ "differing_regions": [{ "region_id": 9 }], "state": "starting" });
-    told.voices.answers.insert(StoreId(1), serde_json::from_value(now).unwrap());
-    told.pd_error = Some("refused".to_owned());
+    poll.probes.answers.insert(StoreId(1), serde_json::from_value(now).unwrap());
+    poll.pd_error = Some("refused".to_owned());
     let expected = [
         "On store 1 the replicas of region 9 differ from those of the leaders.",
         "Store 1 does not serve: its state is \"starting\".",
-        "The placement driver does not answer (refused). Stores serve on, but no region is moved.",
+        "The coordinator does not answer (refused). Stores go on serving, but no region is moved.",
         "Regions 7 and 9 lack a replica: the members on store 3 are out of reach.",
         "The members of regions 7 and 9 on store 3 are down.",
         "The member of region 7 on store 1 is not up to date yet.",
     ];
-    assert_eq!(texts(&told), expected);
+    assert_eq!(texts(&poll), expected);
 }
 
 #[test]
 fn a_store_that_only_the_placement_driver_misses_is_a_problem() {
-    let mut told = told(regions([7]));
-    told.stores[0].store.state_name = "Disconnected".to_owned();
-    assert!(texts(&told)[0].starts_with("Store 1 (store-1:1) is Disconnected"));
+    let mut poll = poll(regions([7]));
+    poll.stores[0].store.state_name = "Disconnected".to_owned();
+    assert!(texts(&poll)[0].starts_with("Store 1 (store-1:1) is Disconnected"));
 }
 
 #[test]
 fn frozen_and_stalled_regions_are_named() {
-    let mut told = proven();
-    (vitals(&mut told, 2).frozen, vitals(&mut told, 2).stalled) = ([7].into(), [9].into());
-    vitals(&mut told, 1).behind = [9].into();
+    let mut poll = proven();
+    (vitals(&mut poll, 2).frozen, vitals(&mut poll, 2).stalled) = ([7].into(), [9].into());
+    vitals(&mut poll, 1).behind = [9].into();
     let expected = [
         "Region 7 is frozen for a merge that does not end. The keys can be neither read nor written.",
         "Region 9 takes no write: the leader's entries are not committed or not applied.",
     ];
-    assert_eq!((texts(&told), counts(&told)), (expected.map(String::from).to_vec(), [0, 1, 1, 0]));
+    assert_eq!((texts(&poll), counts(&poll)), (expected.map(String::from).to_vec(), [0, 1, 1, 0]));
 }
 
 #[test]
 fn a_region_without_proof_is_a_problem_though_no_store_complains() {
-    let mut told = proven();
-    vitals(&mut told, 2).led = [9].into();
-    vitals(&mut told, 2).unproven = [9].into();
-    assert_eq!((kinds(&told), counts(&told)), (vec![Kind::NoQuorum, Kind::RegionsStalled], [1, 0, 1, 0]));
-    vitals(&mut told, 2).unproven.clear();
-    told.voices.answers.insert(StoreId(3), StoreNow::default());
-    assert_eq!(kinds(&told), [], "a store of an earlier release may lead the region");
+    let mut poll = proven();
+    vitals(&mut poll, 2).led = [9].into();
+    vitals(&mut poll, 2).unproven = [9].into();
+    assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::NoQuorum, Kind::RegionsStalled], [1, 0, 1, 0]));
+    vitals(&mut poll, 2).unproven.clear();
+    poll.probes.answers.insert(StoreId(3), StoreNow::default());
+    assert_eq!(kinds(&poll), [], "a store of an earlier release may lead the region");
 }
 
 #[test]
@@ -205,101 +205,101 @@ fn elections_splits_and_merges_that_end_are_no_problem() {
     let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
     // Each look meets another region in a change, for much longer than a doubt may last.
     for look in 0..10 {
-        let (mut told, at) = (proven(), look as usize % 2);
-        let region = told.regions[at].id;
-        vitals(&mut told, 2).unproven = [region].into();
-        told.regions[at].pending_peers = told.regions[at].peers[..1].to_vec();
-        told.regions[at].end_key.0 = ["g", "z"][at].into();
-        doubts.weigh(&mut told, first + GRACE / 2 * look);
+        let (mut poll, at) = (proven(), look as usize % 2);
+        let region = poll.regions[at].id;
+        vitals(&mut poll, 2).unproven = [region].into();
+        poll.regions[at].pending_peers = poll.regions[at].peers[..1].to_vec();
+        poll.regions[at].end_key.0 = ["g", "z"][at].into();
+        doubts.weigh(&mut poll, first + GRACE / 2 * look);
         assert_eq!(doubts.is_open(first), look == 0, "only the first look's doubts delay the verdict");
-        assert_eq!(Overview::new(&told, 0).problems, []);
+        assert_eq!(Overview::new(&poll, 0).problems, []);
     }
 }
 
 #[test]
 fn an_outage_is_not_forgotten_when_its_cause_goes() {
     let unled = || {
-        let mut told = proven();
-        vitals(&mut told, 2).led = [9].into();
-        told
+        let mut poll = proven();
+        vitals(&mut poll, 2).led = [9].into();
+        poll
     };
     let (mut without_quorum, mut unknown) = (unled(), unled());
     vitals(&mut without_quorum, 2).leaderless = [7].into();
-    unknown.voices.answers.remove(&StoreId(3));
-    unknown.voices.unanswered.insert(StoreId(3), "refused".to_owned());
-    for mut told in [without_quorum, unknown] {
+    unknown.probes.answers.remove(&StoreId(3));
+    unknown.probes.unanswered.insert(StoreId(3), "refused".to_owned());
+    for mut poll in [without_quorum, unknown] {
         let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
-        doubts.weigh(&mut told, first);
+        doubts.weigh(&mut poll, first);
         assert!(!doubts.is_open(first), "this look has a verdict");
-        let mut told = unled();
-        doubts.weigh(&mut told, first + GRACE / 2);
+        let mut poll = unled();
+        doubts.weigh(&mut poll, first + GRACE / 2);
         assert!(doubts.is_open(first), "region 7 has not served yet");
-        doubts.weigh(&mut told, first + GRACE);
-        assert_eq!(Overview::new(&told, 0).problems[0].kind, Kind::NoQuorum);
+        doubts.weigh(&mut poll, first + GRACE);
+        assert_eq!(Overview::new(&poll, 0).problems[0].kind, Kind::NoQuorum);
     }
 }
 
 #[test]
 fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
     let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
-    doubts.weigh(&mut Told { pd_error: Some("no answer".to_owned()), ..Told::default() }, first);
-    let mut told = proven();
-    told.regions[0].end_key.0 = "g".into();
+    doubts.weigh(&mut Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() }, first);
+    let mut poll = proven();
+    poll.regions[0].end_key.0 = "g".into();
     for (look, is_open) in [(2, true), (3, true), (4, false)] {
-        doubts.weigh(&mut told, first + GRACE / 2 * look);
+        doubts.weigh(&mut poll, first + GRACE / 2 * look);
         assert_eq!(doubts.is_open(first), is_open);
-        assert_eq!(Overview::new(&told, 0).problems.is_empty(), is_open);
+        assert_eq!(Overview::new(&poll, 0).problems.is_empty(), is_open);
     }
 }
 
 #[test]
 fn a_doubt_follows_its_keys_from_a_region_to_a_gap_that_shrinks() {
-    let (mut doubts, first, mut told) = (Doubts::default(), Instant::ORIGIN, proven());
-    vitals(&mut told, 2).led = [9].into();
-    doubts.weigh(&mut told, first);
+    let (mut doubts, first, mut poll) = (Doubts::default(), Instant::ORIGIN, proven());
+    vitals(&mut poll, 2).led = [9].into();
+    doubts.weigh(&mut poll, first);
     for (look, end, kinds) in [(1, "c", &[][..]), (2, "g", &[Kind::NoRegion])] {
-        let mut told = proven();
-        told.regions[0].end_key.0 = end.into();
-        doubts.weigh(&mut told, first + GRACE / 2 * look);
+        let mut poll = proven();
+        poll.regions[0].end_key.0 = end.into();
+        doubts.weigh(&mut poll, first + GRACE / 2 * look);
         assert_eq!(doubts.is_open(first), kinds.is_empty());
-        assert_eq!(Overview::new(&told, 0).problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(), kinds);
+        assert_eq!(Overview::new(&poll, 0).problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(), kinds);
     }
 }
 
 #[test]
 fn keys_without_a_region_are_named() {
-    let mut told = proven();
-    told.regions[0].end_key.0 = "g".into();
-    told.regions[1].end_key.0 = "z".into();
-    assert!(texts(&told)[0].contains("keys from 67 (hex) to 6D (hex), and for 1 more"), "{:?}", texts(&told));
-    told.regions.clear();
-    assert!(texts(&told)[0].contains("from the first key to the last key"));
+    let mut poll = proven();
+    poll.regions[0].end_key.0 = "g".into();
+    poll.regions[1].end_key.0 = "z".into();
+    assert!(texts(&poll)[0].contains("keys from 67 (hex) to 6D (hex), and for 1 more"), "{:?}", texts(&poll));
+    poll.regions.clear();
+    assert!(texts(&poll)[0].contains("from the first key to the last key"));
 }
 
 #[test]
 fn two_stores_that_do_not_hear_each_other_are_named() {
-    let mut told = proven();
-    vitals(&mut told, 3).silence_ms.insert(1, 700);
-    assert_eq!(texts(&told), ["Stores 1 and 3 are cut off from each other: check the network between them."]);
-    vitals(&mut told, 2).silence_ms.insert(1, 700);
-    assert_eq!(counts(&told), [0, 0, 0, 2], "the leader does not reach store 1");
+    let mut poll = proven();
+    vitals(&mut poll, 3).silence_ms.insert(1, 700);
+    assert_eq!(texts(&poll), ["Stores 1 and 3 are cut off from each other: check the network between them."]);
+    vitals(&mut poll, 2).silence_ms.insert(1, 700);
+    assert_eq!(counts(&poll), [0, 0, 0, 2], "the leader does not reach store 1");
 }
 
 #[test]
 fn a_dead_store_leads_nothing_does_not_catch_up_and_has_no_busy_regions() {
-    let mut told = proven();
-    told.voices.answers.remove(&StoreId(2));
-    told.voices.unanswered.insert(StoreId(2), "refused".to_owned());
-    told.stores[1].status.leader_count = 2;
-    vitals(&mut told, 1).led = [7, 9].into();
-    for region in &mut told.regions {
+    let mut poll = proven();
+    poll.probes.answers.remove(&StoreId(2));
+    poll.probes.unanswered.insert(StoreId(2), "refused".to_owned());
+    poll.stores[1].status.leader_count = 2;
+    vitals(&mut poll, 1).led = [7, 9].into();
+    for region in &mut poll.regions {
         (region.written_bytes, region.pending_peers) = (1 << 20, region.peers[1..2].to_vec());
     }
-    // The placement driver has heard of the store a moment ago, but both neighbours miss it.
-    [1, 3].into_iter().for_each(|store| _ = vitals(&mut told, store).silence_ms.insert(2, 700));
-    told.voices.judge(&told.stores, true);
-    assert_eq!((kinds(&told), counts(&told)), (vec![Kind::StoreSilent, Kind::ReplicasMissing], [0, 0, 0, 2]));
-    let overview = lasting(&told);
+    // The coordinator has heard of the store a moment ago, but both neighbours miss it.
+    [1, 3].into_iter().for_each(|store| _ = vitals(&mut poll, store).silence_ms.insert(2, 700));
+    poll.probes.judge(&poll.stores, true);
+    assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::StoreSilent, Kind::ReplicasMissing], [0, 0, 0, 2]));
+    let overview = lasting(&poll);
     assert_eq!((overview.stores[1].leaders, overview.regions[0].leader, overview.busiest(10).len()), (0, Some(1), 0));
     let listed = overview.regions_from(b"n", Some(Ailment::LacksReplica));
     assert_eq!(listed.map(|region| region.id).collect::<Vec<_>>(), [9]);
@@ -307,101 +307,101 @@ fn a_dead_store_leads_nothing_does_not_catch_up_and_has_no_busy_regions() {
 
 #[test]
 fn members_on_a_store_that_was_given_up_are_missing() {
-    let mut told = proven();
-    told.stores.truncate(2);
-    told.voices.answers.remove(&StoreId(3));
-    told.regions[0].pending_peers = told.regions[0].peers[2..].to_vec();
-    told.voices.miss_lost_stores(&told.stores, &told.regions);
+    let mut poll = proven();
+    poll.stores.truncate(2);
+    poll.probes.answers.remove(&StoreId(3));
+    poll.regions[0].pending_peers = poll.regions[0].peers[2..].to_vec();
+    poll.probes.miss_lost_stores(&poll.stores, &poll.regions);
     let expected = "Regions 7 and 9 lack a replica: store 3 was given up, and no other store has taken over yet.";
-    assert_eq!(texts(&told), [expected]);
-    assert_eq!(counts(&told), [0, 0, 0, 2]);
+    assert_eq!(texts(&poll), [expected]);
+    assert_eq!(counts(&poll), [0, 0, 0, 2]);
 }
 
 #[test]
 fn a_region_with_too_few_voters_lacks_a_replica() {
-    let mut told = proven();
-    told.regions[1].peers[0].role_name = "Learner".to_owned();
+    let mut poll = proven();
+    poll.regions[1].peers[0].role_name = "Learner".to_owned();
     assert_eq!(
-        texts(&told),
+        texts(&poll),
         ["Region 9 lacks a replica: there are fewer voters than replication.max-replicas asks for."]
     );
 }
 
 #[test]
 fn voters_that_do_not_catch_up_are_named() {
-    let mut told = proven();
-    (vitals(&mut told, 2).lagging, vitals(&mut told, 3).behind) = ([7, 9].into(), [9].into());
+    let mut poll = proven();
+    (vitals(&mut poll, 2).lagging, vitals(&mut poll, 3).behind) = ([7, 9].into(), [9].into());
     let expected = [
         "Region 7 has a voter that does not catch up with the leader.",
         "The member of region 9 on store 3 is not up to date yet.",
     ];
-    assert_eq!(texts(&told), expected);
+    assert_eq!(texts(&poll), expected);
 }
 
 #[test]
 fn disks_that_are_slow_or_hang_are_named() {
-    let mut told = proven();
-    vitals(&mut told, 1).log_write_ms = 280;
+    let mut poll = proven();
+    vitals(&mut poll, 1).log_write_ms = 280;
     // The score falls slowly. A store that tells its recent writes knows better.
-    told.stores[2].status.slow_score = 100;
-    assert_eq!(texts(&told), ["The disk of store 1 is slow: a write of its log takes 280 ms or more."]);
-    told.voices.answers.insert(StoreId(3), StoreNow::default());
-    assert_eq!(texts(&told)[1], "The disk of store 3 is slow: its slow score is 100.");
-    let mut told = proven();
-    vitals(&mut told, 2).hangs_ms = 9000;
-    vitals(&mut told, 1).silence_ms.insert(2, 9000);
-    assert_eq!(kinds(&told), [Kind::RegionsStalled, Kind::StoreHangs]);
+    poll.stores[2].status.slow_score = 100;
+    assert_eq!(texts(&poll), ["The disk of store 1 is slow: a write of its log takes 280 ms or more."]);
+    poll.probes.answers.insert(StoreId(3), StoreNow::default());
+    assert_eq!(texts(&poll)[1], "The disk of store 3 is slow: its slow score is 100.");
+    let mut poll = proven();
+    vitals(&mut poll, 2).hangs_ms = 9000;
+    vitals(&mut poll, 1).silence_ms.insert(2, 9000);
+    assert_eq!(kinds(&poll), [Kind::RegionsStalled, Kind::StoreHangs]);
 }
 
 #[test]
 fn repairs_that_cannot_proceed_are_named() {
     let drain = |because: &str, needs_people: Option<bool>| {
-        let mut told = proven();
+        let mut poll = proven();
         let drain = json!({ "regions": 2, "waiting": [{ "because": because, "needs_people": needs_people }] });
-        told.stores[0].draining = serde_json::from_value(drain).unwrap();
-        texts(&told)
+        poll.stores[0].draining = serde_json::from_value(drain).unwrap();
+        texts(&poll)
     };
     for flag in [Some(true), None] {
         assert_eq!(drain("no room", flag), ["The drain of store 1 stands still: no room."]);
     }
     assert!(drain("busy", Some(false)).is_empty() && drain("see schedule.store-limit", None).is_empty());
-    let mut told = proven();
-    told.stores[2].status.is_low_on_space = true;
-    told.settings.halted_by = Some("schedule.halt-scheduling");
-    assert_eq!(kinds(&told), [Kind::RepairsStalled, Kind::LowOnSpace]);
+    let mut poll = proven();
+    poll.stores[2].status.is_low_on_space = true;
+    poll.settings.halted_by = Some("schedule.halt-scheduling");
+    assert_eq!(kinds(&poll), [Kind::RepairsStalled, Kind::LowOnSpace]);
 }
 
 #[test]
 fn an_operator_stands_still_unless_it_copies_data() {
     let after = |seconds: f64, snapshots: u64| {
-        let mut told = proven();
-        told.regions[0].peers.push(serde_json::from_value(json!({ "store_id": 4, "role_name": "Learner" })).unwrap());
-        told.stores[1].status.sending_snap_count = snapshots;
-        told.operators = serde_json::from_value(json!([{ "region_id": 7, "standstill_seconds": seconds }])).unwrap();
-        kinds(&told) == [Kind::RepairsStalled]
+        let mut poll = proven();
+        poll.regions[0].peers.push(serde_json::from_value(json!({ "store_id": 4, "role_name": "Learner" })).unwrap());
+        poll.stores[1].status.sending_snap_count = snapshots;
+        poll.operators = serde_json::from_value(json!([{ "region_id": 7, "standstill_seconds": seconds }])).unwrap();
+        kinds(&poll) == [Kind::RepairsStalled]
     };
     assert_eq!([after(29.0, 0), after(31.0, 0), after(31.0, 1), after(601.0, 1)], [false, true, false, true]);
 }
 
 #[test]
 fn certificates_are_named_thirty_days_before_their_end() {
-    let mut told = proven();
-    for (now, left) in told.voices.answers.values_mut().zip([30 * 86_400, 30 * 86_400 - 1, 0]) {
+    let mut poll = proven();
+    for (now, left) in poll.probes.answers.values_mut().zip([30 * 86_400, 30 * 86_400 - 1, 0]) {
         now.certificate_expires_at = Some(NOW_SECONDS + left);
     }
-    told.coordinator.certificate_expires_at = Some(NOW_SECONDS + 60);
+    poll.coordinator.certificate_expires_at = Some(NOW_SECONDS + 60);
     let expected = [
         "The certificate of store 2 expires in 29 days: renew it.",
         "The certificate of store 3 has expired: renew it.",
         "The certificate of the coordinator expires within a day: renew it.",
     ];
-    assert_eq!(texts(&told), expected);
+    assert_eq!(texts(&poll), expected);
 }
 
 #[test]
 fn what_was_not_examined_is_not_well() {
-    let mut told = proven();
-    told.untold.push(("its operators", "refused".to_owned()));
-    told.region_count = 3;
-    assert_eq!(kinds(&told), [Kind::NotChecked, Kind::NotChecked]);
+    let mut poll = proven();
+    poll.unanswered.push(("its operators", "refused".to_owned()));
+    poll.region_count = 3;
+    assert_eq!(kinds(&poll), [Kind::NotChecked, Kind::NotChecked]);
 }

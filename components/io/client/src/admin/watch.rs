@@ -4,41 +4,39 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::http::Method;
+use overview::Doubts;
+use overview::Overview;
+use overview::Poll;
+use overview::answers::{Operator, Region, Store, StoreRegion};
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 use types::Instant;
 
-use crate::answers::{Operator, Region, Store, StoreRegion};
-use crate::cluster::{Cluster, read};
-use crate::doubts::Doubts;
-use crate::error::{AskError, Whom};
-use crate::gathered::Gathered;
-use crate::overview::Overview;
-use crate::told::Told;
+use super::cluster::{Cluster, read};
+use super::error::{AskError, Whom};
+use super::gathered::Gathered;
+use super::probe::{STATUS_TIMEOUT, probe};
+use crate::http::Method;
 
-/// How long each answer is waited for.
-pub const PATIENCE: Duration = Duration::from_secs(2);
-
-/// Most regions in which problems are looked for. A cluster with more is not proven to be well.
+/// Most regions in which problems are looked for. A cluster with more is not proven to be healthy.
 const MAX_REGIONS: usize = 250_000;
 
-/// The pause before another look at a doubt, at the least and for each region.
+/// The pause before the next poll while a doubt is open, at the least and for each region.
 const AGAIN: Duration = Duration::from_millis(300);
 const AGAIN_BY_REGION: Duration = Duration::from_micros(200);
 
 /// Stores whose lists of regions are asked for at a time.
 const LISTS_AT_A_TIME: usize = 4;
 
-/// How long an overview is good for at the least, and for each region in it: those of many regions cost the placement driver more.
+/// How long an overview is good for at the least, and for each region in it: those of many regions cost the coordinator more.
 const FRESH: Duration = Duration::from_secs(1);
 const FRESH_BY_REGION: Duration = Duration::from_millis(1);
 
-/// Where stores are found while the placement driver has not answered yet.
+/// Where stores are found while the coordinator has not answered yet.
 type AddressCache = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
 
-/// Looks at a cluster again and again. An overview is made once a second at most, for however many pages.
+/// Polls a cluster again and again. An overview is made once a second at most, for however many pages.
 pub struct Watch {
     cluster: Cluster,
     address_cache: AddressCache,
@@ -54,14 +52,14 @@ struct Last {
 }
 
 impl Watch {
-    /// Looks at a cluster. `address_cache` are stores that are known without the placement driver.
+    /// Watches a cluster. `address_cache` are stores that are known without the coordinator.
     pub fn new(cluster: &Cluster, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
-        let (cluster, address_cache) = (cluster.patient(PATIENCE), Box::new(address_cache));
+        let (cluster, address_cache) = (cluster.with_timeout(STATUS_TIMEOUT), Box::new(address_cache));
         Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 
     /// How the cluster is now, or was a moment ago. A new doubt delays the answer until the doubt has ended, at most for about
-    /// [`GRACE`](crate::doubts::GRACE).
+    /// [`GRACE`](overview::doubts::GRACE).
     pub async fn overview(&self) -> Arc<Overview> {
         // Callers that come meanwhile wait here and get the same overview.
         let last = &mut *self.last.lock().await;
@@ -73,63 +71,63 @@ impl Watch {
         let mut first = None;
         let overview = loop {
             let unix_ms = SystemWallClock.unix_ms();
-            let mut told = self.look(&mut last.stores).await;
+            let mut poll = self.poll(&mut last.stores).await;
             let now = self.clock.now();
-            last.doubts.weigh(&mut told, now);
+            last.doubts.weigh(&mut poll, now);
             if !last.doubts.is_open(*first.get_or_insert(now)) {
-                break Arc::new(Overview::new(&told, unix_ms));
+                break Arc::new(Overview::new(&poll, unix_ms));
             }
-            sleep(AGAIN.max(AGAIN_BY_REGION * told.regions.len() as u32)).await;
+            sleep(AGAIN.max(AGAIN_BY_REGION * poll.regions.len() as u32)).await;
         };
         let until = self.clock.now() + FRESH.max(FRESH_BY_REGION * overview.regions_checked as u32);
         last.overview = Some((Arc::clone(&overview), until));
         overview
     }
 
-    /// Asks everything once. `known` are the stores of the look before.
-    async fn look(&self, known: &mut Vec<Store>) -> Told {
+    /// Asks everything once. `known` are the stores of the previous poll.
+    async fn poll(&self, known: &mut Vec<Store>) -> Poll {
         if known.is_empty() {
             *known = (self.address_cache)();
         }
-        let mut told = Told::default();
+        let mut poll = Poll::default();
         let (stores, regions, operators, settings, coordinator, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
             self.cluster.coordinator(),
-            told.voices.hear(&self.cluster, known)
+            probe(&mut poll.probes, &self.cluster, known)
         );
         let regions = stores.and_then(|stores| {
             *known = stores;
             regions
         });
         // Those that have joined since are asked now. Those that have left have no say.
-        told.voices.hear(&self.cluster, known).await;
-        told.voices.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));
-        told.voices.judge(known, regions.is_ok());
-        told.stores.clone_from(known);
+        probe(&mut poll.probes, &self.cluster, known).await;
+        poll.probes.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));
+        poll.probes.judge(known, regions.is_ok());
+        poll.stores.clone_from(known);
         match regions {
             Ok((regions, count)) => {
-                told.voices.miss_lost_stores(known, &regions);
-                (told.regions, told.region_count) = (regions, count);
-                told.operators = or_untold(operators, "its operators", &mut told);
-                told.settings = or_untold(settings, "its settings", &mut told);
-                told.coordinator = or_untold(coordinator, "its status", &mut told);
+                poll.probes.miss_lost_stores(known, &regions);
+                (poll.regions, poll.region_count) = (regions, count);
+                poll.operators = or_default(operators, "its operators", &mut poll);
+                poll.settings = or_default(settings, "its settings", &mut poll);
+                poll.coordinator = or_default(coordinator, "its status", &mut poll);
             }
             Err(error) => {
-                told.pd_error = Some(error.cause());
-                // The placement driver's last word on these stores may be wrong by now.
-                let answers = &told.voices.answers;
-                for store in told.stores.iter_mut().filter(|store| answers.contains_key(&store.id())) {
+                poll.pd_error = Some(error.cause());
+                // The coordinator's last state of these stores may be wrong by now.
+                let answers = &poll.probes.answers;
+                for store in poll.stores.iter_mut().filter(|store| answers.contains_key(&store.id())) {
                     store.store.state_name.clear();
                 }
-                told.regions = self.regions_of_stores(&told).await;
-                told.region_count = told.regions.len();
-                told.regions.truncate(MAX_REGIONS);
+                poll.regions = self.regions_of_stores(&poll).await;
+                poll.region_count = poll.regions.len();
+                poll.regions.truncate(MAX_REGIONS);
             }
         }
-        told
+        poll
     }
 
     /// The first regions by key, and how many there are.
@@ -144,14 +142,14 @@ impl Watch {
     }
 
     async fn operators(&self) -> Result<Vec<Operator>, AskError> {
-        // TiKV's placement driver writes an empty list as null.
+        // TiKV's `pd-server` writes an empty list as null.
         let operators: Option<_> = read(Whom::Pd, self.cluster.pd(Method::Get, "/operators?object", None).await?)?;
         Ok(operators.unwrap_or_default())
     }
 
-    /// The regions as the stores know them, while the placement driver tells nothing.
-    async fn regions_of_stores(&self, told: &Told) -> Vec<Region> {
-        let answering = told.stores.iter().filter(|store| told.voices.answers.contains_key(&store.id()));
+    /// The regions as the stores know them, while the coordinator tells nothing.
+    async fn regions_of_stores(&self, poll: &Poll) -> Vec<Region> {
+        let answering = poll.stores.iter().filter(|store| poll.probes.answers.contains_key(&store.id()));
         let answering: Vec<Store> = answering.cloned().collect();
         let mut merged = Merged::default();
         // The lists of all stores at once would take gigabytes in a large cluster.
@@ -165,14 +163,14 @@ impl Watch {
 }
 
 /// An answer, or a note that it is missing: one missing answer is no reason to hide the others.
-fn or_untold<T: Default>(answer: Result<T, AskError>, what: &'static str, told: &mut Told) -> T {
+fn or_default<T: Default>(answer: Result<T, AskError>, what: &'static str, poll: &mut Poll) -> T {
     answer.unwrap_or_else(|error| {
-        told.untold.push((what, error.cause()));
+        poll.unanswered.push((what, error.cause()));
         T::default()
     })
 }
 
-/// Regions of which several stores have told. The newest description counts, and the word of a leader.
+/// Regions of which several stores have told. The newest description counts, and among equal ones the leader's.
 #[derive(Default)]
 struct Merged(BTreeMap<u64, (bool, Region)>);
 

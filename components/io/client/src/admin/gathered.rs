@@ -1,19 +1,19 @@
 //! One question to many stores.
 
-use client::http::Method;
+use overview::answers::Store;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use types::StoreId;
 
-use crate::answers::Store;
-use crate::cluster::Cluster;
-use crate::error::AskError;
+use super::cluster::Cluster;
+use super::error::AskError;
+use crate::http::Method;
 
 /// Most stores that are asked for something at a time. Silent ones take seconds each, and the status page waits for all.
 const ASKED_AT_ONCE: usize = 256;
 
-/// Most stores that carry out an order at a time, which may be hard work.
-const ORDERED_AT_ONCE: usize = 32;
+/// Most stores that carry out a command at a time, which may be hard work.
+const COMMANDED_AT_ONCE: usize = 32;
 
 /// Answers of many stores, in the order of their ids, and those that gave none.
 pub struct Gathered {
@@ -27,7 +27,7 @@ impl Gathered {
     /// Asks each of the stores the same, side by side.
     pub async fn ask(cluster: &Cluster, stores: Vec<Store>, method: Method, path: &str) -> Self {
         let mut gathered = Self { answers: Vec::new(), failed: Vec::new() };
-        let at_once = if method == Method::Get { ASKED_AT_ONCE } else { ORDERED_AT_ONCE };
+        let at_once = if method == Method::Get { ASKED_AT_ONCE } else { COMMANDED_AT_ONCE };
         let (mut waiting, mut asked) = (stores.into_iter(), JoinSet::new());
         loop {
             while asked.len() < at_once
@@ -56,7 +56,7 @@ impl Gathered {
         Value::Array(self.answers.iter().flat_map(of_store).collect())
     }
 
-    /// That all have answered, or who has not.
+    /// Checks that all stores have answered.
     ///
     /// # Errors
     /// The first of those that have not.

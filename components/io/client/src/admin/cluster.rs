@@ -1,33 +1,33 @@
-//! Asking the placement driver and the stores.
+//! Asking the coordinator and the stores.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::http::{HttpError, Method, request};
 use net::Security;
+use overview::answers::{CoordinatorNow, Region, Store, Stores};
+use overview::poll::Settings;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use types::range::HexKey;
 use types::{RegionId, StoreId};
 
-use crate::answers::{CoordinatorNow, Region, Store, Stores};
-use crate::error::{AskError, Whom};
-use crate::told::Settings;
+use super::error::{AskError, Whom};
+use crate::http::{HttpError, Method, request};
 
-/// Where the placement driver has its paths for people.
+/// Where the coordinator has its paths for people.
 const PD_PREFIX: &str = "/pd/api/v1";
 
-/// How often a region's leader is looked for before an order to it is given up.
-const ORDER_ATTEMPTS: usize = 10;
+/// How often a region's leader is looked for before a command to it is given up.
+const COMMAND_ATTEMPTS: usize = 10;
 
-/// The pause between two looks.
-const ORDER_PAUSE: Duration = Duration::from_millis(300);
+/// The pause between two attempts.
+const COMMAND_PAUSE: Duration = Duration::from_millis(300);
 
 /// Most regions that are asked for at a time.
 const PAGE_REGIONS: usize = 1024;
 
-/// What those say who do not know a path at all, unlike what it names.
+/// The error for an unknown path. A known path with an unknown id has another one.
 const NO_PATH: &str = "no such path";
 
 /// Longest text of a refusal that is shown.
@@ -36,16 +36,16 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 /// A running cluster, over HTTP; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The placement driver's addresses; the first that answers is asked.
+    /// The coordinator's addresses; the first that answers is asked.
     pd: Vec<String>,
-    patience: Duration,
+    timeout: Duration,
     security: Security,
 }
 
 impl Cluster {
-    /// The cluster of the placement driver at one of these addresses. Answers are waited for as long as `patience` lasts.
-    pub fn new(pd: Vec<String>, patience: Duration) -> Self {
-        Self { pd, patience, security: Security::plain() }
+    /// The cluster of the coordinator at one of these addresses. Each request has this timeout.
+    pub fn new(pd: Vec<String>, timeout: Duration) -> Self {
+        Self { pd, timeout, security: Security::plain() }
     }
 
     /// The same, with connections protected in this way.
@@ -54,16 +54,16 @@ impl Cluster {
         Self { security, ..self }
     }
 
-    /// The same, waiting so long for answers.
+    /// The same with another timeout.
     #[must_use]
-    pub fn patient(&self, patience: Duration) -> Self {
-        Self { patience, ..self.clone() }
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
-    /// Asks the placement driver for one of its paths for people.
+    /// Asks the coordinator for one of its paths for people.
     ///
     /// # Errors
-    /// When nobody can be reached, or it refuses.
+    /// When no address can be reached, or it refuses.
     pub async fn pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
         self.at_pd(method, &format!("{PD_PREFIX}{path}"), body).await
     }
@@ -73,7 +73,7 @@ impl Cluster {
         for address in &self.pd {
             match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
                 Err(error @ AskError::Unreachable { .. }) => last = error,
-                // An order may have been carried out: another address must not get it, too.
+                // A command may have been carried out: another address must not get it, too.
                 Err(error @ AskError::NoAnswer { .. }) if method == Method::Get => last = error,
                 answer => return answer,
             }
@@ -108,7 +108,7 @@ impl Cluster {
         body: Option<&Value>,
     ) -> Result<Value, AskError> {
         let body = body.map(|body| Bytes::from(body.to_string()));
-        let asked = request(address, method, path, body, self.patience, &self.security).await;
+        let asked = request(address, method, path, body, self.timeout, &self.security).await;
         let answer = asked.map_err(|error: HttpError| AskError::http(who, error, method != Method::Get))?;
         let read = serde_json::from_slice(&answer.body);
         if (200..300).contains(&answer.status) {
@@ -131,12 +131,12 @@ impl Cluster {
     }
 
     /// The settings of placement that matter for health.
-    pub(crate) async fn settings(&self) -> Result<Settings, AskError> {
+    pub(super) async fn settings(&self) -> Result<Settings, AskError> {
         Ok(settings(&self.pd(Method::Get, "/config", None).await?))
     }
 
     /// How the coordinator's process is.
-    pub(crate) async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
+    pub(super) async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
         match self.at_pd(Method::Get, "/status", None).await {
             // An earlier release does not tell that on this port.
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(CoordinatorNow::default()),
@@ -199,7 +199,7 @@ impl Cluster {
     }
 
     /// The same in another form. Each page is converted at once, because JSON takes many times the memory.
-    pub(crate) async fn regions_as<T>(
+    pub(super) async fn regions_as<T>(
         &self,
         from: &[u8],
         limit: usize,
@@ -228,37 +228,37 @@ impl Cluster {
     async fn regions_page(&self, from: &str, limit: usize) -> Result<Value, AskError> {
         let query = format!("key={from}&limit={limit}&format=hex");
         match self.pd(Method::Get, &format!("/regions/key?{query}"), None).await {
-            // An older coordinator has this list under `/regions` alone, where TiKV's placement driver tells all regions at once.
+            // An earlier release has this list under `/regions` alone, where TiKV's `pd-server` tells all regions at once.
             Err(AskError::Stranger { .. }) => self.pd(Method::Get, &format!("/regions?{query}"), None).await,
             answer => answer,
         }
     }
 
-    /// Asks the placement driver for an operator.
+    /// Asks the coordinator for an operator.
     ///
     /// # Errors
     /// See [`pd`](Self::pd).
-    pub async fn add_operator(&self, wish: Value) -> Result<Value, AskError> {
-        self.pd(Method::Post, "/operators", Some(wish)).await
+    pub async fn add_operator(&self, operator: Value) -> Result<Value, AskError> {
+        self.pd(Method::Post, "/operators", Some(operator)).await
     }
 
-    /// Gives an order for a region to the store that leads it, and looks for its leader again when that is another by then.
+    /// Sends a command for a region to the store that leads it, and looks for its leader again when that is another by then.
     ///
     /// # Errors
     /// When it is not led, or its leader refuses.
-    pub async fn order(&self, region: RegionId, order: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let path = format!("/regions/{region}/{order}");
+    pub async fn command(&self, region: RegionId, command: &str, body: Option<Value>) -> Result<Value, AskError> {
+        let path = format!("/regions/{region}/{command}");
         let mut attempt = 0;
         loop {
             attempt += 1;
-            match self.order_once(region, &path, body.as_ref()).await {
-                Err(error) if error.may_pass() && attempt < ORDER_ATTEMPTS => sleep(ORDER_PAUSE).await,
+            match self.command_once(region, &path, body.as_ref()).await {
+                Err(error) if error.may_pass() && attempt < COMMAND_ATTEMPTS => sleep(COMMAND_PAUSE).await,
                 answer => return answer,
             }
         }
     }
 
-    async fn order_once(&self, region: RegionId, path: &str, body: Option<&Value>) -> Result<Value, AskError> {
+    async fn command_once(&self, region: RegionId, path: &str, body: Option<&Value>) -> Result<Value, AskError> {
         let leader = self.region(region).await?.leader_store().ok_or(AskError::NoLeader(region))?;
         self.at_store(&self.store(leader).await?, Method::Post, path, body).await
     }
@@ -279,8 +279,8 @@ impl Cluster {
                     made.extend(regions);
                     attempt = 0;
                 }
-                // What the placement driver knows of the region may be older than the region.
-                Err(error) if attempt < ORDER_ATTEMPTS && is_about_the_moment(&error) => sleep(ORDER_PAUSE).await,
+                // What the coordinator knows of the region may be older than the region.
+                Err(error) if attempt < COMMAND_ATTEMPTS && is_about_the_moment(&error) => sleep(COMMAND_PAUSE).await,
                 Err(error) => return Err(error),
             }
         }
@@ -304,7 +304,7 @@ impl Cluster {
 
 fn settings(config: &Value) -> Settings {
     let schedule = &config["schedule"];
-    // TiKV's placement driver writes switches as text.
+    // TiKV's `pd-server` writes switches as text.
     let halted_by = if schedule["halt-scheduling"] == true || schedule["halt-scheduling"] == "true" {
         Some("schedule.halt-scheduling")
     } else {
@@ -313,7 +313,7 @@ fn settings(config: &Value) -> Settings {
     Settings { replicas: config["replication"]["max-replicas"].as_u64().map(|count| count as usize), halted_by }
 }
 
-/// A region, or null. TiKV's placement driver tells one without an id where there is none.
+/// A region, or null. TiKV's `pd-server` tells one without an id where there is none.
 fn known_region(answer: Value) -> Value {
     if answer["id"] == 0 { Value::Null } else { answer }
 }
@@ -334,7 +334,7 @@ pub fn read<T: DeserializeOwned>(who: Whom, answer: Value) -> Result<T, AskError
     serde_json::from_value(answer).map_err(|error| AskError::Answer { who, problem: error.to_string() })
 }
 
-/// Why somebody refused: the placement driver says it as a text, a store as `{"error": …}`.
+/// The reason of a refusal: the coordinator says it as a text, a store as `{"error": …}`.
 fn message(answer: Option<Value>, body: &[u8]) -> String {
     let said = match &answer {
         Some(Value::String(text)) => Some(text.clone()),
@@ -354,12 +354,12 @@ mod tests {
 
     #[test]
     fn refusals_are_told_in_the_words_of_who_refuses() {
-        let told = |body: &str| message(serde_json::from_str(body).ok(), body.as_bytes());
-        assert_eq!(told(r#""no store 9""#), "no store 9");
-        assert_eq!(told(r#"{"error": "not the leader", "leader": {}}"#), "not the leader");
-        assert_eq!(told("<html> "), "<html>");
-        assert_eq!(told(r#"{"other": 1}"#), r#"{"other": 1}"#);
-        assert_eq!(told(&"x".repeat(10_000)).len(), MAX_MESSAGE_BYTES);
+        let poll = |body: &str| message(serde_json::from_str(body).ok(), body.as_bytes());
+        assert_eq!(poll(r#""no store 9""#), "no store 9");
+        assert_eq!(poll(r#"{"error": "not the leader", "leader": {}}"#), "not the leader");
+        assert_eq!(poll("<html> "), "<html>");
+        assert_eq!(poll(r#"{"other": 1}"#), r#"{"other": 1}"#);
+        assert_eq!(poll(&"x".repeat(10_000)).len(), MAX_MESSAGE_BYTES);
     }
 
     /// Answers questions over HTTP by their paths, one after the other.
@@ -414,7 +414,7 @@ mod tests {
             "/pd/api/v1/stores" => (200, json!({ "stores": [{ "store": { "id": 1, "status_address": address } }] })),
             _ => answer(path),
         }));
-        let overview = crate::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new).overview().await;
+        let overview = crate::admin::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new).overview().await;
         server.abort();
         overview.problems.iter().map(|problem| problem.kind.name()).collect()
     }

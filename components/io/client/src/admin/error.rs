@@ -1,18 +1,19 @@
-//! Why the placement driver or a store gave no answer that can be used.
+//! Why the coordinator or a store gave no answer that can be used.
 
-use client::http::HttpError;
 use types::{ErrorCode, RegionId, StoreId};
 
-/// Said of orders without an answer.
-const MAYBE_DONE: &str = "; it may have been carried out all the same: look before you repeat it";
+use crate::http::HttpError;
+
+/// Added for commands without an answer.
+const MAYBE_DONE: &str = "; the command may have taken effect: check before you repeat it";
 
 /// Why there is no answer, or none that can be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// No address is given.
-    #[error("no address of a placement driver is given: name one with --pd")]
+    #[error("no address of a coordinator is given: name one with --pd")]
     NoPd,
-    /// An address is none.
+    /// An address is not valid.
     #[error("{who}: {source}")]
     Address {
         /// Whose it should be.
@@ -21,7 +22,7 @@ pub enum AskError {
         source: HttpError,
     },
     /// No connection was made.
-    #[error("{who} cannot be reached: {source}; {}", .who.way_out())]
+    #[error("{who} cannot be reached: {source}; {}", .who.remedy())]
     Unreachable {
         /// Who was asked.
         who: Whom,
@@ -29,14 +30,14 @@ pub enum AskError {
         source: HttpError,
     },
     /// The question was taken and not answered.
-    #[error("{who} does not answer: {source}{}", if *.is_order { MAYBE_DONE } else { "" })]
+    #[error("{who} does not answer: {source}{}", if *.is_command { MAYBE_DONE } else { "" })]
     NoAnswer {
         /// Who was asked.
         who: Whom,
         /// What went wrong.
         source: HttpError,
         /// Whether it was asked to do something.
-        is_order: bool,
+        is_command: bool,
     },
     /// It was refused.
     #[error("{who} refuses ({status}): {message}")]
@@ -45,11 +46,11 @@ pub enum AskError {
         who: Whom,
         /// HTTP's status.
         status: u16,
-        /// In its own words.
+        /// The reason that it gave.
         message: String,
     },
     /// Another kind of process answers.
-    #[error("what answers at {address} knows nothing of this: is it {who}, and of this version?")]
+    #[error("the process at {address} does not know this path: is it {who}, and of this version?")]
     Stranger {
         /// Who it should be.
         who: Whom,
@@ -57,7 +58,7 @@ pub enum AskError {
         address: String,
     },
     /// An answer is not what was expected.
-    #[error("{who} answers without sense: {problem}; is it of another version?")]
+    #[error("{who} sent an invalid answer: {problem}; does it run another version?")]
     Answer {
         /// Who was asked.
         who: Whom,
@@ -65,16 +66,16 @@ pub enum AskError {
         problem: String,
     },
     /// There is no such region.
-    #[error("the placement driver knows no region {0}: `raftyard ctl region` lists those that there are")]
+    #[error("the coordinator knows no region {0}: `raftyard ctl region` lists the regions")]
     UnknownRegion(RegionId),
     /// No region holds the key just now.
-    #[error("the placement driver knows no region that holds key {0}: ask again in a while")]
+    #[error("the coordinator knows no region that holds key {0}: ask again in a while")]
     NoRegion(String),
     /// The region has no leader that is known.
-    #[error("the placement driver knows no leader of region {0}: `raftyard ctl region {0}` shows who is missing")]
+    #[error("the coordinator knows no leader of region {0}: `raftyard ctl region {0}` shows the missing members")]
     NoLeader(RegionId),
     /// The store does not say where its status port is.
-    #[error("store {0} tells no status address: set server.status-addr to one that others reach")]
+    #[error("store {0} has no status address: set server.status-addr to one that others reach")]
     NoStatusAddress(StoreId),
     /// What was shown is not all.
     #[error("{missing} of {all} stores did not answer or refused; the first: {first}")]
@@ -91,17 +92,17 @@ pub enum AskError {
 /// Who is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whom {
-    /// The placement driver.
+    /// The coordinator.
     Pd,
     /// A store.
     Store(StoreId),
 }
 
 impl Whom {
-    fn way_out(self) -> String {
+    fn remedy(self) -> String {
         match self {
             Self::Pd => "name one that runs with --pd HOST:PORT".to_owned(),
-            Self::Store(store) => format!("`raftyard ctl store {store}` tells how it is"),
+            Self::Store(store) => format!("`raftyard ctl store {store}` shows its state"),
         }
     }
 }
@@ -109,7 +110,7 @@ impl Whom {
 impl std::fmt::Display for Whom {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Pd => f.write_str("the placement driver"),
+            Self::Pd => f.write_str("the coordinator"),
             Self::Store(store) => write!(f, "store {store}"),
         }
     }
@@ -117,11 +118,11 @@ impl std::fmt::Display for Whom {
 
 impl AskError {
     /// What went wrong with a question over HTTP.
-    pub fn http(who: Whom, source: HttpError, is_order: bool) -> Self {
+    pub fn http(who: Whom, source: HttpError, is_command: bool) -> Self {
         match source {
             HttpError::Address(_) => Self::Address { who, source },
             HttpError::Unreachable { .. } => Self::Unreachable { who, source },
-            HttpError::NoAnswer { .. } => Self::NoAnswer { who, source, is_order },
+            HttpError::NoAnswer { .. } => Self::NoAnswer { who, source, is_command },
         }
     }
 

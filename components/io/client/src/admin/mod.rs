@@ -1,0 +1,19 @@
+//! Asks a running cluster over HTTP, for `raftyard ctl`, the playground and the status page.
+//!
+//! [`Cluster`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
+//! all processes, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
+//! the verdict rests on the stores' answers alone.
+//!
+//! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's runtime.
+
+mod cluster;
+mod error;
+mod gathered;
+mod probe;
+mod watch;
+
+pub use cluster::{Cluster, read};
+pub use error::{AskError, Whom};
+pub use gathered::{Gathered, signed};
+pub use probe::{STATUS_TIMEOUT, annotate, mark_regions, mark_stores};
+pub use watch::Watch;

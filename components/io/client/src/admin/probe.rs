@@ -1,0 +1,88 @@
+//! Asks the stores how they do, and corrects what the coordinator remembers by their answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use overview::Poll;
+use overview::Probes;
+use overview::answers::{Region, Store, StoreNow};
+use overview::{Overview, RegionRow};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use types::StoreId;
+
+use super::cluster::{Cluster, read};
+use super::error::Whom;
+use super::gathered::Gathered;
+use crate::http::Method;
+
+/// How long a poll waits for each answer.
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Asks the stores that were not asked yet. Which stores are silent is for [`Probes::judge`] to say.
+pub(super) async fn probe(probes: &mut Probes, cluster: &Cluster, stores: &[Store]) {
+    let is_new =
+        |store: &&Store| !probes.answers.contains_key(&store.id()) && !probes.unanswered.contains_key(&store.id());
+    let stores = stores.iter().filter(is_new).cloned().collect();
+    // An earlier release ignores the question mark.
+    let gathered = Gathered::ask(cluster, stores, Method::Get, "/status?vitals").await;
+    for (store, answer) in gathered.answers {
+        match read::<StoreNow>(Whom::Store(store), answer) {
+            Ok(StoreNow { store_id: Some(other), .. }) if other != store.0 => {
+                probes.unanswered.insert(store, format!("store {other} answers at its address"));
+            }
+            Ok(now) => _ = probes.answers.insert(store, now),
+            Err(error) => _ = probes.unanswered.insert(store, error.cause()),
+        }
+    }
+    probes.unanswered.extend(gathered.failed.into_iter().map(|(store, error)| (store, error.cause())));
+}
+
+/// Asks these stores, of which the coordinator has just told.
+async fn probe_anew(cluster: &Cluster, stores: &[Store]) -> Probes {
+    let mut probes = Probes::default();
+    probe(&mut probes, &cluster.with_timeout(STATUS_TIMEOUT), stores).await;
+    probes.judge(stores, true);
+    probes
+}
+
+/// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing when the
+/// coordinator does not name the stores.
+pub async fn mark_regions(cluster: &Cluster, answers: &mut [Value]) {
+    let (Ok(mut stores), settings) = tokio::join!(cluster.stores(), cluster.settings()) else { return };
+    let regions: Vec<Region> = answers.iter().filter_map(|answer| Region::deserialize(answer).ok()).collect();
+    // Other stores have no say in these regions.
+    let holders: BTreeSet<u64> = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
+    stores.retain(|store| holders.contains(&store.store.id));
+    let mut probes = probe_anew(cluster, &stores).await;
+    probes.miss_lost_stores(&stores, &regions);
+    let poll = Poll { settings: settings.unwrap_or_default(), probes, regions, ..Poll::default() };
+    annotate(answers, &Overview::new(&poll, 0));
+}
+
+/// Adds the fields `has_quorum`, `ailments` and `missing_stores` to regions, as the coordinator tells them.
+pub fn annotate(answers: &mut [Value], overview: &Overview) {
+    let rows: BTreeMap<u64, &RegionRow> = overview.regions.iter().map(|row| (row.id, row)).collect();
+    for answer in answers {
+        let Some(row) = answer["id"].as_u64().and_then(|id| rows.get(&id)) else { continue };
+        let missing = row.members.iter().filter(|member| member.is_missing());
+        answer["has_quorum"] = row.has_quorum.into();
+        answer["ailments"] = json!(row.ailments);
+        answer["missing_stores"] = missing.map(|member| member.store).collect();
+    }
+}
+
+/// Corrects stores, as the coordinator tells them: it remembers the last leader of a region until another one reports.
+pub async fn mark_stores(cluster: &Cluster, answers: &mut [Value]) {
+    let stores: Vec<Store> = answers.iter().filter_map(|answer| Store::deserialize(answer).ok()).collect();
+    let probes = probe_anew(cluster, &stores).await;
+    for answer in answers.iter_mut().filter(|answer| answer["status"].is_object()) {
+        let store = StoreId(answer["store"]["id"].as_u64().unwrap_or(0));
+        if probes.silent.contains(&store) {
+            answer["status"]["leader_count"] = 0.into();
+            answer["status"]["pending_peer_count"] = 0.into();
+        } else if let Some(leaders) = probes.answers.get(&store).and_then(|now| now.leaders) {
+            answer["status"]["leader_count"] = leaders.into();
+        }
+    }
+}

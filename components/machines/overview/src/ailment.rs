@@ -1,0 +1,49 @@
+//! The ways in which a region can be unhealthy.
+
+use serde::{Deserialize, Serialize};
+
+/// What can be wrong with a region. A region has at most one of the first three.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Ailment {
+    /// Most of its voters are silent, or they elect no leader.
+    NoQuorum,
+    /// It has waited for a merge for long.
+    Frozen,
+    /// It has a leader, and its writes are not committed or not applied.
+    Stalled,
+    /// It has fewer working voters than it should have.
+    LacksReplica,
+}
+
+impl Ailment {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::NoQuorum, Self::Frozen, Self::Stalled, Self::LacksReplica];
+
+    /// Its name in JSON, in metrics and on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoQuorum => "no-quorum",
+            Self::Frozen => "frozen",
+            Self::Stalled => "stalled",
+            Self::LacksReplica => "lacks-replica",
+        }
+    }
+}
+
+/// How many regions have each ailment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts(pub(crate) [usize; Ailment::ALL.len()]);
+
+impl Counts {
+    /// The regions with an ailment.
+    pub const fn of(self, ailment: Ailment) -> usize {
+        self.0[ailment as usize]
+    }
+}
+
+impl Serialize for Counts {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(Ailment::ALL.map(|ailment| (ailment, self.of(ailment))))
+    }
+}

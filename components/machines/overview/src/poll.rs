@@ -1,0 +1,94 @@
+//! One answer of each process: everything that a verdict rests on.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use types::{KeyRange, StoreId};
+
+use crate::answers::{CoordinatorNow, Operator, Region, Store};
+use crate::quorum::Probes;
+
+/// All answers of the coordinator and the stores.
+#[derive(Clone, Debug, Default)]
+pub struct Poll {
+    /// Why the coordinator gave no answer.
+    pub pd_error: Option<String>,
+    /// What else the coordinator did not tell, and why.
+    pub unanswered: Vec<(&'static str, String)>,
+    /// How the coordinator's process is.
+    pub coordinator: CoordinatorNow,
+    /// How regions are placed.
+    pub settings: Settings,
+    /// The stores of the cluster.
+    pub stores: Vec<Store>,
+    /// What the stores say themselves.
+    pub probes: Probes,
+    /// By key; the first of them where there are too many.
+    pub regions: Vec<Region>,
+    /// How many there are.
+    pub region_count: usize,
+    /// The operators under way.
+    pub operators: Vec<Operator>,
+    /// The doubts that have lasted: see [`Doubts`](crate::Doubts).
+    pub lasting: BTreeSet<Doubt>,
+}
+
+impl Poll {
+    /// The keys for which the coordinator knows no region.
+    pub(crate) fn gaps(&self) -> Vec<KeyRange> {
+        let mut gaps = Vec::new();
+        if self.pd_error.is_some() {
+            return gaps;
+        }
+        let mut covered = Bytes::new();
+        for region in &self.regions {
+            let (start, end) = (&region.start_key.0, &region.end_key.0);
+            if *start > covered {
+                gaps.push(KeyRange::new(covered.clone(), start.clone()));
+            }
+            if end.is_empty() {
+                return gaps;
+            }
+            covered = covered.max(end.clone());
+        }
+        if self.regions.len() >= self.region_count {
+            gaps.push(KeyRange::new(covered, Bytes::new()));
+        }
+        gaps
+    }
+}
+
+/// Something that is not proven to be healthy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    /// No store shows a leader of this region that serves.
+    Unserved(u64),
+    /// The coordinator knows no region for the keys from this one on.
+    Gap(Bytes),
+    /// A region's voter on a store is not up to date.
+    Pending(u64, StoreId),
+    /// Two stores answer and do not hear each other. The smaller id comes first.
+    Cut(StoreId, StoreId),
+    /// A round of this store does not end.
+    Hang(StoreId),
+    /// Regions cannot leave this store.
+    Drain(StoreId),
+    /// The operator of this region stands still.
+    Operator(u64),
+}
+
+impl Doubt {
+    /// The doubt about the link between two stores.
+    pub(crate) fn cut(one: StoreId, other: StoreId) -> Self {
+        Self::Cut(one.min(other), one.max(other))
+    }
+}
+
+/// The settings of placement that matter for health.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// How many voters a region should have. If that is not known, a region should have the voters that it lists.
+    pub replicas: Option<usize>,
+    /// The setting that keeps all repairs from beginning.
+    pub halted_by: Option<&'static str>,
+}
