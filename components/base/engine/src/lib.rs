@@ -8,7 +8,7 @@
 //! The engines hide their own keys and file formats. [`meta`] and [`log`] have the records that several crates use;
 //! `docs/format.md` describes them byte by byte.
 //!
-//! This crate must never know RocksDB. `ARCHITECTURE.md` has the rules `D1` to `D18` that the code cites.
+//! This crate must never know RocksDB. `docs/design/durability.md` has the rules `D1` to `D18` that the code cites.
 //!
 //! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`meta`], [`id_counter`], [`change`], [`split`],
 //! [`polling`], then [`memory`], and [`conformance`] for what every engine must do.

@@ -4,7 +4,7 @@
 //! driver carries out. This crate does not block, read a clock, start a thread, open a file or draw random numbers.
 //! Time comes in ticks, and random values are a function of the configured seed ([`types::seed`]).
 //!
-//! Invariants, with their rules in `ARCHITECTURE.md`:
+//! Invariants, with their rules in `docs/design/`:
 //! - A message that relies on a write is held here, and leaves after [`Completion::Persisted`] (D1).
 //! - Apply gets only entries that are durable in the local log, in order, each once (D1).
 //! - Every proposal's responder is moved exactly once: into an [`Effect::Apply`] with its entry, or into an

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod circles;
+mod documents;
 mod errors;
 mod layers;
 mod package;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use tools::root;
+use tools::{files, root};
 
 fn output(command: &mut Command) -> String {
     let output = command.output().unwrap();
@@ -35,14 +35,19 @@ fn check_licences(package: &Path) {
 fn check_documents(package: &Path) {
     let doc = package.join("usr/share/doc/raftyard");
     let mut named = Vec::new();
-    for page in ["install.md", "operations.md", "http.md", "errors.md", "performance.md", "embedding.md"] {
-        let text = fs::read_to_string(doc.join(page)).unwrap();
+    let design = files(&root().join("docs/design")).into_iter().map(|page| format!("design/{page}"));
+    let pages = ["install.md", "operations.md", "http.md", "errors.md", "performance.md", "embedding.md", "format.md"];
+    for page in pages.map(str::to_owned).into_iter().chain(design) {
+        let page = doc.join(page);
+        let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-        named.extend(links.filter(|link| link.ends_with(".md") && !link.contains(':')).map(|link| doc.join(link)));
+        named.extend(
+            links.filter(|link| link.ends_with(".md") && !link.contains(':')).map(|link| page.with_file_name(link)),
+        );
         let paths = text.split('`').filter_map(|quoted| quoted.strip_prefix("/usr/share/"));
         named.extend(paths.map(|path| package.join("usr/share").join(path)));
     }
-    for wanted in ["errors.md", "alerts.yml", "grafana"] {
+    for wanted in ["errors.md", "alerts.yml", "grafana", "design/durability.md"] {
         assert!(named.iter().any(|path| path.ends_with(wanted)), "no document names {wanted}");
     }
     named.retain(|path| !path.exists());
