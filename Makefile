@@ -54,7 +54,7 @@ SELECTION = --package raftyard-features --package $(if $(filter raftyard,$(CRATE
 
 # Machines and drivers do not wait for RocksDB.
 sim sim-soak hunts protocol: export ROCKSDB := none
-ifneq ($(filter-out engine_rocks embed mesh server raftyard,$(CRATE)),)
+ifneq ($(filter-out engine_rocks embed server raftyard,$(CRATE)),)
 test: export ROCKSDB := none
 endif
 

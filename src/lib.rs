@@ -56,9 +56,25 @@ pub use embed::parts::slog::{Level, Logger};
 pub use embed::parts::store::{RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState};
 pub use embed::*;
 #[cfg(feature = "tcp")]
-pub use mesh::{TcpNetwork, TcpOptions};
-#[cfg(feature = "tcp")]
 pub use net::{CertificateFiles, Security, SecurityError};
+/// A member of a cluster of three processes:
+///
+/// ```no_run
+/// use raftyard::{Config, Store, StoreId, TcpNetwork, TcpOptions};
+///
+/// # fn example(me: StoreId, is_new: bool) -> Result<(), Box<dyn std::error::Error>> {
+/// let members = [(1, "10.0.0.1:7400"), (2, "10.0.0.2:7400"), (3, "10.0.0.3:7400")].map(|(id, at)| (StoreId(id), at));
+/// let own = members.iter().find(|(id, _)| *id == me).map_or("", |(_, at)| *at);
+/// let network = TcpNetwork::start(members, TcpOptions { listen: own.to_owned(), ..Default::default() })?;
+/// let config = Config::new(me, "data", network).members(members.map(|(id, _)| id)).first_start(is_new);
+/// let store = Store::open(config)?;
+/// # Ok(())
+/// # }
+/// ```
+#[cfg(feature = "tcp")]
+pub use transport::TcpNetwork;
+#[cfg(feature = "tcp")]
+pub use transport::TcpOptions;
 pub use types::{
     ClusterId, ColumnFamily, ErrorCode, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId,
     RequestError, StoreId, Term,

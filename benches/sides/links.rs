@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use net::{Bounds, Port, Security, grpc};
 use observe::{ConnectionMetrics, Registry, discard_logger};
 use region::RegionMessage;
+use runtime::clock::MonotonicClock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -86,7 +87,12 @@ impl Link {
         let start = |runtime: &Runtime, store: u64, address: String| {
             let identity = StoreIdentity { cluster: 1.into(), store: store.into(), instance: store.into() };
             let (receiver, instances) = (Arc::clone(&arrived) as _, Arc::clone(&arrived) as _);
-            let collaborators = Collaborators { receiver, resolver: Arc::new(At(address)), instances };
+            let collaborators = Collaborators {
+                receiver,
+                resolver: Arc::new(At(address)),
+                instances,
+                clock: Arc::new(MonotonicClock::new()),
+            };
             let metrics = TransportMetrics::new(&Registry::new(), identity.store);
             let speech = if frames { Speech::Learned } else { Speech::Grpc };
             let config = TransportConfig { speech, ..TransportConfig::default() };
@@ -100,7 +106,7 @@ impl Link {
             let _in_runtime = to.enter();
             Port::new(listener, Bounds::clients(), Security::plain(), metrics, logger)
         };
-        let port = receiver.serve(port, Arc::new(NoSnapshots));
+        let port = receiver.serve(port);
         to.spawn(grpc::server().add_service(receiver.service()).serve_with_incoming(port.into_stream()));
         if !round_trip.is_zero() {
             address = wire.block_on(far(address, round_trip / 2)).map_err(words)?;
@@ -153,19 +159,6 @@ fn message(content: Bytes) -> RegionMessage {
         range_changes: Default::default(),
         is_disk_full: false,
         fortification: None,
-    }
-}
-
-struct NoSnapshots;
-
-impl transport::SnapshotHandler for NoSnapshots {
-    fn offer(
-        &self,
-        _: StoreId,
-        _: RegionMessage,
-        _: Bytes,
-    ) -> Result<Box<dyn transport::SnapshotSink>, proto::transport::SnapshotRefused> {
-        Err(proto::transport::SnapshotRefused { kind: 2, reason: "there are none here".to_owned() })
     }
 }
 

@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod driven;
+mod embedded;
 mod nodes;
 mod pd;
 mod services;

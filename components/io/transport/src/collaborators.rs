@@ -6,6 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use lease::Signal;
 use region::RegionMessage;
+use runtime::clock::Clock;
+use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
 use types::{ClusterId, InstanceId, StoreId};
 
 use crate::calls::Answer;
@@ -21,7 +23,7 @@ pub struct StoreIdentity {
     pub instance: InstanceId,
 }
 
-/// Takes what comes from other stores. Called on the runtime's threads: must not block.
+/// Takes what comes from other stores. Called on the runtime's threads, so only the methods for snapshots may block.
 pub trait Receiver: Send + Sync + 'static {
     /// A message for this store arrived. It is a raft message from the store that it names; whether it makes sense for
     /// its region is the receiver's to judge.
@@ -33,6 +35,22 @@ pub trait Receiver: Send + Sync + 'static {
     /// A request from a store whose disk was not compared. The receiver must check `from`. A receiver that cannot
     /// answer drops the responder.
     fn call(&self, _from: StoreIdentity, _question: Bytes, _answer: Answer) {}
+
+    /// A store offers a snapshot: raft's message from that store to this one, and the manifest. The receiver judges both.
+    ///
+    /// # Errors
+    /// The answer for the sender, when the snapshot is not wanted, or not now.
+    fn offer_snapshot(&self, _from: StoreId, _: &RegionMessage, _manifest: Bytes) -> Result<Reception, Refusal> {
+        Err(Refusal { kind: RefusalKind::Unwanted, reason: "this store takes no snapshots".to_owned() })
+    }
+
+    /// An offered snapshot is complete, verified and durable. The receiver hands it to its region.
+    ///
+    /// # Errors
+    /// The answer for the sender, when the store has stopped meanwhile.
+    fn snapshot_received(&self, _: RegionMessage, _: Received, _: Transfer) -> Result<(), Refusal> {
+        Ok(())
+    }
 
     /// A connection to or from a store was refused, because that store belongs to another cluster.
     fn other_cluster(&self, _: StoreId, _: ClusterId) {}
@@ -106,4 +124,6 @@ pub struct Collaborators {
     pub resolver: Arc<dyn AddressResolver>,
     /// Remembers instances.
     pub instances: Arc<dyn InstanceCheck>,
+    /// The store's clock, by which snapshots have their deadlines and their bandwidth.
+    pub clock: Arc<dyn Clock>,
 }

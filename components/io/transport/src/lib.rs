@@ -24,17 +24,21 @@
 //!
 //! **Snapshots** have a connection each, so they never delay a message. The sender offers a manifest, and the receiver
 //! says which parts it needs. The sender stays within a window of what the receiver has verified. After a broken
-//! connection, a new one continues at the receiver's position. [`SnapshotSource`] and [`SnapshotHandler`] decide what a
-//! snapshot contains, and which stores may send or receive one.
+//! connection, a new one continues at the receiver's position. The crate `snapshot` decides what a snapshot contains,
+//! and the store decides whether it takes one.
 //!
 //! **Calls** are requests of one store to another that wait for an answer. Members of embedded clusters use them. They
 //! also have their own connection.
 //!
-//! This crate must never block a poller, and reads only the type and the size of a raft message.
+//! **A server** gives its store a [`Transport`] as outbox and snapshot carrier, and the transport a [`LocalStore`] as
+//! receiver. **An embedded member** gets a [`TcpNetwork`], which has a transport and threads of its own.
+//!
+//! This crate must never block a poller or decide what a region does, and reads only the type and the size
+//! of a raft message.
 //!
 //! Reading order: [`config`], [`collaborators`], `wire`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
-//! `handshake`, `inbound` and `progress` (the receiving half), [`transport`]; then [`snapshot`], `pipe`, `snapshot_out`,
-//! `snapshot_in`; `calls`.
+//! `handshake`, `inbound` and `progress` (the receiving half), [`transport`]; then `snapshots` and `calls`; last
+//! `local` and `members`.
 
 pub mod collaborators;
 pub mod config;
@@ -48,15 +52,14 @@ mod handshake;
 mod inbound;
 mod lane;
 mod link;
-mod pipe;
+mod local;
+mod members;
 mod progress;
 mod queue;
 mod session;
 mod shared;
 mod signals;
-pub mod snapshot;
-mod snapshot_in;
-mod snapshot_out;
+mod snapshots;
 mod wire;
 
 pub use calls::{Answer, Answered, CallError};
@@ -65,9 +68,8 @@ pub use collaborators::{
 };
 pub use config::{Speech, TransportConfig};
 pub use inbound::Inbound;
+pub use local::LocalStore;
+pub use members::{TcpNetwork, TcpOptions};
 pub use metrics::TransportMetrics;
-pub use snapshot::{
-    SendSnapshotError, SinkStep, SnapshotHandler, SnapshotSink, SnapshotSource, SourceStep, SourceStop,
-};
-pub use snapshot_in::InboundSnapshots;
+pub use snapshots::{InboundSnapshots, SendSnapshotError};
 pub use transport::Transport;

@@ -14,6 +14,7 @@ use proto::transport::snapshot_transport_server::SnapshotTransportServer;
 use proto::transport::store_transport_server::StoreTransportServer;
 use region::RegionMessage;
 use slog::Logger;
+use snapshot::Delivery;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
@@ -29,9 +30,7 @@ use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::metrics::TransportMetrics;
 use crate::shared::Shared;
-use crate::snapshot::{SendSnapshotError, SnapshotHandler, SnapshotSource};
-use crate::snapshot_in::{InboundSnapshots, MAX_SNAPSHOT_FRAME_BYTES};
-use crate::snapshot_out::OutgoingSnapshot;
+use crate::snapshots::{InboundSnapshots, MAX_SNAPSHOT_FRAME_BYTES, OutgoingSnapshot, SendSnapshotError};
 use crate::wire;
 
 /// Most stores that one store sends to. Store ids come from region descriptors; this only bounds what a damaged one
@@ -87,8 +86,8 @@ impl Transport {
         }
     }
 
-    /// Has a port hand the connections of other stores over to this transport. Snapshots go to `handler`.
-    pub fn serve(&self, port: Port, handler: Arc<dyn SnapshotHandler>) -> Port {
+    /// Has a port hand the connections of other stores over to this transport.
+    pub fn serve(&self, port: Port) -> Port {
         if self.shared.config.speech == Speech::Grpc {
             return port;
         }
@@ -96,7 +95,7 @@ impl Transport {
             shared: Arc::clone(&self.shared),
             handshakes: self.handshakes.clone(),
             messages: self.inbound.clone(),
-            snapshots: self.snapshots_to(handler),
+            snapshots: self.inbound_snapshots(),
         };
         port.diverting(PREFACE, Arc::new(move |connection, address| host.clone().serve(connection, address).boxed()))
     }
@@ -107,12 +106,12 @@ impl Transport {
     }
 
     /// The service that older stores send their snapshots to, for the local store's gRPC server.
-    pub fn snapshot_service(&self, handler: Arc<dyn SnapshotHandler>) -> SnapshotTransportServer<InboundSnapshots> {
-        SnapshotTransportServer::new(self.snapshots_to(handler)).max_decoding_message_size(MAX_SNAPSHOT_FRAME_BYTES)
+    pub fn snapshot_service(&self) -> SnapshotTransportServer<InboundSnapshots> {
+        SnapshotTransportServer::new(self.inbound_snapshots()).max_decoding_message_size(MAX_SNAPSHOT_FRAME_BYTES)
     }
 
-    fn snapshots_to(&self, handler: Arc<dyn SnapshotHandler>) -> InboundSnapshots {
-        InboundSnapshots::new(Arc::clone(&self.shared), self.handshakes.clone(), handler)
+    fn inbound_snapshots(&self) -> InboundSnapshots {
+        InboundSnapshots::new(Arc::clone(&self.shared), self.handshakes.clone())
     }
 
     /// Sends a snapshot to a store, on a connection of its own, and tells how that ended. Never blocks.
@@ -122,13 +121,14 @@ impl Transport {
     pub fn send_snapshot(
         &self,
         store: StoreId,
-        source: Box<dyn SnapshotSource>,
+        message: &RegionMessage,
+        delivery: Delivery,
         done: impl FnOnce(Result<(), SendSnapshotError>) + Send + 'static,
     ) {
         let Ok(permit) = Arc::clone(&self.snapshot_permits).try_acquire_owned() else {
             return done(Err(SendSnapshotError::TooMany(self.shared.config.max_snapshots)));
         };
-        let outgoing = OutgoingSnapshot::new(Arc::clone(&self.shared), store, source);
+        let outgoing = OutgoingSnapshot::new(Arc::clone(&self.shared), store, message, delivery);
         let sending = async move {
             let outcome = outgoing.run().await;
             // Before `done`: the caller may send the next snapshot at once, and needs the permit for it.
@@ -226,6 +226,10 @@ impl Transport {
     /// Whether a store understands merges, as it said when a stream to it or from it began last. False before there was any.
     pub fn understands_merges(&self, store: StoreId) -> bool {
         self.shared.understands_merges(store)
+    }
+
+    pub(crate) fn logger(&self) -> &Logger {
+        &self.shared.logger
     }
 
     /// What the transport counts.

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
-use transport::{SendSnapshotError, SnapshotSource, TransportConfig};
+use transport::{SendSnapshotError, TransportConfig};
 use types::ColumnFamily;
 
 use crate::common::snapshots::{CHUNK_BYTES, Snapshots, Source, WINDOW_BYTES, snapshot_message};
@@ -40,21 +40,21 @@ impl Pair {
         let a = Node::start_with(1, &addresses, config.clone()).await;
         let mut b = Node::start_with(2, &addresses, config).await;
         let (from, to) = (Snapshots::new(1), Snapshots::with_limits(2, limits));
-        b.take_snapshots(Arc::new(to.clone())).await;
+        b.take_snapshots(to.clone()).await;
         from.fill(5, 300_000);
         Self { addresses, a, b, from, to }
     }
 
     /// Begins to send; the receiver of the outcome.
-    fn send(&self, source: Box<dyn SnapshotSource>) -> oneshot::Receiver<Result<(), SendSnapshotError>> {
+    fn send(&self, source: Source) -> oneshot::Receiver<Result<(), SendSnapshotError>> {
         let (done, outcome) = oneshot::channel();
-        self.a.transport.send_snapshot(2.into(), source, move |result| {
+        self.a.transport.send_snapshot(2.into(), &source.message, source.delivery, move |result| {
             let _ = done.send(result);
         });
         outcome
     }
 
-    async fn deliver(&self, source: Box<Source>) -> Result<(), SendSnapshotError> {
+    async fn deliver(&self, source: Source) -> Result<(), SendSnapshotError> {
         soon(self.send(source)).await.expect("the transport lives")
     }
 }
@@ -153,10 +153,9 @@ async fn a_slow_receiver_slows_its_sender_and_nobody_else() {
         pair.from.fill(region, 300_000);
     }
     pair.to.gate.close();
-    let sent = Arc::new(AtomicU64::new(0));
-    let first = pair.send(pair.from.source_with(6, 2, Arc::clone(&sent)));
+    let first = pair.send(pair.from.source(6, 2));
     let second = pair.send(pair.from.source(7, 2));
-    eventually("a window is under way", || sent.load(Ordering::Relaxed) == WINDOW_BYTES).await;
+    eventually("a window of each is under way", || pair.from.sent_bytes() == 2 * WINDOW_BYTES).await;
 
     // Messages between the same two stores pass, many of them, while both snapshots stand still.
     for number in 1..=500 {
@@ -164,7 +163,7 @@ async fn a_slow_receiver_slows_its_sender_and_nobody_else() {
     }
     eventually("all messages arrived", || pair.a.inbox.numbers().len() == 500 && pair.b.inbox.numbers().len() == 500)
         .await;
-    assert_eq!(sent.load(Ordering::Relaxed), WINDOW_BYTES, "nothing piles up between the two");
+    assert_eq!(pair.from.sent_bytes(), 2 * WINDOW_BYTES, "nothing piles up between the two");
     assert_eq!(pair.to.received.lock().len(), 0);
 
     pair.to.gate.open();
@@ -362,7 +361,7 @@ async fn a_stream_that_falls_silent_makes_room_for_another() {
         TransportConfig { snapshot_silence: Duration::from_millis(50), snapshot_attempts: u32::MAX, ..quick() };
     let pair = Pair::with(config, TransferLimits::default()).await;
     let source = pair.from.source(5, 2);
-    let (message, manifest) = (Some(transport_message(&source.message())), source.manifest());
+    let (message, manifest) = (Some(transport_message(&source.message)), source.delivery.manifest().clone());
     let silent = soon(open(&pair.b.address, hello(1, 2))).await.expect("the Hello is right");
     silent.say(snapshot_frame::Kind::Offer(SnapshotOffer { message, manifest })).await;
     eventually("it is being received", || pair.to.transfers.list().len() == 1).await;
@@ -379,7 +378,7 @@ async fn what_is_no_manifest_or_chunk_is_refused_by_an_answer() {
     assert!(matches!(last, Some(snapshot_answer::Kind::Refused(_))) && status.is_none());
 
     let source = pair.from.source(5, 2);
-    let (message, manifest) = (transport_message(&source.message()), source.manifest());
+    let (message, manifest) = (transport_message(&source.message), source.delivery.manifest().clone());
     for (family, data) in [(9, 10), (ColumnFamily::Default as u32, (1 << 20) + 1)] {
         let stream = soon(open(&pair.b.address, hello(1, 2))).await.expect("the Hello is right");
         let kind = SnapshotOffer { message: Some(message.clone()), manifest: manifest.clone() };

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ("machines", &[&["lease", "routes"], &["region", "apply", "placement", "overview"]]),
     ("drivers", &[&["snapshot"], &["store"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks"], &["transport", "client"]]),
-    ("front", &[&["embed"], &["mesh"], &["server"]]),
+    ("front", &[&["embed"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
     (ROOT, &[&["raftyard"]]),
 ];
@@ -60,7 +60,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["tokio", "tokio-stream", "tokio-util", "async-std", "smol", "rayon", "threadpool"],
-        only: &["runtime", "net", "client", "transport", "mesh", "server", "raftyard", "testkit"],
+        only: &["runtime", "net", "client", "transport", "server", "raftyard", "testkit"],
         in_tests: false,
         why: "these start threads; `client` runs on its caller's runtime",
     },
@@ -78,7 +78,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["client", "transport"],
-        only: &["mesh", "server", "raftyard"],
+        only: &["server", "raftyard"],
         in_tests: false,
         why: "a store's data path needs neither",
     },

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::Router;
 use client::PdConfig;
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
-use mesh::{Carrier, Incoming, LocalStore, TransportOutbox};
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
@@ -16,7 +15,9 @@ use runtime::spawn::ThreadSpawner;
 use slog::{Logger, info, o};
 use store::{StopProgress, Store, StoreConfig, StoreHandle, Surroundings};
 use tokio::sync::Notify;
-use transport::{AddressResolver, Collaborators, StoreIdentity, Transport, TransportConfig, TransportMetrics};
+use transport::{
+    AddressResolver, Collaborators, LocalStore, StoreIdentity, Transport, TransportConfig, TransportMetrics,
+};
 use types::StoreId;
 
 use super::address_cache::{AddressCache, refresh_addresses};
@@ -167,17 +168,15 @@ async fn start(
     let logger = logger.new(o!("store_id" => ident.store.0));
     let local = Arc::new(LocalStore::default());
     let resolver = through(ident.store, Arc::new(PdResolver { pd: pd.clone(), met: Arc::clone(&met) }));
+    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let transport = Arc::new(Transport::start(
         TransportConfig { security: security.clone(), ..TransportConfig::default() },
         runtime.handle().clone(),
         StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
-        Collaborators { receiver: local.clone(), resolver, instances: local.clone() },
+        Collaborators { receiver: local.clone(), resolver, instances: local.clone(), clock: Arc::clone(&clock) },
         TransportMetrics::new(registry, ident.store),
         logger.clone(),
     ));
-    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
-    let carrier = Carrier { transport: Arc::clone(&transport), clock: Arc::clone(&clock), logger: logger.clone() };
-    let incoming = Arc::new(Incoming { store: Arc::clone(&local), clock: Arc::clone(&clock) });
     let news = Arc::new(Notify::new());
     let inbox = Inbox::new({
         let news = Arc::clone(&news);
@@ -186,8 +185,8 @@ async fn start(
     let (observer, failed) = NodeObserver::new(inbox.clone(), logger.clone());
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
     let around = Surroundings {
-        outbox: Arc::new(TransportOutbox(Arc::clone(&transport))),
-        carrier: Arc::new(carrier),
+        outbox: transport.clone(),
+        carrier: transport.clone(),
         observer: Arc::new(observer),
         clock: Arc::clone(&clock),
         metrics: store_metrics.clone(),
@@ -236,10 +235,10 @@ async fn start(
         .add_service(health::service(handle.clone()))
         .add_service(witness.into_server())
         .add_service(transport.service())
-        .add_service(transport.snapshot_service(incoming.clone()));
+        .add_service(transport.snapshot_service());
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let port = Port::new(main.listener, Bounds::clients(), security, connections, logger.clone());
-    let port = transport.serve(port, incoming);
+    let port = transport.serve(port);
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
     process::register(registry);
     let version = env!("CARGO_PKG_VERSION");

@@ -4,7 +4,7 @@ pub mod snapshots;
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,18 +15,22 @@ use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, Registry};
 use parking_lot::Mutex;
 use proto::transport::store_transport_client::StoreTransportClient;
-use proto::transport::{Batch, Frame, Hello, SnapshotRefused, Welcome, frame};
+use proto::transport::{Batch, Frame, Hello, Welcome, frame};
 use region::RegionMessage;
+use runtime::clock::Clock;
+use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
 use tokio::net::TcpListener;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use transport::{
-    AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, SnapshotHandler,
-    SnapshotSink, StoreIdentity, Transport, TransportConfig, TransportMetrics,
+    AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, StoreIdentity, Transport,
+    TransportConfig, TransportMetrics,
 };
-use types::{InstanceId, Peer, StoreId};
+use types::{InstanceId, Instant, Peer, StoreId};
+
+use self::snapshots::Snapshots;
 
 pub const CLUSTER: u64 = 77;
 /// Long enough for any machine: only a broken build waits for it.
@@ -66,6 +70,8 @@ pub struct Inbox {
     pub unreachable: Mutex<Vec<StoreId>>,
     /// What the transport logged as errors.
     pub errors: Mutex<Vec<String>>,
+    /// Set for a store that takes snapshots.
+    snapshots: OnceLock<Snapshots>,
 }
 
 impl Inbox {
@@ -87,6 +93,24 @@ impl Receiver for Inbox {
     fn unreachable(&self, store: StoreId) {
         self.unreachable.lock().push(store);
     }
+
+    fn offer_snapshot(&self, from: StoreId, message: &RegionMessage, manifest: Bytes) -> Result<Reception, Refusal> {
+        let none = || Refusal { kind: RefusalKind::Unwanted, reason: "no snapshots are taken here".to_owned() };
+        self.snapshots.get().ok_or_else(none)?.offer(from, message, manifest)
+    }
+
+    fn snapshot_received(&self, message: RegionMessage, received: Received, transfer: Transfer) -> Result<(), Refusal> {
+        self.snapshots.get().expect("it took the offer").install(message, received, transfer);
+        Ok(())
+    }
+}
+
+/// The transport reads the clock before each step of a snapshot, so a closed gate stops the reception there.
+impl Clock for Inbox {
+    fn now(&self) -> Instant {
+        self.snapshots.get().inspect(|snapshots| snapshots.gate.pass());
+        snapshots::now()
+    }
 }
 
 /// Remembers instances in memory.
@@ -106,15 +130,6 @@ impl InstanceCheck for Instances {
     }
 }
 
-/// Takes none.
-struct NoSnapshots;
-
-impl SnapshotHandler for NoSnapshots {
-    fn offer(&self, _: StoreId, _: RegionMessage, _: Bytes) -> Result<Box<dyn SnapshotSink>, SnapshotRefused> {
-        Err(SnapshotRefused { kind: 2, reason: "no snapshots are taken here".to_owned() })
-    }
-}
-
 /// One store.
 pub struct Node {
     pub id: u64,
@@ -124,7 +139,6 @@ pub struct Node {
     pub address: String,
     addresses: Addresses,
     server: Option<Runtime>,
-    snapshots: Option<Arc<dyn SnapshotHandler>>,
 }
 
 /// Quick to try again.
@@ -149,6 +163,7 @@ impl Node {
             receiver: Arc::clone(&inbox) as _,
             resolver: Arc::new(addresses.clone()),
             instances: Arc::clone(&instances) as _,
+            clock: Arc::clone(&inbox) as _,
         };
         let identity = StoreIdentity { cluster: CLUSTER.into(), store: id.into(), instance: instance(id).into() };
         let metrics = TransportMetrics::new(&Registry::new(), identity.store);
@@ -164,16 +179,15 @@ impl Node {
             address: String::new(),
             addresses: addresses.clone(),
             server: None,
-            snapshots: None,
         };
         node.listen().await;
         node
     }
 
     /// Listens again, for snapshots too.
-    pub async fn take_snapshots(&mut self, handler: Arc<dyn SnapshotHandler>) {
+    pub async fn take_snapshots(&mut self, snapshots: Snapshots) {
         self.stop();
-        self.snapshots = Some(handler);
+        assert!(self.inbox.snapshots.set(snapshots).is_ok());
         self.listen().await;
     }
 
@@ -182,13 +196,12 @@ impl Node {
         let listener = TcpListener::bind(testkit::ports::free_address()).await.expect("loopback has free ports");
         self.address = listener.local_addr().expect("it is bound").to_string();
         self.addresses.set(self.id, self.address.clone());
-        let snapshots = self.snapshots.clone().map(|handler| self.transport.snapshot_service(handler));
-        let handler = self.snapshots.clone().unwrap_or_else(|| Arc::new(NoSnapshots));
+        let snapshots = self.inbox.snapshots.get().map(|_| self.transport.snapshot_service());
         let router =
             tonic::transport::Server::builder().add_service(self.transport.service()).add_optional_service(snapshots);
         let (bounds, metrics) = (Bounds::clients(), ConnectionMetrics::default());
         let port = Port::new(listener, bounds, Security::plain(), metrics, observe::discard_logger());
-        let port = self.transport.serve(port, handler);
+        let port = self.transport.serve(port);
         // A runtime of its own: its end cuts every socket at once, as a kill does.
         let server = Runtime::new().expect("a runtime can be made");
         server.spawn(router.serve_with_incoming(port.into_stream()));

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use embed::agreement::{Digest, Setup};
-use embed::member::Card;
-use embed::request::{RegionRequest, RegionResponse};
 use engine::StoreIdent;
+use node::members::agreement::{Digest, Setup};
+use node::members::member::Card;
+use node::serve::request::{RegionRequest, RegionResponse};
 use prost::Message;
 use proto::members::answer::Kind as AnswerKind;
 use proto::members::question::Kind as QuestionKind;

@@ -1,14 +1,19 @@
 //! Embedded members, each with a network of its own, as in different processes.
 
+#[path = "../../../io/net/tests/certificates.rs"]
+mod certificates;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use embed::{Config, Error, Network, ScanOptions, Store, WriteBatch};
-use mesh::{TcpNetwork, TcpOptions};
 use store::StoreConfig;
 use tempfile::TempDir;
 use testkit::wait::until;
+use transport::{TcpNetwork, TcpOptions};
 use types::{ClusterId, ColumnFamily, KeyRange, RequestError, StoreId};
+
+use self::certificates::Authority;
 
 const ONE: StoreId = StoreId(1);
 const TWO: StoreId = StoreId(2);
@@ -174,7 +179,7 @@ fn a_lost_disk_is_refused_and_another_member_takes_its_place() {
         let hosts = hosts(&members.stores[&FOUR]);
         if hosts.len() == 6 && !hosts.contains(&THREE) { Ok(()) } else { Err(format!("{hosts:?}")) }
     });
-    // The newcomer counts: it and one other are most of the members.
+    // The new member counts: it and one other are most of the members.
     drop(members.stores.remove(&ONE));
     members.put(FOUR, "z1", "by 4");
     assert_eq!(members.get(FOUR, "a0"), Some("without 3".to_owned()));
@@ -248,4 +253,15 @@ fn a_network_is_for_one_member() {
     assert!(matches!(&second, Err(Error::Config(why)) if why.contains("that of member 1")), "{:?}", second.err());
     drop(first);
     drop(open(TWO, network).unwrap());
+}
+
+#[test]
+fn a_refused_certificate_is_named_as_the_cause() {
+    let data = TempDir::new().unwrap();
+    let files = Authority::new("ours").issue(data.path(), "member", |params| params.subject_alt_names.clear());
+    let options = TcpOptions { security: certificates::open(&files), ..Default::default() };
+    let network = TcpNetwork::start([(ONE, "127.0.0.1:1")], options).unwrap();
+    let refused = Store::open(Config::new(ONE, data.path().join("1"), network).first_start(true)).err();
+    let Some(Error::Config(why)) = refused else { panic!("{refused:?}") };
+    assert!(why.starts_with(files.cert.to_str().unwrap()) && why.contains("does not name 127.0.0.1"), "{why}");
 }

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use embed::Member;
-use embed::agreement::Setup;
-use embed::member::Card;
 use futures::future::join_all;
+use node::members::Member;
+use node::members::agreement::Setup;
+use node::members::member::Card;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
-use transport::Transport;
 use types::StoreId;
 
-use crate::address_book::AddressBook;
-use crate::wire::{self, Introduction};
+use super::address_book::AddressBook;
+use super::wire::{self, Introduction};
+use crate::Transport;
 
 /// Pause between two rounds of questions while a member waits for others, and once it has met all.
 const QUICK: Duration = Duration::from_millis(100);

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use transport::{AddressResolver, ResolveError};
 use types::StoreId;
+
+use crate::{AddressResolver, ResolveError};
 
 /// Most addresses that are remembered beside those that the program names.
 const MAX_LEARNED: usize = 1024;

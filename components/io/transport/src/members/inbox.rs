@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use embed::request::execute;
-use embed::{Member, Sealed};
 use engine::StoreIdent;
+use node::members::{Member, Sealed};
+use node::serve::request::execute;
 use region::RegionMessage;
+use snapshot::{Received, Reception, Refusal, Transfer};
 use store::Signal;
-use transport::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
 use types::{ClusterId, InstanceId, RequestError, Responder, StoreId};
 
-use crate::address_book::AddressBook;
-use crate::wire::{self, Asked, Introduction};
+use super::address_book::AddressBook;
+use super::wire::{self, Asked, Introduction};
+use crate::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
 
 /// A member as the transport sees it.
 pub(crate) struct Inbox {
@@ -60,6 +61,15 @@ impl Receiver for Inbox {
                 answer.give(wire::region_answer(Err(RequestError::Invalid { reason })));
             }
         }
+    }
+
+    fn offer_snapshot(&self, from: StoreId, message: &RegionMessage, manifest: Bytes) -> Result<Reception, Refusal> {
+        self.member.store().offer_snapshot(from, message, manifest)
+    }
+
+    fn snapshot_received(&self, message: RegionMessage, received: Received, transfer: Transfer) -> Result<(), Refusal> {
+        self.member.store().snapshot_received(message, received, transfer);
+        Ok(())
     }
 
     fn other_cluster(&self, store: StoreId, cluster: ClusterId) {

@@ -6,36 +6,67 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt};
 use proto::transport::snapshot_transport_client::SnapshotTransportClient;
 use proto::transport::{SnapshotAnswer, SnapshotFrame, SnapshotOffer, snapshot_answer, snapshot_frame};
+use region::RegionMessage;
+use snapshot::wire::WireError;
+use snapshot::{Delivery, DeliveryStep, SendError};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::codegen::BoxStream;
-use types::StoreId;
+use types::{Instant, StoreId};
 
+use super::pipe::pipe;
 use crate::dial::{Dial, DialError, within};
 use crate::frames::Purpose;
 use crate::metrics::Open;
-use crate::pipe::pipe;
 use crate::shared::Shared;
-use crate::snapshot::{SendSnapshotError, SnapshotSource, SourceStep, SourceStop};
 use crate::wire;
 
-/// Frames between the source and the socket. HTTP/2's own window and the source's bound the rest.
+/// Frames between the delivery and the socket. HTTP/2's own window and the delivery's bound the rest.
 const FRAMES_IN_FLIGHT: usize = 1;
 
-/// How often a source that waits is asked whether it still wants to.
+/// How often a delivery that waits is stepped, so that a cancelled one ends.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A snapshot was not delivered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SendSnapshotError {
+    /// As many snapshots as may be are being sent.
+    #[error("{0} snapshots are being sent, no more may be: try again later")]
+    TooMany(usize),
+    /// It was cancelled, is damaged, or is not wanted.
+    #[error("snapshot given up: {0}")]
+    GivenUp(String),
+    /// No stream of the last few got anywhere.
+    #[error("snapshot given up after {attempts} attempts without progress, the last: {cause}")]
+    Unreachable {
+        /// How many attempts.
+        attempts: u32,
+        /// Why the last one failed.
+        cause: String,
+    },
+}
 
 /// Why an attempt ended.
 #[derive(Debug, thiserror::Error)]
 enum Attempt {
     #[error(transparent)]
     Dial(#[from] DialError),
-    #[error(transparent)]
-    Stop(#[from] SourceStop),
+    /// The delivery or the receiver ended the stream. Another stream may do better, after a pause.
+    #[error("{0}")]
+    Retry(String),
+    /// No other stream would do better.
+    #[error("{0}")]
+    GiveUp(String),
     #[error("the store is cut off by an administrator")]
     Blocked,
+}
+
+impl From<SendError> for Attempt {
+    fn from(error: SendError) -> Self {
+        if error.may_retry() { Self::Retry(error.to_string()) } else { Self::GiveUp(error.to_string()) }
+    }
 }
 
 impl From<Status> for Attempt {
@@ -48,23 +79,26 @@ impl From<Status> for Attempt {
 pub(crate) struct OutgoingSnapshot {
     store: StoreId,
     shared: Arc<Shared>,
+    /// What each stream begins with: raft's message, and the manifest.
+    offer: SnapshotOffer,
     /// `None` only while a thread that may block has it.
-    source: Option<Box<dyn SnapshotSource>>,
+    delivery: Option<Delivery>,
     /// Whether the receiver said on the current stream that it has something new.
     progressed: bool,
 }
 
 impl OutgoingSnapshot {
-    pub(crate) fn new(shared: Arc<Shared>, store: StoreId, source: Box<dyn SnapshotSource>) -> Self {
-        Self { store, shared, source: Some(source), progressed: false }
+    pub(crate) fn new(shared: Arc<Shared>, store: StoreId, message: &RegionMessage, delivery: Delivery) -> Self {
+        let offer = SnapshotOffer { message: Some(wire::encode(message)), manifest: delivery.manifest().clone() };
+        Self { store, shared, offer, delivery: Some(delivery), progressed: false }
     }
 
     /// Sends it, or gives up.
     pub(crate) async fn run(mut self) -> Result<(), SendSnapshotError> {
         let outcome = self.deliver().await;
-        let source = self.source.take();
+        let delivery = self.delivery.take();
         // It removes files when it goes.
-        let _ = tokio::task::spawn_blocking(move || drop(source)).await;
+        let _ = tokio::task::spawn_blocking(move || drop(delivery)).await;
         outcome
     }
 
@@ -75,12 +109,12 @@ impl OutgoingSnapshot {
         loop {
             let error = match self.attempt().await {
                 Ok(()) => return Ok(()),
-                Err(Attempt::Stop(SourceStop::GiveUp(cause))) => return Err(SendSnapshotError::GivenUp(cause)),
+                Err(Attempt::GiveUp(cause)) => return Err(SendSnapshotError::GivenUp(cause)),
                 Err(error) => error,
             };
             // A receiver that refuses, as one whose disk is full, keeps nothing of what it had: the next stream would end
             // as this one did, and so on for ever.
-            let refused = matches!(error, Attempt::Stop(_));
+            let refused = matches!(error, Attempt::Retry(_));
             if std::mem::take(&mut self.progressed) && !refused {
                 attempts = 0;
                 backoff.reset();
@@ -108,10 +142,10 @@ impl OutgoingSnapshot {
             return Err(Attempt::Blocked);
         }
         // No connection is opened for a snapshot that is no longer needed.
-        self.on_blocking_thread(|source| source.step().map(drop)).await?;
+        self.on_blocking_thread(|delivery, now| delivery.step(now)).await?;
         let mut stream = self.open().await?;
-        self.on_blocking_thread(|source| {
-            source.connected();
+        self.on_blocking_thread(|delivery, _| {
+            delivery.connected();
             Ok(())
         })
         .await?;
@@ -129,34 +163,31 @@ impl OutgoingSnapshot {
         } else {
             open_by_grpc(&dial).await?
         };
-        let offer = self
-            .on_blocking_thread(|source| {
-                let message = Some(wire::encode(&source.message()));
-                Ok(SnapshotOffer { message, manifest: source.manifest() })
-            })
-            .await?;
-        let offered = stream.frames.send(frame(snapshot_frame::Kind::Offer(offer))).await;
+        let offered = stream.frames.send(frame(snapshot_frame::Kind::Offer(self.offer.clone()))).await;
         offered.map_err(|_| DialError::Closed)?;
         Ok(stream)
     }
 
-    /// Does what the source asks for, until it says that all is delivered.
+    /// Does what the delivery asks for, until it says that all is delivered.
     async fn pump(&mut self, stream: &mut OpenStream) -> Result<(), Attempt> {
         loop {
             if self.shared.is_blocked(self.store) {
                 return Err(Attempt::Blocked);
             }
-            match self.on_blocking_thread(|source| source.step()).await? {
-                SourceStep::Delivered => return Ok(()),
-                SourceStep::Chunk(chunk) => {
-                    self.send(stream, chunk).await?;
+            match self.on_blocking_thread(|delivery, now| delivery.step(now)).await? {
+                DeliveryStep::Delivered => return Ok(()),
+                DeliveryStep::Chunk(chunk) => {
+                    self.send(stream, chunk.into()).await?;
                     // An answer that is here already may open the window, or ask for something else.
                     if let Some(answer) = stream.answers.next().now_or_never() {
                         self.answered(answer).await?;
                     }
                 }
-                SourceStep::Wait => self.wait(stream, POLL_INTERVAL).await?,
-                SourceStep::Pause(pause) => self.wait(stream, pause.min(POLL_INTERVAL)).await?,
+                DeliveryStep::Wait => self.wait(stream, POLL_INTERVAL).await?,
+                DeliveryStep::WaitUntil(moment) => {
+                    let pause = moment.since(self.shared.collaborators.clock.now());
+                    self.wait(stream, pause.min(POLL_INTERVAL)).await?;
+                }
             }
         }
     }
@@ -186,23 +217,25 @@ impl OutgoingSnapshot {
         let answer = answer.ok_or(DialError::Closed)??;
         let news = matches!(answer.kind, Some(snapshot_answer::Kind::Verified(_)));
         self.progressed |= news;
-        Ok(self.on_blocking_thread(|source| source.answer(answer)).await?)
+        let answer = answer.try_into().map_err(|error: WireError| Attempt::GiveUp(error.to_string()))?;
+        self.on_blocking_thread(|delivery, _| delivery.answer(answer)).await
     }
 
-    /// Calls the source on a thread that may block: it reads files.
+    /// Calls the delivery on a thread that may block: it reads files.
     async fn on_blocking_thread<T: Send + 'static>(
         &mut self,
-        call: impl FnOnce(&mut dyn SnapshotSource) -> Result<T, SourceStop> + Send + 'static,
-    ) -> Result<T, SourceStop> {
-        let lost = || SourceStop::GiveUp("the snapshot's source panicked".to_owned());
-        let mut source = self.source.take().ok_or_else(lost)?;
+        call: impl FnOnce(&mut Delivery, Instant) -> Result<T, SendError> + Send + 'static,
+    ) -> Result<T, Attempt> {
+        let lost = || Attempt::GiveUp("the snapshot's sender panicked".to_owned());
+        let mut delivery = self.delivery.take().ok_or_else(lost)?;
+        let clock = Arc::clone(&self.shared.collaborators.clock);
         let called = tokio::task::spawn_blocking(move || {
-            let outcome = call(&mut *source);
-            (source, outcome)
+            let outcome = call(&mut delivery, clock.now());
+            (delivery, outcome)
         });
-        let (source, outcome) = called.await.map_err(|_| lost())?;
-        self.source = Some(source);
-        outcome
+        let (delivery, outcome) = called.await.map_err(|_| lost())?;
+        self.delivery = Some(delivery);
+        Ok(outcome?)
     }
 }
 

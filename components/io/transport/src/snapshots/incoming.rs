@@ -5,31 +5,33 @@ use std::sync::Arc;
 use futures::StreamExt;
 use proto::transport::snapshot_answer::Kind;
 use proto::transport::snapshot_transport_server::SnapshotTransport;
-use proto::transport::{
-    SnapshotAnswer, SnapshotChunk, SnapshotFrame, SnapshotOffer, SnapshotReceived, SnapshotRefused, snapshot_frame,
-};
+use proto::transport::{SnapshotAnswer, SnapshotFrame, SnapshotOffer, snapshot_frame};
+use region::RegionMessage;
+use runtime::clock::Clock;
+use snapshot::wire::WireError;
+use snapshot::{Answer, Chunk, Reception, ReceptionError, ReceptionStep, Refusal, RefusalKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::StoreId;
+use types::{Instant, StoreId};
 
+use super::pipe::pipe;
+use crate::collaborators::Collaborators;
 use crate::frames::Frames;
 use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
-use crate::pipe::pipe;
 use crate::shared::Shared;
-use crate::snapshot::{SinkStep, SnapshotHandler, SnapshotSink};
 use crate::wire;
 
 /// Largest frame of a snapshot's stream: an offer with a manifest, or a chunk.
 pub(crate) const MAX_SNAPSHOT_FRAME_BYTES: usize = 8 << 20;
 
-/// The kind of a refusal that asks the sender to come again: see `SnapshotRefused`.
-const LATER: u32 = 1;
+/// Bytes of a received snapshot that are verified between two checks that its sender is still there.
+const VERIFY_BYTES: usize = 4 << 20;
 
-/// Answers between the sink and the socket. A sender that does not read them is not read either.
+/// Answers between the reception and the socket. A sender that does not read them is not read either.
 const ANSWERS_IN_FLIGHT: usize = 4;
 
 /// The service; cheap to clone.
@@ -37,15 +39,14 @@ const ANSWERS_IN_FLIGHT: usize = 4;
 pub struct InboundSnapshots {
     shared: Arc<Shared>,
     handshakes: Handshakes,
-    handler: Arc<dyn SnapshotHandler>,
-    /// Bounds the streams, those that wait for an answer of the handler included.
+    /// Bounds the streams, those that wait for an answer of the store included.
     permits: Arc<Semaphore>,
 }
 
 impl InboundSnapshots {
-    pub(crate) fn new(shared: Arc<Shared>, handshakes: Handshakes, handler: Arc<dyn SnapshotHandler>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, handshakes: Handshakes) -> Self {
         let permits = Arc::new(Semaphore::new(shared.config.max_snapshots));
-        Self { shared, handshakes, handler, permits }
+        Self { shared, handshakes, permits }
     }
 
     /// Serves a connection of frames, on which Hello and Welcome were said, to its end.
@@ -66,8 +67,7 @@ impl InboundSnapshots {
         answers: mpsc::Sender<Result<SnapshotAnswer, Status>>,
         permit: OwnedSemaphorePermit,
     ) -> Incoming {
-        let (shared, handler) = (Arc::clone(&self.shared), Arc::clone(&self.handler));
-        Incoming { shared, handler, from, frames, answers, _permit: permit }
+        Incoming { shared: Arc::clone(&self.shared), from, frames, answers, _permit: permit }
     }
 }
 
@@ -90,7 +90,7 @@ impl SnapshotTransport for InboundSnapshots {
         let from = self.handshakes.begin(&remote, first).await?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_IN_FLIGHT);
         // The channel was just made, so there is room and a receiver.
-        let _ = answers.try_send(Ok(answer(Kind::Welcome(self.handshakes.welcome()))));
+        let _ = answers.try_send(Ok(SnapshotAnswer { kind: Some(Kind::Welcome(self.handshakes.welcome())) }));
         tokio::spawn(self.incoming(from, frames.boxed(), answers, permit).run());
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
@@ -99,7 +99,6 @@ impl SnapshotTransport for InboundSnapshots {
 /// One stream of a snapshot.
 struct Incoming {
     shared: Arc<Shared>,
-    handler: Arc<dyn SnapshotHandler>,
     from: StoreId,
     frames: BoxStream<SnapshotFrame>,
     answers: mpsc::Sender<Result<SnapshotAnswer, Status>>,
@@ -109,7 +108,7 @@ struct Incoming {
 /// How a stream ended before the snapshot was received.
 enum End {
     /// The sender is told by an answer.
-    Refused(SnapshotRefused),
+    Refused(Refusal),
     /// The sender is told by the stream's status.
     Status(Status),
     /// The sender is gone.
@@ -122,8 +121,8 @@ impl From<Status> for End {
     }
 }
 
-impl From<SnapshotRefused> for End {
-    fn from(refused: SnapshotRefused) -> Self {
+impl From<Refusal> for End {
+    fn from(refused: Refusal) -> Self {
         Self::Refused(refused)
     }
 }
@@ -132,11 +131,11 @@ impl Incoming {
     async fn run(mut self) {
         let _open = Open::count(&self.shared.metrics.incoming_snapshots);
         let last = match self.receive().await {
-            Ok(()) => Ok(answer(Kind::Received(SnapshotReceived {}))),
+            Ok(()) => Ok(Answer::Received.into()),
             Err(End::Refused(refused)) => {
                 self.shared.metrics.count_refused("snapshot");
                 self.tell_refusal(&refused);
-                Ok(answer(Kind::Refused(refused)))
+                Ok(Answer::Refused(refused).into())
             }
             Err(End::Status(status)) => {
                 self.shared.metrics.count_refused("stream_error");
@@ -150,9 +149,9 @@ impl Incoming {
     }
 
     /// A store that takes many regions in puts some of them off; its bounds are there for that.
-    fn tell_refusal(&self, refused: &SnapshotRefused) {
+    fn tell_refusal(&self, refused: &Refusal) {
         let (logger, from, cause) = (&self.shared.logger, self.from.0, &refused.reason);
-        if refused.kind == LATER {
+        if refused.kind == RefusalKind::Later {
             slog::info!(logger, "snapshot put off"; "from_store" => from, "cause" => cause);
         } else {
             slog::warn!(logger, "snapshot refused"; "from_store" => from, "cause" => cause);
@@ -160,28 +159,35 @@ impl Incoming {
     }
 
     async fn receive(&mut self) -> Result<(), End> {
-        let mut sink = self.take_offer().await?;
-        let wanted = sink.call(|sink| Ok(sink.wanted())).await?;
-        self.say(wanted).await?;
-        while !sink.call(|sink| Ok(sink.has_all())).await? {
+        let (message, mut open) = self.take_offer().await?;
+        self.say(open.reception().wanted()).await?;
+        while !open.reception().has_all() {
             let chunk = self.next_chunk().await?;
-            let SinkStep { answer, pause } = sink.call(|sink| sink.take(chunk)).await?;
+            let taken;
+            (open, taken) = open.step(move |reception, now| reception.take(&chunk, now)).await?;
             // The sender's window stays closed meanwhile: so a limit here slows it there.
-            sleep(pause).await;
-            if let Some(answer) = answer {
+            sleep(taken.ready_at.since(self.shared.collaborators.clock.now())).await;
+            if let Some(answer) = taken.answer {
                 self.say(answer).await?;
             }
         }
-        while !sink.call(|sink| sink.step()).await? {
-            if self.answers.is_closed() {
-                return Err(End::Gone);
+        loop {
+            let step;
+            (open, step) = open.step(|reception, now| reception.step(VERIFY_BYTES, now)).await?;
+            match step {
+                ReceptionStep::More if self.answers.is_closed() => return Err(End::Gone),
+                ReceptionStep::More => {}
+                // The store has the snapshot before the sender hears of it: the sender then deletes its files.
+                ReceptionStep::Received(received, transfer) => {
+                    let store = Arc::clone(&self.shared.collaborators.receiver);
+                    return blocking(move || store.snapshot_received(message, received, transfer)).await;
+                }
             }
         }
-        Ok(())
     }
 
-    /// The offer, as the handler takes it.
-    async fn take_offer(&mut self) -> Result<Sink, End> {
+    /// Waits for the offer, and lets the store judge it.
+    async fn take_offer(&mut self) -> Result<(RegionMessage, OpenReception), End> {
         let waited = timeout(self.shared.config.connect_timeout, self.next_frame()).await;
         let frame = waited.map_err(|_| Status::deadline_exceeded("no offer came in time"))??;
         let snapshot_frame::Kind::Offer(SnapshotOffer { message: Some(message), manifest }) = frame else {
@@ -191,16 +197,20 @@ impl Incoming {
             self.shared.metrics.count_refused(error.label());
             Status::invalid_argument(error.to_string())
         })?;
-        let (handler, from) = (Arc::clone(&self.handler), self.from);
-        let offered = tokio::task::spawn_blocking(move || handler.offer(from, message, manifest).map(Guard::new));
-        let guard = offered.await.map_err(|_| Status::internal("the snapshot's receiver panicked"))??;
-        Ok(Sink(Some(guard)))
+        let (Collaborators { receiver, clock, .. }, from) = (self.shared.collaborators.clone(), self.from);
+        blocking(move || {
+            let reception = Some(receiver.offer_snapshot(from, &message, manifest)?);
+            Ok((message, OpenReception { reception, clock }))
+        })
+        .await
     }
 
-    async fn next_chunk(&mut self) -> Result<SnapshotChunk, End> {
+    async fn next_chunk(&mut self) -> Result<Chunk, End> {
         let waited = timeout(self.shared.config.snapshot_silence, self.next_frame()).await;
         match waited.map_err(|_| Status::deadline_exceeded("no chunk came for long"))?? {
-            snapshot_frame::Kind::Chunk(chunk) => Ok(chunk),
+            snapshot_frame::Kind::Chunk(chunk) => chunk
+                .try_into()
+                .map_err(|error: WireError| Refusal { kind: RefusalKind::Damaged, reason: error.to_string() }.into()),
             _ => Err(Status::invalid_argument("after the offer come only chunks").into()),
         }
     }
@@ -217,49 +227,47 @@ impl Incoming {
         frame.kind.ok_or_else(|| Status::invalid_argument("a frame says nothing").into())
     }
 
-    async fn say(&mut self, answer: SnapshotAnswer) -> Result<(), End> {
-        self.answers.send(Ok(answer)).await.map_err(|_| End::Gone)
+    async fn say(&mut self, answer: Answer) -> Result<(), End> {
+        self.answers.send(Ok(answer.into())).await.map_err(|_| End::Gone)
     }
 }
 
-fn answer(kind: Kind) -> SnapshotAnswer {
-    SnapshotAnswer { kind: Some(kind) }
+/// Runs work that reads or writes files.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Refusal> + Send + 'static) -> Result<T, End> {
+    let done = tokio::task::spawn_blocking(work).await;
+    Ok(done.map_err(|_| Status::internal("the snapshot's receiver panicked"))??)
 }
 
-/// Tells a sink that its stream ended, wherever it is when that happens.
-struct Guard(Option<Box<dyn SnapshotSink>>);
+/// A reception with a stream. Dropping it, on any thread, tells the reception that its stream has ended.
+struct OpenReception {
+    /// `None` only while it is dropped.
+    reception: Option<Reception>,
+    clock: Arc<dyn Clock>,
+}
 
-impl Guard {
-    fn new(sink: Box<dyn SnapshotSink>) -> Self {
-        Self(Some(sink))
+impl OpenReception {
+    fn reception(&mut self) -> &mut Reception {
+        self.reception.as_mut().expect("only the drop takes it")
+    }
+
+    /// Does a step that reads or writes files.
+    async fn step<T: Send + 'static>(
+        mut self,
+        step: impl FnOnce(&mut Reception, Instant) -> Result<T, ReceptionError> + Send + 'static,
+    ) -> Result<(Self, T), End> {
+        blocking(move || {
+            let now = self.clock.now();
+            let outcome = step(self.reception(), now).map_err(|error| error.refusal())?;
+            Ok((self, outcome))
+        })
+        .await
     }
 }
 
-impl Drop for Guard {
+impl Drop for OpenReception {
     fn drop(&mut self) {
-        if let Some(sink) = self.0.take() {
-            sink.interrupted();
+        if let Some(reception) = self.reception.take() {
+            reception.interrupted(self.clock.now());
         }
-    }
-}
-
-/// A sink that is called on threads that may block.
-struct Sink(Option<Guard>);
-
-impl Sink {
-    async fn call<T: Send + 'static>(
-        &mut self,
-        call: impl FnOnce(&mut dyn SnapshotSink) -> Result<T, SnapshotRefused> + Send + 'static,
-    ) -> Result<T, End> {
-        let lost = || End::Status(Status::internal("the snapshot's receiver panicked"));
-        let mut guard = self.0.take().ok_or_else(lost)?;
-        let called = tokio::task::spawn_blocking(move || {
-            let sink = guard.0.as_deref_mut().expect("a guard is emptied by drop alone");
-            let outcome = call(sink);
-            (guard, outcome)
-        });
-        let (guard, outcome) = called.await.map_err(|_| lost())?;
-        self.0 = Some(guard);
-        Ok(outcome?)
     }
 }

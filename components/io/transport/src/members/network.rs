@@ -5,9 +5,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use embed::request::{RegionRequest, RegionResponder};
-use embed::{Member, Network, Sealed};
 use net::{Bounds, Port, Security};
+use node::members::{Member, Network, Sealed};
+use node::serve::request::{RegionRequest, RegionResponder};
 use observe::{ConnectionMetrics, Registry, critical_logger};
 use parking_lot::RwLock;
 use prost::Message as _;
@@ -18,16 +18,14 @@ use store::{Shipment, Signal, SnapshotCarrier, StoreHandle};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use transport::{CallError, Collaborators, Speech, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 use types::limits::MAX_APPEND_BYTES;
 use types::{Instant, RequestError, RequestHeader, StoreId};
 
-use crate::address_book::AddressBook;
-use crate::inbox::Inbox;
-use crate::introductions::Introductions;
-use crate::local::LocalStore;
-use crate::snapshots::{Carrier, Incoming};
-use crate::wire;
+use super::address_book::AddressBook;
+use super::inbox::Inbox;
+use super::introductions::Introductions;
+use super::wire;
+use crate::{CallError, Collaborators, Speech, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 
 /// How long a member that is opened waits for the others' word on its disk.
 const FIRST_MEETING: Duration = Duration::from_secs(2);
@@ -72,21 +70,6 @@ impl Default for TcpOptions {
 ///
 /// Each process makes one for its member, and names where the others are. Members find out about those that join later. The threads of
 /// the network are its own: calls from asynchronous programs and from blocking ones are the same to it.
-///
-/// ```no_run
-/// use embed::{Config, Store};
-/// use mesh::{TcpNetwork, TcpOptions};
-/// use types::StoreId;
-///
-/// # fn example(me: StoreId, is_new: bool) -> Result<(), Box<dyn std::error::Error>> {
-/// let members = [(1, "10.0.0.1:7400"), (2, "10.0.0.2:7400"), (3, "10.0.0.3:7400")].map(|(id, at)| (StoreId(id), at));
-/// let own = members.iter().find(|(id, _)| *id == me).map_or("", |(_, at)| *at);
-/// let network = TcpNetwork::start(members, TcpOptions { listen: own.to_owned(), ..Default::default() })?;
-/// let config = Config::new(me, "data", network).members(members.map(|(id, _)| id)).first_start(is_new);
-/// let store = Store::open(config)?;
-/// # Ok(())
-/// # }
-/// ```
 pub struct TcpNetwork {
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
@@ -101,7 +84,6 @@ pub struct TcpNetwork {
 struct Joined {
     member: Member,
     transport: Arc<Transport>,
-    carrier: Carrier,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -173,13 +155,14 @@ impl TcpNetwork {
         self.joined().filter(|joined| joined.member.takes_part())
     }
 
-    fn connect(&self, member: Member) -> io::Result<Joined> {
+    /// Starts the transport of a member. The error tells the member's program why it cannot take part.
+    fn connect(&self, member: Member) -> Result<Joined, String> {
         let _in_runtime = self.runtime().enter();
         let (store, logger) = (member.store().clone(), self.options.logger.clone());
         let ident = store.ident();
         // Members that name this one reach it at that address.
         let address = self.book.find(ident.store).unwrap_or_else(|| self.address.clone());
-        let security = self.options.security.for_server(&address).map_err(io::Error::other)?;
+        let security = self.options.security.for_server(&address).map_err(|error| error.to_string())?;
         security.show_in(&self.options.metrics, Some(ident.store));
         let inbox =
             Arc::new(Inbox { member: member.clone(), book: Arc::clone(&self.book), address: self.address.clone() });
@@ -187,17 +170,20 @@ impl TcpNetwork {
             TransportConfig { security: security.clone(), speech: Speech::Frames, ..Default::default() },
             self.runtime().handle().clone(),
             StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
-            Collaborators { receiver: inbox.clone(), resolver: self.book.clone(), instances: inbox },
+            Collaborators {
+                receiver: inbox.clone(),
+                resolver: self.book.clone(),
+                instances: inbox,
+                clock: Arc::new(StoreClock(store)),
+            },
             TransportMetrics::new(&self.options.metrics, ident.store),
             logger.clone(),
         ));
-        let (clock, local): (Arc<dyn Clock>, _) = (Arc::new(StoreClock(store.clone())), LocalStore::default());
-        local.set(&store);
-        let listener = tokio::net::TcpListener::from_std(self.listener.try_clone()?)?;
+        let listener = self.listener.try_clone().and_then(tokio::net::TcpListener::from_std);
+        let listener = listener.map_err(|error| format!("cannot listen on {}: {error}", self.address))?;
         let metrics = ConnectionMetrics::new(&self.options.metrics, Some(ident.store));
-        let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
-        let incoming = Incoming { store: Arc::new(local), clock: Arc::clone(&clock) };
-        let mut port = transport.serve(port, Arc::new(incoming));
+        let port = Port::new(listener, Bounds::clients(), security, metrics, logger);
+        let mut port = transport.serve(port);
         let introductions = Introductions {
             member: member.clone(),
             transport: Arc::clone(&transport),
@@ -219,8 +205,7 @@ impl TcpNetwork {
             introductions.run().await;
         });
         let _ = met.recv_timeout(2 * FIRST_MEETING);
-        let carrier = Carrier { transport: Arc::clone(&transport), clock, logger };
-        Ok(Joined { member, transport, carrier, tasks: vec![accepting, meeting] })
+        Ok(Joined { member, transport, tasks: vec![accepting, meeting] })
     }
 }
 
@@ -246,7 +231,7 @@ impl Network for TcpNetwork {
         match self.connect(member.clone()) {
             Ok(joined) if !member.is_refused() => *self.joined.write() = Some(Arc::new(joined)),
             Ok(_) => {}
-            Err(error) => member.turn_away(format!("cannot listen on {}: {error}", self.address)),
+            Err(reason) => member.turn_away(reason),
         }
     }
 
@@ -273,7 +258,7 @@ impl Network for TcpNetwork {
     fn carry(&self, _: StoreId, shipment: Sealed<Shipment>) {
         let (_, shipment) = shipment.unseal();
         match self.begun() {
-            Some(joined) => joined.carrier.carry(shipment),
+            Some(joined) => joined.transport.carry(shipment),
             None => shipment.end(false),
         }
     }
