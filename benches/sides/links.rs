@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use transport::{
-    AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, Speech, StoreIdentity,
+    AddressResolver, Collaborators, InstanceCheck, InstanceError, Protocols, Receiver, ResolveError, StoreIdentity,
     Transport, TransportConfig, TransportMetrics,
 };
 use types::{InstanceId, Peer, StoreId};
@@ -94,8 +94,8 @@ impl Link {
                 clock: Arc::new(MonotonicClock::new()),
             };
             let metrics = TransportMetrics::new(&Registry::new(), identity.store);
-            let speech = if frames { Speech::Learned } else { Speech::Grpc };
-            let config = TransportConfig { speech, ..TransportConfig::default() };
+            let protocols = if frames { Protocols::Learned } else { Protocols::Grpc };
+            let config = TransportConfig { protocols, ..TransportConfig::default() };
             Transport::start(config, runtime.handle().clone(), identity, collaborators, metrics, discard_logger())
         };
         let receiver = start(&to, 2, String::new());

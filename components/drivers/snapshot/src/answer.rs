@@ -43,14 +43,14 @@ pub enum Answer {
     },
     /// A file is here up to an offset.
     Verified {
-        /// Its place in the manifest.
+        /// Its index in the manifest.
         place: u32,
         /// How far.
         offset: u64,
     },
     /// Something was damaged: send the file again from an offset on, and what follows it.
     Again {
-        /// Its place in the manifest.
+        /// Its index in the manifest.
         place: u32,
         /// From where.
         offset: u64,

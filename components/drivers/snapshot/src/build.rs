@@ -65,7 +65,7 @@ impl BuildError {
         }
     }
 
-    /// Whether the disk is full: the next attempt waits until there is room.
+    /// Whether the disk is full: the next attempt waits until there is space.
     pub const fn is_disk_full(&self) -> bool {
         matches!(self, Self::Engine(EngineError::DiskFull { .. }) | Self::Files(FilesError::DiskFull { .. }))
     }
@@ -97,7 +97,7 @@ pub struct Builder {
 
 /// Where in the region the next key is looked for.
 struct Cursor {
-    /// The place of the column family in [`ColumnFamily::ALL`].
+    /// The index of the column family in [`ColumnFamily::ALL`].
     family: usize,
     start: Bytes,
 }
@@ -329,7 +329,7 @@ impl BuiltSnapshot {
         &self.encoded
     }
 
-    /// Part of a file, by the file's place in the manifest: up to `max` bytes from an offset on, fewer at its end only.
+    /// Part of a file, by the file's index in the manifest: up to `max` bytes from an offset on, fewer at its end only.
     ///
     /// # Panics
     /// When the manifest lists no such file.

@@ -9,7 +9,7 @@ pub const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Consecutive bytes of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// The file's place in the manifest.
+    /// The file's index in the manifest.
     pub place: u32,
     /// Its column family, so that a sender and a receiver that count differently notice it.
     pub family: ColumnFamily,

@@ -75,7 +75,7 @@ impl Disk for DataDisk {
         }
         let made = OpenOptions::new().write(true).create_new(true).open(&self.reserve);
         let made = made.and_then(|file| allocate(file, bytes));
-        // What a failed try leaves would take room, and be none that a start could count on.
+        // What a failed try leaves would take space, and be none that a start could count on.
         made.or_else(|error| remove(&self.reserve).and(Err(error)))
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn failed(name: &str, operation: &'static str) -> impl FnOnce(io::Err
     }
 }
 
-/// Removes whatever is there.
+/// Removes a file or a directory.
 fn remove(path: &Path) -> io::Result<()> {
     let removed = match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),

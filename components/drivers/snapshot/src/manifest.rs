@@ -8,7 +8,7 @@ use types::{ColumnFamily, ErrorCode, KeyRange, LogIndex, RegionDescriptor, Term}
 /// The version of the manifest's record.
 pub const MANIFEST_FORMAT_VERSION: u8 = 1;
 
-/// Largest manifest, in bytes: what one message between stores carries without trouble. [`MAX_INLINE_BYTES`] and the
+/// Largest manifest, in bytes: what one message between stores carries easily. [`MAX_INLINE_BYTES`] and the
 /// number of files of any sane region lie far below.
 pub const MAX_MANIFEST_BYTES: usize = 4 << 20;
 
@@ -90,7 +90,7 @@ pub enum ManifestError {
     /// A file's fields contradict each other.
     #[error("manifest: file {place} has an impossible {field}")]
     File {
-        /// The file's place.
+        /// The file's index.
         place: usize,
         /// Which field.
         field: &'static str,

@@ -53,7 +53,7 @@ pub enum Part {
     Manifest,
     /// The manifest while it is being written.
     ManifestDraft,
-    /// A sorted file, by its place in the manifest.
+    /// A sorted file, by its index in the manifest.
     Data(ColumnFamily, u32),
     /// A second name of a sorted file, which the state engine may take away.
     Ingest(ColumnFamily, u32),

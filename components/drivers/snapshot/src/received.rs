@@ -14,7 +14,7 @@ use crate::seal;
 
 /// A snapshot whose files are whole, verified and durable: what D10 begins with.
 ///
-/// Until [`keep`](Self::keep) is called, dropping it removes it. From then on it stays, whatever happens to the
+/// Until [`keep`](Self::keep) is called, dropping it removes it. From then on it stays, regardless of the
 /// process, until [`remove`](Self::remove): a restart finds it by the marker in L, and [`Recovery`] opens it again.
 #[derive(Debug)]
 pub struct Received {

@@ -26,8 +26,8 @@ pub struct ReceiveConfig {
     pub max_file_bytes: u64,
     /// Largest snapshot that is taken, in bytes of its files.
     pub max_snapshot_bytes: u64,
-    /// How many chunks may come damaged, at one place of a file, before the snapshot is given up. All that are under way at
-    /// a time count as one place, so that this is more than a window holds.
+    /// How many chunks may come damaged, at one offset of a file, before the snapshot is given up. All that are under way at
+    /// a time count as one offset, so that this is more than a window holds.
     pub max_repeats: u32,
 }
 
@@ -81,22 +81,22 @@ pub enum ReceiveError {
         /// The bound.
         limit: u64,
     },
-    /// The store has no room for it.
+    /// The store has no space for it.
     #[error(
-        "receiving a snapshot: it has {bytes} bytes, and the store has room for {room}: free space on the store's disk"
+        "receiving a snapshot: it has {bytes} bytes, and the store has space for {free_bytes}: free space on the store's disk"
     )]
     DiskFull {
         /// Its size.
         bytes: u64,
         /// What the store takes.
-        room: u64,
+        free_bytes: u64,
     },
     /// A chunk is intact and not one of this snapshot's next.
     #[error(
         "receiving a snapshot: chunk of file {place} at {offset} has an impossible {field}; use stores of one release"
     )]
     Chunk {
-        /// The file's place that it names.
+        /// The file's index that it names.
         place: u32,
         /// Its offset.
         offset: u64,
@@ -108,7 +108,7 @@ pub enum ReceiveError {
         "receiving a snapshot: file {place} at {offset} was damaged {times} times; check the network and the sender's disk"
     )]
     Corrupt {
-        /// The file's place.
+        /// The file's index.
         place: usize,
         /// Where.
         offset: u64,
@@ -189,7 +189,7 @@ pub struct Receiver {
     /// The file that is being received: those before it are complete, those behind it have not begun.
     current: usize,
     digest: FileDigest,
-    /// How often something was asked for again for the place where the receiver is.
+    /// How often something was asked for again at the receiver's position.
     repeats: u32,
     /// Whether the current file was begun again, because as a whole it was damaged.
     restarted: bool,
@@ -235,9 +235,9 @@ impl Receiver {
 
     /// Whether its files fit into so many bytes. A disk that is found to be full half-way would be filled again by the next
     /// try.
-    pub(crate) fn check_room(&self, room: u64) -> Result<(), ReceiveError> {
+    pub(crate) fn check_space(&self, free_bytes: u64) -> Result<(), ReceiveError> {
         let bytes = self.manifest.file_bytes();
-        if bytes > room { Err(ReceiveError::DiskFull { bytes, room }) } else { Ok(()) }
+        if bytes > free_bytes { Err(ReceiveError::DiskFull { bytes, free_bytes }) } else { Ok(()) }
     }
 
     /// What it consists of.
@@ -337,7 +337,7 @@ impl Receiver {
         Ok(Answer::Verified { place, offset: bytes })
     }
 
-    /// A chunk came damaged. Whatever it was meant to be, the next that is needed is asked for.
+    /// A chunk came damaged. Its position cannot be trusted, so the next chunk that is needed is asked for.
     fn ask_again(&mut self, chunk: &Chunk) -> Result<Answer, ReceiveError> {
         if self.has_all() {
             return Err(ReceiveError::Chunk { place: chunk.place, offset: chunk.offset, field: "time" });

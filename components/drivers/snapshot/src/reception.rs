@@ -45,8 +45,8 @@ pub struct Offer {
     pub from_store: StoreId,
     /// Its manifest as it came.
     pub manifest: Bytes,
-    /// How many bytes of files the store has room for.
-    pub room: u64,
+    /// How many bytes of files the store has space for.
+    pub free_bytes: u64,
 }
 
 /// A snapshot was not taken, or not to the end.
@@ -155,7 +155,7 @@ impl Receptions {
         let key = numbers.key(Direction::Incoming, region, index);
         let (engine, files) = (Arc::clone(engine), Arc::clone(files));
         let receiver = Receiver::accept(engine, files, key, &offer.announced, &offer.manifest, config.receive)?;
-        receiver.check_room(offer.room)?;
+        receiver.check_space(offer.free_bytes)?;
         let bytes = receiver.manifest().file_bytes();
         transfer.expect(bytes);
         transfer.metrics().size.observe(bytes as f64);

@@ -37,7 +37,7 @@ pub enum SendError {
     /// A file is shorter than it was built.
     #[error("sending a snapshot: file {place} ends at {offset}; build another one and check the store's disk")]
     Shrunk {
-        /// The file's place in the manifest.
+        /// The file's index in the manifest.
         place: usize,
         /// Where it ends.
         offset: u64,

@@ -86,7 +86,7 @@ impl CancelReason {
             Self::LogCompacted => "the log was compacted past it",
             Self::Unreachable => "the other store cannot be reached",
             Self::Superseded => "it is offered again on a newer stream",
-            Self::Requested => "somebody asked for it",
+            Self::Requested => "a person asked for it",
             Self::Stopping => "the store stops",
             Self::TimedOut => "it took too long",
         }

@@ -7,13 +7,13 @@ use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use snapshot::{BuildConfig, BuildError, BuildStep, Content, SnapshotSource, SourceError, sweep};
 use types::ColumnFamily;
 
-use crate::common::{Place, REGION, small_files};
+use crate::common::{Host, REGION, small_files};
 
 #[test]
 fn steps_do_not_change_what_is_built() {
-    let place = Place::memory().with_region().with_data(4, 200, 60);
-    let whole = place.build(small_files());
-    let mut builder = place.builder(small_files());
+    let host = Host::memory().with_region().with_data(4, 200, 60);
+    let whole = host.build(small_files());
+    let mut builder = host.builder(small_files());
     let pieces = loop {
         if let BuildStep::Built(built) = builder.step(1).unwrap() {
             break built;
@@ -25,16 +25,16 @@ fn steps_do_not_change_what_is_built() {
 
 #[test]
 fn a_region_without_keys_and_without_inline_bytes_is_still_inline() {
-    let place = Place::memory().with_region();
-    assert_eq!(place.build(small_files()).manifest().content, Content::Inline(Vec::new()));
+    let host = Host::memory().with_region();
+    assert_eq!(host.build(small_files()).manifest().content, Content::Inline(Vec::new()));
 }
 
 #[test]
 fn one_key_may_be_larger_than_a_file() {
-    let place = Place::memory().with_region();
-    place.put(ColumnFamily::Lock, "c", noise(1, 9 << 10));
-    place.put(ColumnFamily::Lock, "d", noise(2, 9 << 10));
-    let built = place.build(small_files());
+    let host = Host::memory().with_region();
+    host.put(ColumnFamily::Lock, "c", noise(1, 9 << 10));
+    host.put(ColumnFamily::Lock, "d", noise(2, 9 << 10));
+    let built = host.build(small_files());
     assert_eq!(built.manifest().files().iter().map(|file| file.keys).collect::<Vec<_>>(), [1, 1]);
 }
 
@@ -44,18 +44,18 @@ fn a_crash_at_any_step_leaves_nothing_after_the_next_start() {
         let mut steps = 0;
         loop {
             let disk = MemDisk::default();
-            let place = Place::on(disk.clone()).with_region().with_data(6, 40, 200);
-            let mut builder = place.builder(small_files());
+            let host = Host::on(disk.clone()).with_region().with_data(6, 40, 200);
+            let mut builder = host.builder(small_files());
             let built = (0..steps).find_map(|_| match builder.step(3000).unwrap() {
                 BuildStep::More => None,
                 BuildStep::Built(built) => Some(built),
             });
             disk.crash_at(CrashPoint { torn_tail, ..CrashPoint::OLDEST });
             let is_over = built.is_some();
-            drop((builder, built, place));
-            let place = Place::on(disk);
-            let swept = sweep(&*place.files, &BTreeSet::new()).unwrap();
-            assert_eq!(place.names(), [""; 0]);
+            drop((builder, built, host));
+            let host = Host::on(disk);
+            let swept = sweep(&*host.files, &BTreeSet::new()).unwrap();
+            assert_eq!(host.names(), [""; 0]);
             assert_eq!(swept.foreign, [""; 0]);
             assert_eq!(swept.next_number, if swept.removed.is_empty() { 0 } else { 2 });
             if is_over {
@@ -71,15 +71,15 @@ fn a_crash_at_any_step_leaves_nothing_after_the_next_start() {
 fn a_manifest_vouches_for_what_came_before_it() {
     // A crash right behind the last step may take nothing of a snapshot that was built.
     let disk = MemDisk::default();
-    let place = Place::on(disk.clone()).with_region().with_data(7, 40, 200);
-    let built = place.build(small_files());
-    let files: Vec<_> = place.names().into_iter().map(|name| (place.read(&name), name)).collect();
+    let host = Host::on(disk.clone()).with_region().with_data(7, 40, 200);
+    let built = host.build(small_files());
+    let files: Vec<_> = host.names().into_iter().map(|name| (host.read(&name), name)).collect();
     disk.crash_at(CrashPoint::OLDEST);
-    drop((built, place));
-    let place = Place::on(disk);
-    assert_eq!(place.names().len(), files.len());
+    drop((built, host));
+    let host = Host::on(disk);
+    assert_eq!(host.names().len(), files.len());
     for (bytes, name) in files {
-        assert_eq!(place.read(&name), bytes, "{name}");
+        assert_eq!(host.read(&name), bytes, "{name}");
     }
 }
 
@@ -88,9 +88,9 @@ fn every_failure_of_the_disk_ends_the_build_and_leaves_nothing() {
     for point in [FaultPoint::FileFinish, FaultPoint::FileWrite, FaultPoint::FileSync, FaultPoint::StateRead] {
         let mut struck = 0;
         for nth in 1.. {
-            let place = Place::memory().with_region().with_data(8, 40, 200);
-            let mut builder = place.builder(small_files());
-            place.memory_disk().inject(point, nth, Fault::DiskFull);
+            let host = Host::memory().with_region().with_data(8, 40, 200);
+            let mut builder = host.builder(small_files());
+            host.memory_disk().inject(point, nth, Fault::DiskFull);
             let outcome = loop {
                 match builder.step(3000) {
                     Ok(BuildStep::More) => {}
@@ -99,7 +99,7 @@ fn every_failure_of_the_disk_ends_the_build_and_leaves_nothing() {
                 }
             };
             drop(builder);
-            assert_eq!(place.names(), [""; 0]);
+            assert_eq!(host.names(), [""; 0]);
             let Some(error) = outcome else { break };
             assert!(error.is_disk_full(), "{error}");
             struck += 1;
@@ -110,44 +110,44 @@ fn every_failure_of_the_disk_ends_the_build_and_leaves_nothing() {
 
 #[test]
 fn a_real_file_that_shrinks_while_it_is_read_back_is_noticed() {
-    let place = Place::memory().with_region().with_data(9, 100, 200);
-    let mut builder = place.builder(BuildConfig { max_file_bytes: 1 << 30, inline_bytes: 0 });
+    let host = Host::memory().with_region().with_data(9, 100, 200);
+    let mut builder = host.builder(BuildConfig { max_file_bytes: 1 << 30, inline_bytes: 0 });
     // The first step looks at the size, the second writes all keys of the first family.
     for _ in 0..2 {
         assert!(matches!(builder.step(1 << 30), Ok(BuildStep::More)));
     }
-    let [name] = &place.names()[..] else { panic!("one file is there") };
-    let bytes = place.read(name);
-    place.overwrite(name, &bytes[..bytes.len() - 1]);
+    let [name] = &host.names()[..] else { panic!("one file is there") };
+    let bytes = host.read(name);
+    host.overwrite(name, &bytes[..bytes.len() - 1]);
     assert!(matches!(builder.step(1 << 30), Err(BuildError::ReadBack { .. })));
 }
 
 #[test]
 fn only_a_region_that_is_there_has_snapshots() {
-    let place = Place::memory();
-    let read = || SnapshotSource::read(REGION, place.engine.snapshot());
+    let host = Host::memory();
+    let read = || SnapshotSource::read(REGION, host.engine.snapshot());
     assert!(matches!(read(), Err(SourceError::Absent { what: "descriptor", .. })));
 }
 
 /// The copy could arrive when the keys are another region's.
 #[test]
 fn a_frozen_region_has_none() {
-    let place = Place::memory().with_region();
-    assert!(SnapshotSource::read(REGION, place.engine.snapshot()).is_ok());
+    let host = Host::memory().with_region();
+    assert!(SnapshotSource::read(REGION, host.engine.snapshot()).is_ok());
     let (target, target_epoch) = (types::RegionId(9), types::RegionEpoch { conf_ver: 1, version: 1 });
     let freeze = types::Freeze { index: types::LogIndex(7), last_term: types::Term(6), target, target_epoch };
     let mut batch = engine::StateBatch::default();
     engine::meta::put_freeze(&mut batch, REGION, Some(&freeze));
-    place.engine.write(&batch).unwrap();
-    let refused = SnapshotSource::read(REGION, place.engine.snapshot());
+    host.engine.write(&batch).unwrap();
+    let refused = SnapshotSource::read(REGION, host.engine.snapshot());
     assert!(matches!(refused, Err(SourceError::Frozen { target: types::RegionId(9), .. })));
 }
 
 #[test]
 #[should_panic(expected = "after its last")]
 fn no_step_follows_the_last() {
-    let place = Place::memory().with_region();
-    let mut builder = place.builder(small_files());
+    let host = Host::memory().with_region();
+    let mut builder = host.builder(small_files());
     while let Ok(BuildStep::More) = builder.step(1000) {}
     let _ = builder.step(1000);
 }

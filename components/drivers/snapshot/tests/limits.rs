@@ -12,7 +12,7 @@ use snapshot::{
 };
 use types::Instant;
 
-use crate::common::{FROM, INDEX, Place, REGION, TO, announced, small_chunks, small_files};
+use crate::common::{FROM, Host, INDEX, REGION, TO, announced, small_chunks, small_files};
 
 fn at(milliseconds: u64) -> Instant {
     Instant(milliseconds * 1_000_000)
@@ -20,7 +20,7 @@ fn at(milliseconds: u64) -> Instant {
 
 /// The snapshot side of one store.
 struct Store {
-    place: Place,
+    host: Host,
     metrics: SnapshotMetrics,
     transfers: Transfers,
     limiter: RateLimiter,
@@ -28,29 +28,29 @@ struct Store {
 }
 
 impl Store {
-    fn new(place: Place, limits: TransferLimits, bytes_per_second: u64) -> Self {
+    fn new(host: Host, limits: TransferLimits, bytes_per_second: u64) -> Self {
         let metrics = SnapshotMetrics::new(&Registry::new(), TO.into());
         let transfers = Transfers::new(limits, metrics.clone());
         let limiter = RateLimiter::new(bytes_per_second);
         let config = ReceptionConfig { receive: ReceiveConfig::default(), resume_timeout: Duration::from_secs(60) };
         let receptions = Receptions::new(
-            Arc::clone(&place.engine),
-            Arc::clone(&place.files),
+            Arc::clone(&host.engine),
+            Arc::clone(&host.files),
             SnapshotNumbers::new(5),
             transfers.clone(),
             limiter.clone(),
             config,
         );
-        Self { place, metrics, transfers, limiter, receptions }
+        Self { host, metrics, transfers, limiter, receptions }
     }
 
     fn receiving() -> Self {
-        Self::new(Place::memory(), TransferLimits::default(), 0)
+        Self::new(Host::memory(), TransferLimits::default(), 0)
     }
 
     fn sending() -> Self {
-        let place = Place::memory().with_region().with_data(1, 60, 200);
-        Self::new(place, TransferLimits::default(), 0)
+        let host = Host::memory().with_region().with_data(1, 60, 200);
+        Self::new(host, TransferLimits::default(), 0)
     }
 
     fn begin(&self, now: Instant) -> Transfer {
@@ -58,7 +58,7 @@ impl Store {
     }
 
     fn delivery(&self, now: Instant) -> Delivery {
-        let built = Arc::new(self.place.build(small_files()));
+        let built = Arc::new(self.host.build(small_files()));
         Delivery::begin(built, self.begin(now), self.limiter.clone(), small_chunks(), now)
     }
 
@@ -72,7 +72,12 @@ impl Store {
 }
 
 fn offer(delivery: &Delivery) -> Offer {
-    Offer { announced: announced(), from_store: FROM.into(), manifest: delivery.manifest().clone(), room: u64::MAX }
+    Offer {
+        announced: announced(),
+        from_store: FROM.into(),
+        manifest: delivery.manifest().clone(),
+        free_bytes: u64::MAX,
+    }
 }
 
 /// Opens a stream.
@@ -107,8 +112,8 @@ fn what_would_fill_the_disk_is_refused_before_it_comes() {
     let (from, to) = (Store::sending(), Store::receiving());
     let delivery = from.delivery(at(0));
     let bytes = from.transfers.list()[0].bytes_total;
-    let enough = Offer { room: bytes, ..offer(&delivery) };
-    let refused = to.receptions.offer(&Offer { room: bytes - 1, ..enough.clone() }, at(0)).err().unwrap();
+    let enough = Offer { free_bytes: bytes, ..offer(&delivery) };
+    let refused = to.receptions.offer(&Offer { free_bytes: bytes - 1, ..enough.clone() }, at(0)).err().unwrap();
     assert_eq!(refused.refusal().kind, RefusalKind::Later);
     assert!(refused.to_string().contains("free space"), "{refused}");
     assert_eq!(to.transfers.count(Direction::Incoming), 0, "its permit is free again");
@@ -119,7 +124,7 @@ fn what_would_fill_the_disk_is_refused_before_it_comes() {
 fn a_snapshot_is_shown_measured_and_counted_from_beginning_to_end() {
     let (from, to) = (Store::sending(), Store::receiving());
     let transfer = from.begin(at(0));
-    let built = from.place.build(small_files());
+    let built = from.host.build(small_files());
     assert_eq!(from.metrics.in_flight[SnapshotPhase::Build].get(), 1);
     let total = built.manifest().file_bytes();
     let mut delivery = Delivery::begin(Arc::new(built), transfer, from.limiter.clone(), small_chunks(), at(1000));
@@ -167,7 +172,7 @@ fn a_snapshot_is_shown_measured_and_counted_from_beginning_to_end() {
 
 #[test]
 fn permits_are_bounded_in_each_direction_and_come_back() {
-    let store = Store::new(Place::memory(), TransferLimits { outgoing: 2, incoming: 1 }, 0);
+    let store = Store::new(Host::memory(), TransferLimits { outgoing: 2, incoming: 1 }, 0);
     let begin = |direction, region: u64, peer: u64| store.transfers.begin(direction, region.into(), peer.into(), at(0));
     let first = begin(Direction::Outgoing, 1, 2).unwrap();
     let _second = begin(Direction::Outgoing, 1, 3).expect("the same region to another store");
@@ -184,7 +189,7 @@ fn permits_are_bounded_in_each_direction_and_come_back() {
 
 #[test]
 fn a_refused_offer_is_made_again_later() {
-    let (from, to) = (Store::sending(), Store::new(Place::memory(), TransferLimits { outgoing: 0, incoming: 1 }, 0));
+    let (from, to) = (Store::sending(), Store::new(Host::memory(), TransferLimits { outgoing: 0, incoming: 1 }, 0));
     let other = to.transfers.begin(Direction::Incoming, 99.into(), 9.into(), at(0)).unwrap();
     let mut delivery = from.delivery(at(0));
     let Err(error) = connect(&mut delivery, &to, at(0)) else { panic!("there is no permit") };
@@ -216,15 +221,15 @@ fn what_is_cancelled_stops_on_both_sides_and_leaves_nothing() {
         assert!(!error.may_retry());
         drop(delivery);
         assert_eq!(from.ended(SnapshotOutcome::Cancelled), 1);
-        assert_eq!(from.place.names(), [""; 0]);
+        assert_eq!(from.host.names(), [""; 0]);
 
         to.transfers.cancel(|flight| flight.region == REGION, reason);
         let chunk = Chunk::new(0, types::ColumnFamily::Default, 3000, 0, vec![0; 10].into());
         let error = reception.take(&chunk, at(0)).unwrap_err();
         assert_eq!(error.refusal().kind, RefusalKind::Unwanted, "{error}");
-        assert_eq!((to.place.names(), to.ended(SnapshotOutcome::Cancelled)), (vec![], 1));
+        assert_eq!((to.host.names(), to.ended(SnapshotOutcome::Cancelled)), (vec![], 1));
         reception.interrupted(at(0));
-        assert_eq!(to.transfers.list(), [], "a failed one does not wait for anybody");
+        assert_eq!(to.transfers.list(), [], "a failed one does not wait for its sender");
     }
 }
 
@@ -246,7 +251,7 @@ fn a_snapshot_that_takes_too_long_is_given_up() {
     assert!(
         matches!(reception.take(&chunk, at(601_000)), Err(ReceptionError::Cancelled(reason)) if reason == timed_out)
     );
-    assert_eq!(to.place.names(), [""; 0]);
+    assert_eq!(to.host.names(), [""; 0]);
 }
 
 #[test]
@@ -255,9 +260,9 @@ fn a_broken_connection_is_gone_on_with_and_its_permit_kept() {
     let mut delivery = from.delivery(at(0));
     let mut reception = connect(&mut delivery, &to, at(0)).unwrap();
     pump(&mut delivery, &mut reception, 7, at(0));
-    let here = to.place.names();
+    let here = to.host.names();
     reception.interrupted(at(1000));
-    assert_eq!((to.place.names(), to.transfers.count(Direction::Incoming)), (here, 1));
+    assert_eq!((to.host.names(), to.transfers.count(Direction::Incoming)), (here, 1));
     assert_eq!(to.receptions.expire(at(60_999)), 0);
 
     let mut reception = connect(&mut delivery, &to, at(60_999)).unwrap();
@@ -276,7 +281,7 @@ fn nobody_waits_for_ever() {
     pump(&mut delivery, &mut reception, 7, at(0));
     reception.interrupted(at(1000));
     assert_eq!(to.receptions.expire(at(61_000)), 1);
-    assert_eq!((to.place.names(), to.transfers.list()), (vec![], vec![]));
+    assert_eq!((to.host.names(), to.transfers.list()), (vec![], vec![]));
 
     // What is cancelled while it waits goes at once.
     let mut reception = connect(&mut delivery, &to, at(0)).unwrap();
@@ -284,7 +289,7 @@ fn nobody_waits_for_ever() {
     reception.interrupted(at(0));
     to.transfers.cancel(|_| true, CancelReason::PeerRemoved);
     assert_eq!(to.receptions.expire(at(0)), 1);
-    assert_eq!((to.place.names(), to.ended(SnapshotOutcome::Cancelled)), (vec![], 1));
+    assert_eq!((to.host.names(), to.ended(SnapshotOutcome::Cancelled)), (vec![], 1));
 }
 
 #[test]
@@ -296,10 +301,10 @@ fn another_snapshot_of_the_region_takes_the_place_of_one_that_waits() {
     reception.interrupted(at(0));
     drop(delivery);
 
-    from.place.put(types::ColumnFamily::Default, "c", "a later moment");
+    from.host.put(types::ColumnFamily::Default, "c", "a later moment");
     let mut delivery = from.delivery(at(0));
     let mut reception = connect(&mut delivery, &to, at(0)).unwrap();
-    assert_eq!(to.place.names(), [""; 0], "what the other brought is of no use");
+    assert_eq!(to.host.names(), [""; 0], "what the other brought is of no use");
     pump(&mut delivery, &mut reception, usize::MAX, at(0));
     look_through(&mut reception, at(0));
 }
@@ -340,8 +345,8 @@ fn a_snapshot_that_is_looked_through_is_not_disturbed_by_another_offer() {
 
 #[test]
 fn both_sides_keep_to_their_bandwidth() {
-    let from = Store::new(Place::memory().with_region().with_data(1, 60, 200), TransferLimits::default(), 10_000);
-    let to = Store::new(Place::memory(), TransferLimits::default(), 5_000);
+    let from = Store::new(Host::memory().with_region().with_data(1, 60, 200), TransferLimits::default(), 10_000);
+    let to = Store::new(Host::memory(), TransferLimits::default(), 5_000);
     let mut delivery = from.delivery(at(1000));
     let mut reception = connect(&mut delivery, &to, at(1000)).unwrap();
     let (mut now, mut sent) = (at(1000), 0);
@@ -358,7 +363,7 @@ fn both_sides_keep_to_their_bandwidth() {
                 now = moment;
             }
             DeliveryStep::Wait => break,
-            DeliveryStep::Delivered => panic!("nobody said so"),
+            DeliveryStep::Delivered => panic!("the receiver has not said so"),
         }
     }
     let seconds = now.since(at(1000)).as_secs_f64();
@@ -390,17 +395,17 @@ fn damaged_chunks_are_counted() {
 
 #[test]
 fn an_inline_snapshot_needs_no_chunk() {
-    let from = Store::new(Place::memory().with_region().with_data(1, 3, 20), TransferLimits::default(), 0);
+    let from = Store::new(Host::memory().with_region().with_data(1, 3, 20), TransferLimits::default(), 0);
     let to = Store::receiving();
-    let built = Arc::new(from.place.build(BuildConfig::default()));
+    let built = Arc::new(from.host.build(BuildConfig::default()));
     let mut delivery = Delivery::begin(built, from.begin(at(0)), from.limiter.clone(), small_chunks(), at(0));
     let mut reception = connect(&mut delivery, &to, at(0)).unwrap();
     assert_eq!(delivery.step(at(0)).unwrap(), DeliveryStep::Wait);
     assert!(reception.has_all());
     let (mut received, _transfer) = look_through(&mut reception, at(0));
     assert_eq!(received.manifest().index, INDEX.into());
-    to.place.install(&mut received);
-    assert_eq!(to.place.content(), from.place.content());
+    to.host.install(&mut received);
+    assert_eq!(to.host.content(), from.host.content());
     delivery.answer(Answer::Received).unwrap();
     assert_eq!(delivery.step(at(0)).unwrap(), DeliveryStep::Delivered);
 }

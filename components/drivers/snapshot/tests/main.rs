@@ -11,6 +11,6 @@ mod refusals;
 mod transfer;
 
 /// A store for [`every_engine`].
-fn place() -> common::Place {
-    common::Place::memory()
+fn host() -> common::Host {
+    common::Host::memory()
 }

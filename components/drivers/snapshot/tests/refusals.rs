@@ -11,22 +11,22 @@ use snapshot::{
 use types::seed::Rng;
 use types::{ColumnFamily, KeyRange};
 
-use crate::common::{FAMILY, Place, announced, bring, entry, file, key, manifest, small_chunks, small_files};
+use crate::common::{FAMILY, Host, announced, bring, entry, file, key, manifest, small_chunks, small_files};
 
 /// A receiver of one file of 3,000 bytes.
-fn receiver(to: &Place) -> Receiver {
+fn receiver(to: &Host) -> Receiver {
     let bytes: Bytes = noise(1, 3000).into();
     to.accept(&manifest(vec![entry(&bytes, "c", "d", 2)]).encode()).unwrap()
 }
 
 fn chunk(place: u32, offset: u64, length: usize) -> Chunk {
-    Chunk::new(place, FAMILY, offset, 0, vec![0; length].into())
+    Chunk::new(host, FAMILY, offset, 0, vec![0; length].into())
 }
 
 #[test]
 fn keys_out_of_order_are_found() {
     // The disk in memory has files whose bytes can be made by hand.
-    let to = Place::memory();
+    let to = Host::memory();
     let sum = |body: Vec<u8>| [&body[..], &crc32fast::hash(&body).to_be_bytes()].concat();
     let field = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
     for keys in [["d", "c"], ["c", "c"]] {
@@ -40,7 +40,7 @@ fn keys_out_of_order_are_found() {
 
 #[test]
 fn what_was_not_announced_is_not_taken() {
-    let to = Place::memory();
+    let to = Host::memory();
     let bytes: Bytes = noise(1, 3000).into();
     let manifest = manifest(vec![entry(&bytes, "c", "d", 2)]).encode();
     let good = announced();
@@ -62,7 +62,7 @@ fn what_was_not_announced_is_not_taken() {
 
 #[test]
 fn what_is_too_large_is_not_taken() {
-    let to = Place::memory();
+    let to = Host::memory();
     let bytes: Bytes = noise(1, 3000).into();
     let second = FileEntry { first: "e".into(), last: "f".into(), ..entry(&bytes, "c", "d", 2) };
     let manifest = manifest(vec![entry(&bytes, "c", "d", 2), second]).encode();
@@ -81,7 +81,7 @@ fn what_is_too_large_is_not_taken() {
 
 #[test]
 fn chunks_that_cannot_be_are_refused() {
-    let to = Place::memory();
+    let to = Host::memory();
     let family = Chunk::new(0, ColumnFamily::Lock, 0, 0, vec![0; 10].into());
     let attempt = Chunk::new(0, FAMILY, 0, 1, vec![0; 10].into());
     let impossible = [
@@ -94,7 +94,7 @@ fn chunks_that_cannot_be_are_refused() {
         ("length", chunk(0, u64::MAX, 10)),
         ("length", chunk(0, 0, MAX_CHUNK_BYTES + 1)),
         ("attempt", attempt),
-        ("place", chunk(0, 10, 10)),
+        ("host", chunk(0, 10, 10)),
     ];
     for (expected, chunk) in impossible {
         let mut receiver = receiver(&to);
@@ -107,15 +107,15 @@ fn chunks_that_cannot_be_are_refused() {
 
 #[test]
 fn a_chunk_that_comes_twice_is_refused() {
-    let to = Place::memory();
+    let to = Host::memory();
     let mut receiver = receiver(&to);
     assert_eq!(receiver.take(&chunk(0, 0, 10)).unwrap(), Some(Answer::Verified { place: 0, offset: 10 }));
-    assert!(matches!(receiver.take(&chunk(0, 0, 10)), Err(ReceiveError::Chunk { field: "place", .. })));
+    assert!(matches!(receiver.take(&chunk(0, 0, 10)), Err(ReceiveError::Chunk { field: "host", .. })));
 }
 
 #[test]
 fn what_was_under_way_at_a_request_is_dropped() {
-    let to = Place::memory();
+    let to = Host::memory();
     let mut receiver = receiver(&to);
     let damaged = Chunk { checksum: 0, ..chunk(0, 0, 10) };
     assert_eq!(receiver.take(&damaged).unwrap(), Some(Answer::Again { place: 0, offset: 0 }));
@@ -127,8 +127,8 @@ fn what_was_under_way_at_a_request_is_dropped() {
 }
 
 /// A sender as it stands after it heard what the receiver has.
-fn sender(place: &Place) -> Sender {
-    let mut sender = Sender::new(Arc::new(place.build(small_files())), small_chunks());
+fn sender(host: &Host) -> Sender {
+    let mut sender = Sender::new(Arc::new(host.build(small_files())), small_chunks());
     let verified = vec![0; sender.snapshot().manifest().files().len()];
     sender.answer(Answer::Wanted { verified }).unwrap();
     sender
@@ -136,13 +136,13 @@ fn sender(place: &Place) -> Sender {
 
 #[test]
 fn answers_that_cannot_be_are_refused() {
-    let from = Place::memory().with_region().with_data(1, 60, 200);
+    let from = Host::memory().with_region().with_data(1, 60, 200);
     let files = sender(&from).snapshot().manifest().files().len();
     let size = sender(&from).snapshot().manifest().files()[0].bytes;
     let impossible = [
         Answer::Wanted { verified: vec![0; files] },
         Answer::Verified { place: 0, offset: 1001 },
-        Answer::Verified { place: files as u32, offset: 0 },
+        Answer::Verified { host: files as u32, offset: 0 },
         Answer::Verified { place: u32::MAX, offset: 0 },
         Answer::Again { place: 0, offset: 1001 },
         Answer::Again { place: u32::MAX, offset: 0 },
@@ -164,7 +164,7 @@ fn answers_that_cannot_be_are_refused() {
 
 #[test]
 fn who_asks_again_for_ever_is_left() {
-    let from = Place::memory().with_region().with_data(1, 60, 200);
+    let from = Host::memory().with_region().with_data(1, 60, 200);
     let mut sender = sender(&from);
     let mut asked = 0;
     let error = loop {
@@ -180,11 +180,11 @@ fn who_asks_again_for_ever_is_left() {
 
 #[test]
 fn random_chunks_and_answers_never_panic() {
-    let from = Place::memory().with_region().with_data(1, 60, 200);
+    let from = Host::memory().with_region().with_data(1, 60, 200);
     let built = Arc::new(from.build(small_files()));
     let mut rng = Rng::new(1);
     for _ in 0..300 {
-        let to = Place::memory();
+        let to = Host::memory();
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let mut sender = Sender::new(Arc::clone(&built), small_chunks());
         let _ = sender.answer(receiver.wanted());
@@ -198,8 +198,8 @@ fn random_chunks_and_answers_never_panic() {
             }
             let answer = match (rng.below(8), receiver.take(&chunk)) {
                 (_, Err(_)) => break,
-                (0, _) => Answer::Verified { place: rng.below(3) as u32, offset: rng.below(3000) },
-                (1, _) => Answer::Again { place: rng.below(3) as u32, offset: rng.below(3000) },
+                (0, _) => Answer::Verified { host: rng.below(3) as u32, offset: rng.below(3000) },
+                (1, _) => Answer::Again { host: rng.below(3) as u32, offset: rng.below(3000) },
                 (_, Ok(Some(answer))) => answer,
                 (_, Ok(None)) => continue,
             };
@@ -216,7 +216,7 @@ fn random_chunks_and_answers_never_panic() {
 fn a_manifest_of_another_range_gives_no_way_out_of_it() {
     // The region's range is in the manifest, which is what D10 clears and reserves: a file outside of it is refused even
     // where the manifest's own list contradicts itself.
-    let to = Place::memory();
+    let to = Host::memory();
     let bytes = file(&to, &["c", "d"]);
     let mut narrow = manifest(vec![entry(&bytes, "c", "d", 2)]);
     narrow.region.range = KeyRange::new("c", "d");

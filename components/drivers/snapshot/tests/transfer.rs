@@ -11,7 +11,7 @@ use snapshot::{
 };
 use types::ColumnFamily;
 
-use crate::common::{End, Fate, Place, announced, deliver, key, recover, sending, small_chunks, small_files, stream};
+use crate::common::{End, Fate, Host, announced, deliver, key, recover, sending, small_chunks, small_files, stream};
 
 fn flip(bytes: &Bytes, at: usize) -> Bytes {
     let mut bytes = bytes.to_vec();
@@ -21,10 +21,10 @@ fn flip(bytes: &Bytes, at: usize) -> Bytes {
 
 #[test]
 fn one_built_snapshot_serves_several_receivers() {
-    let from = sending(Place::memory, 2);
+    let from = sending(Host::memory, 2);
     let built = Arc::new(from.build(small_files()));
     for _ in 0..2 {
-        let to = Place::memory();
+        let to = Host::memory();
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let mut sender = Sender::new(Arc::clone(&built), small_chunks());
         assert!(matches!(stream(&mut sender, &mut receiver, |_| Fate::Arrives), End::Delivered(_)));
@@ -33,7 +33,7 @@ fn one_built_snapshot_serves_several_receivers() {
 
 #[test]
 fn no_more_than_a_window_is_under_way() {
-    let from = sending(Place::memory, 3);
+    let from = sending(Host::memory, 3);
     let mut sender = Sender::new(Arc::new(from.build(small_files())), small_chunks());
     let verified = vec![0; sender.snapshot().manifest().files().len()];
     sender.connected();
@@ -50,7 +50,7 @@ fn no_more_than_a_window_is_under_way() {
     assert_eq!(sender.step().unwrap(), SendStep::Wait);
 
     // A chunk that is larger than the window goes alone.
-    let from = sending(Place::memory, 3);
+    let from = sending(Host::memory, 3);
     let config = SendConfig { window_bytes: 1, ..small_chunks() };
     let mut sender = Sender::new(Arc::new(from.build(small_files())), config);
     let verified = vec![0; sender.snapshot().manifest().files().len()];
@@ -61,12 +61,12 @@ fn no_more_than_a_window_is_under_way() {
 
 #[test]
 fn an_interruption_at_each_chunk_costs_what_was_under_way_and_no_more() {
-    let from = sending(Place::memory, 4);
+    let from = sending(Host::memory, 4);
     let built = Arc::new(from.build(small_files()));
     let total = built.manifest().file_bytes();
     let mut at = 0;
     loop {
-        let to = Place::memory();
+        let to = Host::memory();
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let mut sender = Sender::new(Arc::clone(&built), small_chunks());
         let mut count = 0;
@@ -95,8 +95,8 @@ fn an_interruption_at_each_chunk_costs_what_was_under_way_and_no_more() {
 
 #[test]
 fn a_connection_that_breaks_at_every_chunk_makes_progress() {
-    let from = sending(Place::memory, 5);
-    let to = Place::memory();
+    let from = sending(Host::memory, 5);
+    let to = Host::memory();
     let built = from.build(small_files());
     let mut receiver = to.accept(built.manifest_bytes()).unwrap();
     let mut sender = Sender::new(Arc::new(built), SendConfig { window_bytes: 1, ..small_chunks() });
@@ -118,12 +118,12 @@ fn a_connection_that_breaks_at_every_chunk_makes_progress() {
 
 #[test]
 fn every_byte_of_a_chunk_that_is_damaged_on_its_way_is_noticed_and_sent_again() {
-    let from = Place::memory().with_region().with_data(6, 4, 60);
+    let from = Host::memory().with_region().with_data(6, 4, 60);
     let built = Arc::new(from.build(small_files()));
     let total = built.manifest().file_bytes();
     assert!(total < 2000, "{total}");
     for at in 0..total {
-        let to = Place::memory();
+        let to = Host::memory();
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let mut sender = Sender::new(Arc::clone(&built), SendConfig { chunk_bytes: 100, ..small_chunks() });
         let (mut passed, mut damaged) = (0, false);
@@ -162,7 +162,7 @@ fn a_damaged_head_of_a_chunk_is_noticed() {
 #[test]
 fn damage_to_several_chunks_under_way_is_mended() {
     for bad in [vec![2, 3], vec![2, 3, 4], vec![1, 3], vec![1, 2, 4, 5]] {
-        let (from, to) = (sending(Place::memory, 7), Place::memory());
+        let (from, to) = (sending(Host::memory, 7), Host::memory());
         let built = from.build(small_files());
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let mut sender = Sender::new(Arc::new(built), small_chunks());
@@ -182,7 +182,7 @@ fn damage_to_several_chunks_under_way_is_mended() {
 
 #[test]
 fn lasting_damage_is_given_up_and_leaves_nothing() {
-    let (from, to) = (sending(Place::memory, 8), Place::memory());
+    let (from, to) = (sending(Host::memory, 8), Host::memory());
     let built = from.build(small_files());
     let mut receiver = to.accept(built.manifest_bytes()).unwrap();
     let mut sender = Sender::new(Arc::new(built), small_chunks());
@@ -202,17 +202,17 @@ fn lasting_damage_is_given_up_and_leaves_nothing() {
 /// Bytes that were damaged on the sender's disk travel with chunk checksums that fit them.
 #[test]
 fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
-    let from = Place::memory().with_region().with_data(9, 4, 60);
+    let from = Host::memory().with_region().with_data(9, 4, 60);
     let built = Arc::new(from.build(small_files()));
     let manifest = built.manifest().clone();
     let config = SendConfig { chunk_bytes: 100, ..small_chunks() };
     let (mut twice, mut once) = (0, 0);
-    for (place, file) in manifest.files().iter().enumerate() {
-        let name = FileName::new(built.key(), Part::Data(file.family, place as u32)).to_string();
+    for (host, file) in manifest.files().iter().enumerate() {
+        let name = FileName::new(built.key(), Part::Data(file.family, host as u32)).to_string();
         let good = from.read(&name);
         for at in 0..good.len() {
             from.overwrite(&name, &flip(&good.clone().into(), at));
-            let to = Place::memory();
+            let to = Host::memory();
             let mut receiver = to.accept(built.manifest_bytes()).unwrap();
             let mut sender = Sender::new(Arc::clone(&built), config);
             let end = stream(&mut sender, &mut receiver, |_| Fate::Arrives);
@@ -221,17 +221,17 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
             twice += 1;
 
             // A fault that passes is mended by sending the file a second time.
-            let to = Place::memory();
+            let to = Host::memory();
             let mut receiver = to.accept(built.manifest_bytes()).unwrap();
             let mut sender = Sender::new(Arc::clone(&built), config);
             let end = stream(&mut sender, &mut receiver, |chunk| {
                 if chunk.attempt > 0 {
                     from.overwrite(&name, &good);
                     let range = chunk.offset as usize..chunk.offset as usize + chunk.data.len();
-                    let mended = if chunk.place as usize == place { &good[range] } else { &chunk.data[..] };
-                    let (place, family, offset) = (chunk.place, chunk.family, chunk.offset);
+                    let mended = if chunk.host as usize == host { &good[range] } else { &chunk.data[..] };
+                    let (host, family, offset) = (chunk.host, chunk.family, chunk.offset);
                     let mended = Bytes::copy_from_slice(mended);
-                    return Fate::Becomes(Chunk::new(place, family, offset, chunk.attempt, mended));
+                    return Fate::Becomes(Chunk::new(host, family, offset, chunk.attempt, mended));
                 }
                 Fate::Arrives
             });
@@ -245,12 +245,12 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
 
 #[test]
 fn a_sender_whose_file_is_cut_off_says_so() {
-    let from = sending(Place::memory, 10);
+    let from = sending(Host::memory, 10);
     let built = Arc::new(from.build(small_files()));
     let name = FileName::new(built.key(), Part::Data(ColumnFamily::Default, 0)).to_string();
     let bytes = from.read(&name);
     from.overwrite(&name, &bytes[..bytes.len() - 1]);
-    let to = Place::memory();
+    let to = Host::memory();
     let mut receiver = to.accept(built.manifest_bytes()).unwrap();
     let mut sender = Sender::new(built, small_chunks());
     let end = stream(&mut sender, &mut receiver, |_| Fate::Arrives);
@@ -259,12 +259,12 @@ fn a_sender_whose_file_is_cut_off_says_so() {
 
 #[test]
 fn a_full_disk_at_each_write_leaves_nothing_and_may_be_tried_again() {
-    let from = sending(Place::memory, 11);
+    let from = sending(Host::memory, 11);
     let built = Arc::new(from.build(small_files()));
     for point in [FaultPoint::FileWrite, FaultPoint::FileSync] {
         let mut struck = 0;
         for nth in 1.. {
-            let to = Place::memory();
+            let to = Host::memory();
             to.memory_disk().inject(point, nth, Fault::DiskFull);
             let mut receiver = to.accept(built.manifest_bytes()).unwrap();
             let mut sender = Sender::new(Arc::clone(&built), small_chunks());
@@ -286,11 +286,11 @@ fn a_full_disk_at_each_write_leaves_nothing_and_may_be_tried_again() {
 
 #[test]
 fn a_disk_that_is_really_full_holds_nothing_afterwards() {
-    let from = sending(Place::memory, 12);
+    let from = sending(Host::memory, 12);
     let built = Arc::new(from.build(small_files()));
     let total = built.manifest().file_bytes();
     for capacity in (0..total).step_by(700) {
-        let to = Place::memory();
+        let to = Host::memory();
         to.memory_disk().set_capacity(capacity);
         let mut receiver = to.accept(built.manifest_bytes()).unwrap();
         let end = stream(&mut Sender::new(Arc::clone(&built), small_chunks()), &mut receiver, |_| Fate::Arrives);
@@ -302,12 +302,12 @@ fn a_disk_that_is_really_full_holds_nothing_afterwards() {
 
 #[test]
 fn a_crash_of_the_receiver_at_each_chunk_leaves_nothing_after_the_next_start() {
-    let from = sending(Place::memory, 13);
+    let from = sending(Host::memory, 13);
     let built = Arc::new(from.build(small_files()));
     for torn_tail in [false, true] {
         for at in 0.. {
             let disk = MemDisk::default();
-            let to = Place::on(disk.clone());
+            let to = Host::on(disk.clone());
             let mut receiver = to.accept(built.manifest_bytes()).unwrap();
             let mut sender = Sender::new(Arc::clone(&built), small_chunks());
             let mut count = 0;
@@ -318,7 +318,7 @@ fn a_crash_of_the_receiver_at_each_chunk_leaves_nothing_after_the_next_start() {
             disk.crash_at(CrashPoint { torn_tail, ..CrashPoint::OLDEST });
             let is_over = !matches!(end, End::Broken);
             drop((end, receiver, to));
-            let to = Place::on(disk);
+            let to = Host::on(disk);
             sweep(&*to.files, &BTreeSet::new()).unwrap();
             assert_eq!(to.names(), [""; 0]);
             if is_over {
@@ -333,9 +333,9 @@ fn a_crash_of_the_receiver_at_each_chunk_leaves_nothing_after_the_next_start() {
 fn what_was_kept_is_there_after_a_crash_and_can_be_installed_again() {
     for torn_tail in [false, true] {
         for (keys, config) in [(60, small_files()), (5, BuildConfig::default())] {
-            let from = Place::memory().with_region().with_data(14, keys, 200);
+            let from = Host::memory().with_region().with_data(14, keys, 200);
             let disk = MemDisk::default();
-            let to = Place::on(disk.clone());
+            let to = Host::on(disk.clone());
             let mut received = deliver(from.build(config), &to);
             received.keep();
             // The process dies in the middle of the installation, twice.
@@ -343,27 +343,27 @@ fn what_was_kept_is_there_after_a_crash_and_can_be_installed_again() {
             disk.crash_at(CrashPoint { torn_tail, ..CrashPoint::OLDEST });
             drop((received, to));
             for _ in 0..2 {
-                let to = Place::on(disk.clone());
+                let to = Host::on(disk.clone());
                 let mut received = recover(&to).unwrap();
                 to.engine.ingest(&received.ingest_files().unwrap()).unwrap();
                 disk.crash_at(CrashPoint { torn_tail, ..CrashPoint::OLDEST });
             }
-            let to = Place::on(disk.clone());
+            let to = Host::on(disk.clone());
             let mut received = recover(&to).unwrap();
             to.install(&mut received);
             assert_eq!(to.content(), from.content());
             received.remove().unwrap();
             disk.crash_at(CrashPoint::OLDEST);
             drop(to);
-            assert_eq!(Place::on(disk).names(), [""; 0], "the removal is durable");
+            assert_eq!(Host::on(disk).names(), [""; 0], "the removal is durable");
         }
     }
 }
 
 #[test]
 fn every_byte_that_is_damaged_while_a_snapshot_waits_is_found_by_the_recovery() {
-    let from = Place::memory().with_region().with_data(16, 4, 60);
-    let to = Place::memory();
+    let from = Host::memory().with_region().with_data(16, 4, 60);
+    let to = Host::memory();
     let mut received = deliver(from.build(small_files()), &to);
     received.keep();
     let mut damages = 0;
@@ -391,7 +391,7 @@ fn every_byte_that_is_damaged_while_a_snapshot_waits_is_found_by_the_recovery() 
 
 #[test]
 fn both_sides_count_alike() {
-    let (from, to) = (sending(Place::memory, 18), Place::memory());
+    let (from, to) = (sending(Host::memory, 18), Host::memory());
     let built = from.build(small_files());
     let mut receiver = to.accept(built.manifest_bytes()).unwrap();
     assert_eq!(receiver.received_bytes(), 0);
@@ -405,7 +405,7 @@ fn both_sides_count_alike() {
 #[test]
 #[should_panic(expected = "before it is here")]
 fn an_incomplete_snapshot_is_not_looked_through() {
-    let (from, to) = (sending(Place::memory, 19), Place::memory());
+    let (from, to) = (sending(Host::memory, 19), Host::memory());
     let built = from.build(small_files());
     let config = ReceiveConfig::default();
     let (engine, files) = (Arc::clone(&to.engine), Arc::clone(&to.files));

@@ -14,18 +14,18 @@ use snapshot::{BuildStep, Direction, FileName, Part, sweep};
 use tempfile::TempDir;
 use types::{ColumnFamily, KeyRange};
 
-use self::common::{Place, deliver, ingest, key, recover, sending, small_files};
+use self::common::{Host, deliver, ingest, key, recover, sending, small_files};
 use crate::common::logger;
 
-fn place() -> Place {
+fn host() -> Host {
     let directory = TempDir::new().unwrap();
     let engine = RocksStateEngine::open(&directory.path().join("state"), &StateEngineConfig::default(), logger());
-    Place::real(Arc::new(engine.unwrap()), directory)
+    Host::real(Arc::new(engine.unwrap()), directory)
 }
 
 #[test]
 fn the_files_alone_make_the_region_anew() {
-    let (from, to) = (place().with_region().with_data(2, 300, 200), place());
+    let (from, to) = (host().with_region().with_data(2, 300, 200), host());
     let built = from.build(small_files());
     ingest(&from, &built, &*to.engine);
     assert_eq!(to.content(), from.content());
@@ -35,35 +35,35 @@ fn the_files_alone_make_the_region_anew() {
 
 #[test]
 fn a_snapshot_shows_the_moment_that_it_was_taken_at() {
-    let (place, other) = (place().with_region().with_data(3, 100, 100), place());
-    let before = place.content();
-    let mut builder = place.builder(small_files());
+    let (host, other) = (host().with_region().with_data(3, 100, 100), host());
+    let before = host.content();
+    let mut builder = host.builder(small_files());
     let mut steps = 0;
     let built = loop {
-        place.put(ColumnFamily::Default, "c", format!("written later, at step {steps}"));
+        host.put(ColumnFamily::Default, "c", format!("written later, at step {steps}"));
         steps += 1;
         if let BuildStep::Built(built) = builder.step(1000).unwrap() {
             break built;
         }
     };
     assert!(steps > 10, "{steps}");
-    ingest(&place, &built, &*other.engine);
+    ingest(&host, &built, &*other.engine);
     assert_eq!(other.content(), before);
 }
 
 #[test]
 fn a_sweep_removes_what_an_engine_left_behind() {
-    let place = place();
+    let host = host();
     let check = FileName::new(key(Direction::Incoming, 1), Part::Check(ColumnFamily::Write, 0)).to_string();
-    std::fs::create_dir(place.files.path(&check)).unwrap();
-    std::fs::write(place.files.path(&check).join("file"), "1").unwrap();
-    sweep(&*Arc::clone(&place.files), &BTreeSet::new()).unwrap();
-    assert_eq!(place.names(), [""; 0]);
+    std::fs::create_dir(host.files.path(&check)).unwrap();
+    std::fs::write(host.files.path(&check).join("file"), "1").unwrap();
+    sweep(&*Arc::clone(&host.files), &BTreeSet::new()).unwrap();
+    assert_eq!(host.names(), [""; 0]);
 }
 
 #[test]
 fn the_real_engine_installs_a_kept_snapshot_again_too() {
-    let (from, to) = (sending(place, 15), place());
+    let (from, to) = (sending(host, 15), host());
     let mut received = deliver(from.build(small_files()), &to);
     received.keep();
     to.engine.ingest(&received.ingest_files().unwrap()).unwrap();

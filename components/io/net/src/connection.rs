@@ -28,7 +28,7 @@ pub struct Connection {
     /// `None` for connections that were opened here: the side that opens a connection probes it.
     silence: Option<Silence>,
     #[expect(dead_code, reason = "its drop says that the connection is closed")]
-    place: Option<Place>,
+    slot: Option<Slot>,
 }
 
 enum Io {
@@ -47,18 +47,18 @@ struct Seen {
 impl Connection {
     /// A connection that was opened here.
     pub(crate) fn plain(stream: TcpStream, security: Security) -> Self {
-        Self { io: Io::Plain(stream), security, preface: Seen::default(), silence: None, place: None }
+        Self { io: Io::Plain(stream), security, preface: Seen::default(), silence: None, slot: None }
     }
 
     /// The same, encrypted.
     pub(crate) fn encrypted(stream: TlsStream<TcpStream>, security: Security) -> Self {
         let io = Io::Encrypted(Box::new(stream));
-        Self { io, security, preface: Seen::default(), silence: None, place: None }
+        Self { io, security, preface: Seen::default(), silence: None, slot: None }
     }
 
     /// The same, accepted.
-    pub(crate) fn accepted(self, silence: Silence, place: Place) -> Self {
-        Self { silence: Some(silence), place: Some(place), ..self }
+    pub(crate) fn accepted(self, silence: Silence, slot: Slot) -> Self {
+        Self { silence: Some(silence), slot: Some(slot), ..self }
     }
 
     fn tcp(&self) -> &TcpStream {
@@ -181,20 +181,20 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// A connection's place among those that stand; makes room for another when it is dropped.
-pub(crate) struct Place {
+/// Counts a connection as open. Dropping it lets the port accept another one.
+pub(crate) struct Slot {
     _permit: OwnedSemaphorePermit,
     metrics: ConnectionMetrics,
 }
 
-impl Place {
+impl Slot {
     pub(crate) fn new(permit: OwnedSemaphorePermit, metrics: &ConnectionMetrics) -> Self {
         metrics.open.inc();
         Self { _permit: permit, metrics: metrics.clone() }
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.metrics.open.dec();
     }
@@ -205,12 +205,12 @@ pub(crate) struct Silence {
     limit: Option<Duration>,
     later: Option<Duration>,
     since: Instant,
-    /// Goes off at the limit or before it: it is not set anew with each word.
+    /// Goes off at the limit or before it: it is not set anew with each byte.
     alarm: Pin<Box<Sleep>>,
 }
 
 impl Silence {
-    /// At most `first` until the first word, and `later` from then on.
+    /// At most `first` until the first byte, and `later` from then on.
     pub(crate) fn new(first: Duration, later: Option<Duration>) -> Self {
         Self { limit: Some(first), later, since: Instant::now(), alarm: Box::pin(sleep(first)) }
     }

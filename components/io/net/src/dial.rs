@@ -49,7 +49,7 @@ pub enum DialError {
     #[error("{0} asks for TLS: give the paths of an authority, a certificate and its key")]
     Unprotected(String),
     /// No program listens there, or the name is not known.
-    #[error("nobody listens at {address}: {cause}")]
+    #[error("no program listens at {address}: {cause}")]
     Unreachable {
         /// Where.
         address: String,

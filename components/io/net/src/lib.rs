@@ -7,7 +7,7 @@
 //!   bytes may wait for a slow reader.
 //!
 //! Invariants:
-//! - A port closes a connection at once if it has no room for it, and soon if the client sends nothing.
+//! - A port closes a connection at once if it is at its limit, and soon if the client sends nothing.
 //! - A refused client gets the reason, as far as its protocol allows, and the log has the reason too.
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.

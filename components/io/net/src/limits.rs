@@ -9,7 +9,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a later lookup is waited for, before the addresses of the last one are used.
-pub const REFRESH_PATIENCE: Duration = Duration::from_millis(250);
+pub const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Most hosts whose addresses are remembered.
 pub const MAX_HOSTS: usize = 4096;
@@ -32,7 +32,7 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an accepted connection may say nothing. Each side probes the other, so one that is silent for longer is gone.
 pub const SILENCE: Duration = Duration::from_secs(30);
 
-/// How long a new connection may take for its first words, its certificate included.
+/// How long a new connection may take for its first bytes, its certificate included.
 pub const FIRST_SILENCE: Duration = Duration::from_secs(10);
 
 /// What may be sent on one stream of HTTP/2, and on all of its connection, before the other side says that it was taken: a round trip
@@ -41,7 +41,7 @@ pub const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The same for all streams of a connection together.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Most calls on one connection at a time. Calls that wait for a region without a quorum must leave room for others.
+/// Most calls on one connection at a time. Calls that wait for a region without a quorum must leave capacity for others.
 pub const MAX_CALLS: u32 = 64 << 10;
 
 /// Most calls of one connection that the client has cancelled before the server saw them; one more ends the connection. Clients with

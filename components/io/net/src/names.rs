@@ -47,18 +47,15 @@ impl Names {
         }
         let mut state = self.look_up(host);
         let is_known = !state.borrow().addresses.is_empty();
-        let patience = if is_known { limits::REFRESH_PATIENCE } else { limits::LOOKUP_TIMEOUT };
-        let is_late = timeout(patience, state.wait_for(|host| !host.is_looked_up)).await.is_err();
+        let limit = if is_known { limits::REFRESH_TIMEOUT } else { limits::LOOKUP_TIMEOUT };
+        let is_late = timeout(limit, state.wait_for(|host| !host.is_looked_up)).await.is_err();
         let Host { addresses, failure, .. } = &*state.borrow();
         if !addresses.is_empty() {
             let mut addresses = addresses.clone();
             addresses.iter_mut().for_each(|address| address.set_port(port));
             return Ok(addresses);
         }
-        Err(failure
-            .clone()
-            .filter(|_| !is_late)
-            .unwrap_or_else(|| format!("no name server answers within {patience:?}")))
+        Err(failure.clone().filter(|_| !is_late).unwrap_or_else(|| format!("no name server answers within {limit:?}")))
     }
 
     /// Begins a lookup, unless one is under way.
@@ -122,7 +119,7 @@ mod tests {
     async fn the_first_lookup_may_take_longer_than_a_connection() {
         let (names, answer) = names();
         let late = async {
-            tokio::time::sleep(limits::CONNECT_TIMEOUT + limits::REFRESH_PATIENCE).await;
+            tokio::time::sleep(limits::CONNECT_TIMEOUT + limits::REFRESH_TIMEOUT).await;
             answer.send(Ok(at(1, 0))).unwrap();
         };
         assert_eq!(tokio::join!(names.addresses("store", 7), late).0, Ok(at(1, 7)));

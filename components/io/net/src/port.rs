@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use crate::connection::{Connection, Place, Preface, Silence};
+use crate::connection::{Connection, Preface, Silence, Slot};
 use crate::security::Security;
 use crate::{explain, limits};
 
@@ -50,7 +50,7 @@ const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authority, 
 pub struct Bounds {
     /// Most connections at a time. Further ones are closed at once: what waits to be accepted looks like a store that hangs.
     pub connections: usize,
-    /// How long a new connection may take for its first words, its certificate included.
+    /// How long a new connection may take for its first bytes, its certificate included.
     pub first_silence: Duration,
     /// How long any other may be silent; `None` for as long as the other side likes.
     pub silence: Option<Duration>,
@@ -78,7 +78,7 @@ pub type Taker = Arc<dyn Fn(Connection, SocketAddr) -> BoxFuture<'static, ()> + 
 /// Accepts connections within bounds. Dropping it ends those that are still being greeted, or were taken by their preface.
 pub struct Port {
     listener: TcpListener,
-    room: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     greeter: Greeter,
     greeting: JoinSet<Option<(Connection, SocketAddr)>>,
 }
@@ -93,7 +93,7 @@ impl Port {
         logger: Logger,
     ) -> Self {
         let greeter = Greeter { bounds, security, metrics, logger, taker: None, warnings: Arc::default() };
-        Self { listener, room: Arc::new(Semaphore::new(bounds.connections)), greeter, greeting: JoinSet::new() }
+        Self { listener, slots: Arc::new(Semaphore::new(bounds.connections)), greeter, greeting: JoinSet::new() }
     }
 
     /// Has connections that begin with these bytes served elsewhere.
@@ -133,12 +133,12 @@ impl Port {
 
     fn greet(&mut self, stream: TcpStream, address: SocketAddr) {
         let metrics = &self.greeter.metrics;
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.slots).try_acquire_owned() else {
             metrics.refused.inc();
             return;
         };
-        let place = Place::new(permit, metrics);
-        self.greeting.spawn(self.greeter.clone().greet(stream, address, place));
+        let slot = Slot::new(permit, metrics);
+        self.greeting.spawn(self.greeter.clone().greet(stream, address, slot));
     }
 
     /// The connections, as a gRPC server takes them.
@@ -178,8 +178,8 @@ struct Greeter {
 
 impl Greeter {
     /// The connection, unless it is refused or was taken by its preface.
-    async fn greet(self, stream: TcpStream, address: SocketAddr, place: Place) -> Option<(Connection, SocketAddr)> {
-        let begun = timeout(self.bounds.first_silence, self.begin(stream, place)).await;
+    async fn greet(self, stream: TcpStream, address: SocketAddr, slot: Slot) -> Option<(Connection, SocketAddr)> {
+        let begun = timeout(self.bounds.first_silence, self.begin(stream, slot)).await;
         let cause = match begun.unwrap_or_else(|_| Err("it says nothing".to_owned())) {
             Ok(None) => return None,
             Ok(Some((connection, None))) => return Some((connection, address)),
@@ -198,8 +198,8 @@ impl Greeter {
         None
     }
 
-    /// Encrypts a connection and sees what it is for. `None` when the other side has left without a word, as probes do.
-    async fn begin(&self, stream: TcpStream, place: Place) -> Result<Option<(Connection, Option<Taker>)>, String> {
+    /// Encrypts a connection and sees what it is for. `None` when the other side has left silently, as probes do.
+    async fn begin(&self, stream: TcpStream, slot: Slot) -> Result<Option<(Connection, Option<Taker>)>, String> {
         let gone = |error: io::Error| error.to_string();
         // Without this a stream that answers one small request after another waits for the peer's delayed acknowledgement
         // each time: 40 ms on Linux. Where the socket does not take the option, the connection is about to end anyway.
@@ -236,7 +236,7 @@ impl Greeter {
             }
         };
         let silence = Silence::new(self.bounds.first_silence, self.bounds.silence);
-        let mut connection = connection.accepted(silence, place);
+        let mut connection = connection.accepted(silence, slot);
         let taker = match &self.taker {
             Some((preface, taker)) if connection.begins_with(preface).await.map_err(gone)? => Some(Arc::clone(taker)),
             _ => None,
@@ -269,7 +269,7 @@ fn goaway(reason: &str) -> Vec<u8> {
     [&settings, &head.concat()[..], reason.as_bytes()].concat()
 }
 
-/// Ends a connection so that the last words arrive.
+/// Ends a connection so that the last bytes arrive.
 async fn part(mut stream: TcpStream) {
     let ending = async {
         stream.shutdown().await?;

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use crate::certificates::{Authority, open};
 
 /// Long enough for any machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Served {
     address: String,
@@ -60,7 +60,7 @@ async fn say(connection: &mut Connection, words: &[u8]) -> io::Result<Vec<u8>> {
 
 /// What a client is told that connects and says something.
 async fn refusal(address: &str, security: &Security) -> String {
-    match connect(address, Protocol::Frames, PATIENCE, security).await {
+    match connect(address, Protocol::Frames, TIMEOUT, security).await {
         Err(error) => error.to_string(),
         Ok(mut connection) => say(&mut connection, b"hello").await.unwrap_err().to_string(),
     }
@@ -73,7 +73,7 @@ async fn those_with_certificates_of_one_authority_speak() {
     let client = open(&authority.issue(dir.path(), "client", |_| {}));
     let served = echo(Bounds::clients(), server).await;
     for protocol in [Protocol::Grpc, Protocol::Http, Protocol::Frames] {
-        let mut connection = connect(&served.address, protocol, PATIENCE, &client).await.unwrap();
+        let mut connection = connect(&served.address, protocol, TIMEOUT, &client).await.unwrap();
         assert_eq!(say(&mut connection, &[7; 100_000]).await.unwrap(), [7; 100_000]);
     }
     assert_eq!(served.metrics.strangers.get(), 0);
@@ -87,7 +87,7 @@ async fn each_wrong_certificate_is_named() {
     let served = echo(Bounds::clients(), open(&allowed)).await;
 
     let friend = open(&authority.issue(dir.path(), "a friend", |_| {}));
-    let mut connection = connect(&served.address, Protocol::Frames, PATIENCE, &friend).await.unwrap();
+    let mut connection = connect(&served.address, Protocol::Frames, TIMEOUT, &friend).await.unwrap();
     assert_eq!(say(&mut connection, b"hello").await.unwrap(), b"hello");
 
     let stranger = authority.issue(dir.path(), "stranger", |_| {});
@@ -151,7 +151,7 @@ async fn those_without_encryption_are_told_why() {
     let told = refusal(&plain.address, &secure).await;
     assert!(told.contains("the other side has no certificates"), "{told}");
     let url = format!("https://{}", plain.address);
-    let unprotected = connect(&url, Protocol::Http, PATIENCE, &Security::plain()).await.err().unwrap();
+    let unprotected = connect(&url, Protocol::Http, TIMEOUT, &Security::plain()).await.err().unwrap();
     assert_eq!(unprotected, DialError::Unprotected(url));
 }
 
@@ -175,13 +175,13 @@ async fn a_port_for_people_asks_for_no_certificate_and_knows_who_has_one() {
             match name {
                 Some(name) => {
                     let security = open(&authority.issue(dir.path(), name, |_| {}));
-                    let connection = connect(&address.to_string(), Protocol::Http, PATIENCE, &security).await;
+                    let connection = connect(&address.to_string(), Protocol::Http, TIMEOUT, &security).await;
                     (Some(connection.unwrap()), None)
                 }
                 None => (None, Some(connect_as_a_probe(address, &files).await)),
             }
         };
-        let both = tokio::time::timeout(PATIENCE, async { tokio::join!(port.next(), client) }).await;
+        let both = tokio::time::timeout(TIMEOUT, async { tokio::join!(port.next(), client) }).await;
         let ((connection, _), _client) = both.unwrap_or_else(|_| panic!("{name:?} is kept out"));
         assert_eq!(connection.has_allowed_certificate(), is_allowed, "{name:?}");
     }
@@ -206,36 +206,36 @@ async fn changed_certificates_are_read_again_and_broken_ones_are_not_used() {
     let served = echo(Bounds::clients(), open(&first.issue(dir.path(), "server", |_| {}))).await;
     let old = open(&first.issue(dir.path(), "old", |_| {}));
     let new = open(&second.issue(dir.path(), "new", |_| {}));
-    let mut connection = connect(&served.address, Protocol::Frames, PATIENCE, &old).await.unwrap();
+    let mut connection = connect(&served.address, Protocol::Frames, TIMEOUT, &old).await.unwrap();
     assert_eq!(say(&mut connection, b"hello").await.unwrap(), b"hello");
 
     std::fs::write(dir.path().join("server.cert.pem"), "half of a").unwrap();
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let mut still = connect(&served.address, Protocol::Frames, PATIENCE, &old).await.unwrap();
+    let mut still = connect(&served.address, Protocol::Frames, TIMEOUT, &old).await.unwrap();
     assert_eq!(say(&mut still, b"hello").await.unwrap(), b"hello");
 
     second.issue(dir.path(), "server", |_| {});
-    let with_new = async || connect(&served.address, Protocol::Frames, PATIENCE, &new).await;
-    eventually_within(PATIENCE, "the new certificate is used", with_new).await;
-    assert!(connect(&served.address, Protocol::Frames, PATIENCE, &old).await.is_err());
+    let with_new = async || connect(&served.address, Protocol::Frames, TIMEOUT, &new).await;
+    eventually_within(TIMEOUT, "the new certificate is used", with_new).await;
+    assert!(connect(&served.address, Protocol::Frames, TIMEOUT, &old).await.is_err());
     assert_eq!(say(&mut connection, b"again").await.unwrap(), b"again", "what stands goes on");
 }
 
 #[tokio::test]
 async fn surplus_connections_are_closed_at_once() {
     let served = echo(Bounds { connections: 1, ..Bounds::STATUS }, Security::plain()).await;
-    let mut first = connect(&served.address, Protocol::Http, PATIENCE, &Security::plain()).await.unwrap();
+    let mut first = connect(&served.address, Protocol::Http, TIMEOUT, &Security::plain()).await.unwrap();
     say(&mut first, b"a").await.unwrap();
     let mut second = TcpStream::connect(&served.address).await.unwrap();
     let ended = second.read(&mut [0]).await;
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     assert_eq!((served.metrics.open.get(), served.metrics.refused.get()), (1, 1));
     drop(first);
-    eventually_within(PATIENCE, "the place is free again", async || refusal_or_echo(&served.address).await).await;
+    eventually_within(TIMEOUT, "the slot is free again", async || refusal_or_echo(&served.address).await).await;
 }
 
 async fn refusal_or_echo(address: &str) -> io::Result<Vec<u8>> {
-    let mut connection = connect(address, Protocol::Http, PATIENCE, &Security::plain()).await.unwrap();
+    let mut connection = connect(address, Protocol::Http, TIMEOUT, &Security::plain()).await.unwrap();
     say(&mut connection, b"a").await
 }
 
@@ -244,13 +244,13 @@ async fn the_silent_are_given_up() {
     let (first_silence, later) = (Duration::from_millis(50), Duration::from_millis(150));
     let bounds = Bounds { connections: 9, first_silence, silence: Some(later), strict: true };
     let served = echo(bounds, Security::plain()).await;
-    for (words, patience) in [(&b"a"[..], later), (b"", first_silence)] {
+    for (words, limit) in [(&b"a"[..], later), (b"", first_silence)] {
         let (began, mut client) = (Instant::now(), TcpStream::connect(&served.address).await.unwrap());
         client.write_all(words).await.unwrap();
         let mut heard = Vec::new();
         client.read_to_end(&mut heard).await.unwrap();
         assert_eq!(heard, words);
-        assert!(began.elapsed() + Duration::from_millis(10) >= patience, "{:?}", began.elapsed());
+        assert!(began.elapsed() + Duration::from_millis(10) >= limit, "{:?}", began.elapsed());
     }
 }
 

@@ -40,11 +40,11 @@ pub enum CallError {
 pub type Answered = Box<dyn FnOnce(Result<Bytes, CallError>) + Send>;
 
 /// A call that was not sent yet.
-type Asked = (Bytes, Answered);
+type UnsentCall = (Bytes, Answered);
 
 /// Calls one store, until it is dropped.
 pub(crate) struct Caller {
-    asked: mpsc::Sender<Asked>,
+    asked: mpsc::Sender<UnsentCall>,
     task: JoinHandle<()>,
 }
 
@@ -74,7 +74,7 @@ impl Drop for Caller {
 struct Calls {
     store: StoreId,
     shared: Arc<Shared>,
-    waiting: mpsc::Receiver<Asked>,
+    waiting: mpsc::Receiver<UnsentCall>,
     last: u64,
     /// Those that were sent on the current connection.
     answers: BTreeMap<u64, Answered>,
@@ -109,7 +109,7 @@ impl Calls {
     }
 
     /// Asks on a connection until that ends.
-    async fn serve(&mut self, mut frames: Frames, first: Asked) {
+    async fn serve(&mut self, mut frames: Frames, first: UnsentCall) {
         self.ask(&mut frames, first);
         loop {
             tokio::select! {
@@ -139,7 +139,7 @@ impl Calls {
         }
     }
 
-    fn ask(&mut self, frames: &mut Frames, (question, answered): Asked) {
+    fn ask(&mut self, frames: &mut Frames, (question, answered): UnsentCall) {
         self.last += 1;
         frames.send(&Call { number: self.last, body: question });
         self.answers.insert(self.last, answered);

@@ -29,7 +29,7 @@ pub trait Receiver: Send + Sync + 'static {
     /// its region is the receiver's to judge.
     fn receive(&self, message: RegionMessage);
 
-    /// A beat or an echo for this store arrived.
+    /// A liveness heartbeat or response for this store arrived.
     fn signal(&self, _: Signal) {}
 
     /// A request from a store whose disk was not compared. The receiver must check `from`. A receiver that cannot

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use net::{Security, limits};
 
-/// What is spoken between stores.
+/// The protocols that a store uses with other stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speech {
+pub enum Protocols {
     /// gRPC alone, as earlier releases do.
     Grpc,
     /// Frames with the stores that are known to take them, gRPC with the others.
@@ -46,7 +46,7 @@ pub struct TransportConfig {
     /// came so far waits for it to come back.
     pub snapshot_silence: Duration,
     /// What is spoken with other stores.
-    pub speech: Speech,
+    pub protocols: Protocols,
     /// How connections are protected.
     pub security: Security,
 }
@@ -66,7 +66,7 @@ impl Default for TransportConfig {
             max_snapshots: 128,
             snapshot_attempts: 10,
             snapshot_silence: Duration::from_secs(60),
-            speech: Speech::Learned,
+            protocols: Protocols::Learned,
             security: Security::plain(),
         }
     }

@@ -38,7 +38,7 @@ const HEAD_BYTES: usize = 9;
 /// The largest frame before the other side has identified itself.
 const MAX_FIRST_BYTES: usize = 16 << 10;
 
-/// Room for what is read at once; a larger frame gets as much as it needs, step by step.
+/// Space for what is read at once; a larger frame gets as much as it needs, step by step.
 const READ_BYTES: usize = 64 << 10;
 
 /// A buffer that has grown beyond this is given back once it is empty.
@@ -70,7 +70,7 @@ pub(crate) enum Purpose {
     Snapshot = 2,
     /// Questions and answers: [`Call`](proto::transport::Call)s in both directions.
     Calls = 3,
-    /// Beats, echoes and urgent messages, in the same form as [`Messages`](Self::Messages).
+    /// Liveness messages and urgent messages, in the same form as [`Messages`](Self::Messages).
     Urgent = 4,
 }
 
@@ -173,7 +173,7 @@ impl Frames {
 
     /// Has a message sent with the next [`flush`](Self::flush) or [`next`](Self::next).
     pub(crate) fn send(&mut self, message: &impl Message) {
-        self.put(Kind::Message, |content| message.encode(content).expect("a buffer that grows has room"));
+        self.put(Kind::Message, |content| message.encode(content).expect("a buffer that grows has space"));
     }
 
     fn put(&mut self, kind: Kind, write: impl FnOnce(&mut BytesMut)) {
@@ -307,15 +307,15 @@ impl Frames {
         Ok(Some((kind, content)))
     }
 
-    /// Reads or writes something, whichever goes first.
+    /// Reads or writes something, as soon as one of the two is possible.
     async fn advance(&mut self) -> Result<(), Status> {
         // Doubles with what a large frame has brought so far, so that a length alone gets no memory.
         self.inbox.reserve(READ_BYTES.max(self.inbox.len()).min(self.max_frame_bytes));
-        let has_room = self.inbox.len() <= self.max_frame_bytes + HEAD_BYTES;
+        let has_capacity = self.inbox.len() <= self.max_frame_bytes + HEAD_BYTES;
         let is_sending = self.is_sending();
         let Self { reader, inbox, outlet, probes, progress, .. } = self;
         tokio::select! {
-            read = reader.read_buf(inbox), if has_room => {
+            read = reader.read_buf(inbox), if has_capacity => {
                 if read.map_err(broken)? == 0 {
                     return Err(Status::unavailable("the other side closed the connection"));
                 }

@@ -74,8 +74,8 @@ impl Inbound {
     /// Whether a store's stream works, so that an urgent batch may show the store as alive (P9).
     fn stream_delivers(&self, from: StoreId, urgent: &Batch) -> bool {
         let Some(progress) = self.sessions.progress(from) else { return false };
-        if urgent.beat.is_some() && progress.note_beat() {
-            slog::warn!(self.shared.logger, "a store's beats arrive, but its stream does not: check firewalls and the MTU";
+        if urgent.beat.is_some() && progress.note_heartbeat() {
+            slog::warn!(self.shared.logger, "a store's liveness heartbeats arrive, but its stream does not: check firewalls and the MTU";
                 "from_store" => from.0);
         }
         !progress.is_stalled()

@@ -73,8 +73,8 @@ impl Lane {
 
     /// Writes one frame with the waiting signals and these messages. False when there is nothing to write.
     fn put_frame(&self, out: &mut Outgoing, messages: &[RegionMessage]) -> bool {
-        // A beat may have been queued before the store told its features.
-        let signals = self.queue.take_signals().filter(|_| self.shared.may_take_beats(self.store));
+        // A liveness heartbeat may have been queued before the store told its features.
+        let signals = self.queue.take_signals().filter(|_| self.shared.may_take_liveness(self.store));
         if signals.is_none() && messages.is_empty() {
             return false;
         }

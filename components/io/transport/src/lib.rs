@@ -19,7 +19,7 @@
 //! - Every incoming message is checked: it must be a raft message, from the store that said Hello, to this store. Other
 //!   messages are dropped and counted, or end the stream. No incoming data can make this crate panic.
 //!
-//! **Beats, echoes, heartbeats and votes** have an *urgent connection* beside the stream, so they never wait behind large
+//! **Liveness messages, raft heartbeats and votes** have an *urgent connection* beside the stream, so they never wait behind large
 //! entries. The receiver takes them only while the stream delivers too. With stores of earlier releases they use the stream.
 //!
 //! **Snapshots** have a connection each, so they never delay a message. The sender offers a manifest, and the receiver
@@ -66,7 +66,7 @@ pub use calls::{Answer, Answered, CallError};
 pub use collaborators::{
     AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, StoreIdentity,
 };
-pub use config::{Speech, TransportConfig};
+pub use config::{Protocols, TransportConfig};
 pub use inbound::Inbound;
 pub use local::LocalStore;
 pub use members::{TcpNetwork, TcpOptions};

@@ -1,6 +1,6 @@
 //! The sending half: one task for each store that this one sends to.
 //!
-//! A link has two lanes. The stream carries messages in order, large entries among them. Beats, echoes and
+//! A link has two lanes. The stream carries messages in order, large entries among them. Liveness messages and
 //! [urgent](RegionMessage::is_urgent) messages use a second connection, where they wait behind no entry. This connection exists only
 //! while the stream is open, and only to a store that understands it. Without the connection they use the stream.
 
@@ -31,9 +31,9 @@ use crate::wire;
 /// them.
 const FRAMES_IN_FLIGHT: usize = 2;
 
-/// With one of so many beats on the urgent connection, an empty frame goes to the stream. So the receiver can tell an idle stream
+/// With one of so many liveness heartbeats on the urgent connection, an empty frame goes to the stream. So the receiver can tell an idle stream
 /// from a stream that delivers nothing (P9).
-pub(crate) const BEATS_PER_PULSE: u32 = 3;
+pub(crate) const HEARTBEATS_PER_KEEPALIVE: u32 = 3;
 
 /// A link's own state: the waiting messages, and their destination.
 pub(crate) struct Link {
@@ -41,14 +41,14 @@ pub(crate) struct Link {
     shared: Arc<Shared>,
     stream: Lane,
     urgent: Lane,
-    /// Beats that went to the urgent lane.
-    beats: AtomicU32,
+    /// Liveness heartbeats that went to the urgent lane.
+    heartbeats: AtomicU32,
 }
 
 impl Link {
     pub(crate) fn new(store: StoreId, shared: Arc<Shared>) -> Self {
         let [stream, urgent] = [(); 2].map(|()| Lane::new(store, Arc::clone(&shared)));
-        Self { store, shared, stream, urgent, beats: AtomicU32::new(0) }
+        Self { store, shared, stream, urgent, heartbeats: AtomicU32::new(0) }
     }
 
     /// Queues a message in its lane.
@@ -57,17 +57,17 @@ impl Link {
         lane.queue.push(message)
     }
 
-    /// Sends a beat or an echo at once.
+    /// Sends a liveness heartbeat or response at once.
     pub(crate) fn signal(&self, signal: SignalKind) {
         if !self.urgent.is_open() {
             self.stream.queue.push_signal(signal);
             return self.stream.flush();
         }
-        let is_beat = matches!(signal, SignalKind::Heartbeat(_));
+        let is_heartbeat = matches!(signal, SignalKind::Heartbeat(_));
         self.urgent.queue.push_signal(signal);
         self.urgent.flush();
-        if is_beat && self.beats.fetch_add(1, Ordering::Relaxed).is_multiple_of(BEATS_PER_PULSE) {
-            self.stream.queue.push_pulse();
+        if is_heartbeat && self.heartbeats.fetch_add(1, Ordering::Relaxed).is_multiple_of(HEARTBEATS_PER_KEEPALIVE) {
+            self.stream.queue.push_keepalive();
             self.stream.flush();
         }
     }
@@ -139,7 +139,7 @@ impl Link {
     async fn open_by_grpc(&self, dial: &Dial<'_>) -> Result<OpenStream, DialError> {
         let channel = dial.grpc().await?;
         let (frames, outgoing) = mpsc::channel(FRAMES_IN_FLIGHT);
-        // The channel was just made, so there is room and a receiver.
+        // The channel was just made, so there is space and a receiver.
         let _ = frames.try_send(Frame { kind: Some(frame::Kind::Hello(dial.hello())) });
         let mut client = StoreTransportClient::new(channel);
         let limit = self.shared.config.connect_timeout;
@@ -182,7 +182,7 @@ impl Link {
                 Err(error) => {
                     failures += 1;
                     if failures.is_power_of_two() {
-                        slog::warn!(self.shared.logger, "no second connection to a store: beats wait behind entries";
+                        slog::warn!(self.shared.logger, "no second connection to a store: liveness heartbeats wait behind entries";
                             "to_store" => self.store.0, "cause" => %error, "failures" => failures);
                     }
                 }

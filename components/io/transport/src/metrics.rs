@@ -87,7 +87,7 @@ impl TransportMetrics {
             incoming_streams: scope.gauge("transport_incoming_streams", "Streams that the store receives on."),
             urgent_connections: scope.gauge(
                 "transport_urgent_connections",
-                "Streams of the store that have a second connection for beats, heartbeats and votes.",
+                "Streams of the store that have a second connection for liveness messages, raft heartbeats and votes.",
             ),
             outgoing_snapshots: scope.gauge("transport_outgoing_snapshots", "Snapshots that the store sends."),
             incoming_snapshots: scope.gauge("transport_incoming_snapshots", "Snapshots that the store receives."),

@@ -1,17 +1,17 @@
-//! Whether a store's stream still delivers, measured in the beats of the store's urgent connection (P9).
+//! Whether a store's stream still delivers, measured in the liveness heartbeats of the store's urgent connection (P9).
 //!
 //! A stream can hang while the urgent connection works: a firewall has forgotten one of the two, or a router loses large packets. The
-//! store's leaders could then commit nothing, and their beats and heartbeats would keep all other peers from taking over.
+//! store's leaders could then commit nothing, and their liveness and raft heartbeats would keep all other peers from taking over.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::link::BEATS_PER_PULSE;
+use crate::link::HEARTBEATS_PER_KEEPALIVE;
 
-/// After so many beats without a byte the stream counts as stalled: about two election timeouts, so that TCP has time to repeat a lost
+/// After so many liveness heartbeats without a byte the stream counts as stalled: about two election timeouts, so that TCP has time to repeat a lost
 /// packet.
-const MAX_BEATS: u32 = 4 * BEATS_PER_PULSE;
+const MAX_HEARTBEATS: u32 = 4 * HEARTBEATS_PER_KEEPALIVE;
 
-/// The beats that came since the last byte of a stream.
+/// The liveness heartbeats that came since the last byte of a stream.
 #[derive(Default)]
 pub(crate) struct Progress(AtomicU32);
 
@@ -21,12 +21,12 @@ impl Progress {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// A beat came on the urgent connection. True when the stream has become stalled by this beat.
-    pub(crate) fn note_beat(&self) -> bool {
-        !self.is_stalled() && self.0.fetch_add(1, Ordering::Relaxed) == MAX_BEATS
+    /// A liveness heartbeat came on the urgent connection. True when the stream has become stalled by this liveness heartbeat.
+    pub(crate) fn note_heartbeat(&self) -> bool {
+        !self.is_stalled() && self.0.fetch_add(1, Ordering::Relaxed) == MAX_HEARTBEATS
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > MAX_BEATS
+        self.0.load(Ordering::Relaxed) > MAX_HEARTBEATS
     }
 }

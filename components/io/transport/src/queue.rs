@@ -26,7 +26,7 @@ pub(crate) struct SendQueue {
 
 #[derive(Default)]
 struct Waiting {
-    /// The newest beat and the newest echo. They leave with the next frame, however many messages wait.
+    /// The newest liveness heartbeat and the newest response. They leave with the next frame, however many messages wait.
     signals: Option<Batch>,
     messages: VecDeque<(RegionMessage, usize)>,
     bytes: usize,
@@ -53,8 +53,8 @@ impl SendQueue {
     pub(crate) fn push(&self, message: RegionMessage) -> Result<(), Box<Full>> {
         let size = wire::size(&message);
         let mut waiting = self.waiting.lock();
-        let has_room = waiting.messages.len() < self.max_messages && waiting.bytes + size <= self.max_bytes;
-        if !has_room && !waiting.messages.is_empty() {
+        let has_capacity = waiting.messages.len() < self.max_messages && waiting.bytes + size <= self.max_bytes;
+        if !has_capacity && !waiting.messages.is_empty() {
             return Err(Box::new(Full(message)));
         }
         waiting.messages.push_back((message, size));
@@ -75,7 +75,7 @@ impl SendQueue {
     }
 
     /// Has a frame sent, even if the frame is empty.
-    pub(crate) fn push_pulse(&self) {
+    pub(crate) fn push_keepalive(&self) {
         self.waiting.lock().signals.get_or_insert_default();
         self.unflushed.store(true, Ordering::Release);
     }
@@ -199,10 +199,10 @@ mod tests {
     async fn frames_keep_the_order_and_their_bounds() {
         let queue = queue(TransportConfig { frame_messages: 3, frame_bytes: 5000, ..Default::default() });
         for region in 1..=4 {
-            queue.push(message(region, 0)).expect("there is room");
+            queue.push(message(region, 0)).expect("there is space");
         }
-        queue.push(message(5, 5000)).expect("there is room");
-        queue.push(message(6, 0)).expect("there is room");
+        queue.push(message(5, 5000)).expect("there is space");
+        queue.push(message(6, 0)).expect("there is space");
         assert_eq!(regions(&queue.next_frame().await), [1, 2, 3]);
         assert_eq!(regions(&queue.next_frame().await), [4, 5]);
         assert_eq!(regions(&queue.next_frame().await), [6]);
@@ -214,7 +214,7 @@ mod tests {
         let queue = queue(TransportConfig::default());
         let mut frame = std::pin::pin!(queue.next_frame());
         assert!(futures::poll!(&mut frame).is_pending());
-        queue.push(message(1, 0)).expect("there is room");
+        queue.push(message(1, 0)).expect("there is space");
         queue.flush();
         assert_eq!(regions(&frame.await), [1]);
     }

@@ -88,9 +88,9 @@ mod tests {
     #[tokio::test]
     async fn a_newer_session_ends_the_older_and_outlives_it() {
         let sessions = Arc::new(Sessions::default());
-        let mut older = sessions.begin(1.into()).expect("there is room");
+        let mut older = sessions.begin(1.into()).expect("there is space");
         assert!(futures::poll!(std::pin::pin!(older.replaced())).is_pending());
-        let newer = sessions.begin(1.into()).expect("there is room");
+        let newer = sessions.begin(1.into()).expect("there is space");
         older.replaced().await;
         drop(older);
         assert_eq!(open(&sessions), 1, "the end of the older one is not the newer one's");

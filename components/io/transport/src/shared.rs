@@ -9,7 +9,7 @@ use types::backoff::Backoff;
 use types::{InstanceId, StoreId};
 
 use crate::collaborators::{Collaborators, InstanceError, StoreIdentity};
-use crate::config::{Speech, TransportConfig};
+use crate::config::{Protocols, TransportConfig};
 use crate::metrics::TransportMetrics;
 use crate::wire;
 
@@ -70,15 +70,16 @@ impl Shared {
 
     /// What this store says that it understands beyond the first release.
     pub(crate) fn own_features(&self) -> u64 {
-        wire::MERGES | if self.config.speech == Speech::Grpc { 0 } else { wire::FRAMES | wire::BEATS | wire::URGENT }
+        wire::MERGES
+            | if self.config.protocols == Protocols::Grpc { 0 } else { wire::FRAMES | wire::LIVENESS | wire::URGENT }
     }
 
     /// Whether a store is to be spoken to by frames, as far as this process has heard of it.
     pub(crate) fn speaks_frames(&self, store: StoreId) -> bool {
-        match self.config.speech {
-            Speech::Grpc => false,
-            Speech::Learned => self.features.read().get(&store).is_some_and(|features| features & wire::FRAMES != 0),
-            Speech::Frames => true,
+        match self.config.protocols {
+            Protocols::Grpc => false,
+            Protocols::Learned => self.features.read().get(&store).is_some_and(|features| features & wire::FRAMES != 0),
+            Protocols::Frames => true,
         }
     }
 
@@ -94,9 +95,9 @@ impl Shared {
         self.features.read().get(&store).is_some_and(|features| features & wire::MERGES != 0)
     }
 
-    /// Whether beats may go to a store. True before the store has said anything, so that the first beat opens a connection.
-    pub(crate) fn may_take_beats(&self, store: StoreId) -> bool {
-        self.own_features() & self.features.read().get(&store).unwrap_or(&wire::BEATS) & wire::BEATS != 0
+    /// Whether liveness heartbeats may go to a store. True before the store has said anything, so that the first liveness heartbeat opens a connection.
+    pub(crate) fn may_take_liveness(&self, store: StoreId) -> bool {
+        self.own_features() & self.features.read().get(&store).unwrap_or(&wire::LIVENESS) & wire::LIVENESS != 0
     }
 
     /// Whether a store takes an urgent connection, as far as this process has heard of it.

@@ -1,4 +1,4 @@
-//! Beats and echoes as they travel.
+//! Liveness heartbeats and their responses as they travel.
 
 use std::time::Duration;
 
@@ -30,10 +30,10 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
 
 /// Takes the signals out of a batch. `None` stands for a signal that no correct store sends.
 pub(crate) fn take(batch: &mut wire::Batch) -> impl Iterator<Item = Option<SignalKind>> + use<> {
-    batch.beat.take().map(decode_beat).into_iter().chain(batch.echo.take().map(decode_echo))
+    batch.beat.take().map(decode_heartbeat).into_iter().chain(batch.echo.take().map(decode_response))
 }
 
-fn decode_beat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire::Beat) -> Option<SignalKind> {
+fn decode_heartbeat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire::Beat) -> Option<SignalKind> {
     let decode = |wire::Question { region_id, term, asker, wants_heartbeat }| Question {
         region: region_id.into(),
         term: term.into(),
@@ -50,7 +50,7 @@ fn decode_beat(wire::Beat { life, sent, hears_you, needs_you, questions }: wire:
     }))
 }
 
-fn decode_echo(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Echo) -> Option<SignalKind> {
+fn decode_response(wire::Echo { life, sent, number, lasts_nanos, denials }: wire::Echo) -> Option<SignalKind> {
     let decode = |wire::Denial { region_id, term, still_leads }| Denial {
         region: region_id.into(),
         term: term.into(),
@@ -105,6 +105,6 @@ mod tests {
     #[test]
     fn signals_beyond_their_bounds_are_refused() {
         assert_eq!(carry(draw(&mut Rng::new(1), MAX_QUESTIONS + 1)), [None, None]);
-        assert_eq!(decode_echo(wire::Echo::default()), None, "no promise has the number 0");
+        assert_eq!(decode_response(wire::Echo::default()), None, "no promise has the number 0");
     }
 }

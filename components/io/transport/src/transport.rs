@@ -23,7 +23,7 @@ use types::StoreId;
 
 use crate::calls::{self, Answered, CallError, Caller};
 use crate::collaborators::{Collaborators, StoreIdentity};
-use crate::config::{Speech, TransportConfig};
+use crate::config::{Protocols, TransportConfig};
 use crate::frames::{Frames, PREFACE, Purpose};
 use crate::handshake::Handshakes;
 use crate::inbound::Inbound;
@@ -88,7 +88,7 @@ impl Transport {
 
     /// Has a port hand the connections of other stores over to this transport.
     pub fn serve(&self, port: Port) -> Port {
-        if self.shared.config.speech == Speech::Grpc {
+        if self.shared.config.protocols == Protocols::Grpc {
             return port;
         }
         let host = Host {
@@ -194,9 +194,9 @@ impl Transport {
         }
     }
 
-    /// Sends a beat or an echo at once. Never blocks. False when the store is known to take no beats.
+    /// Sends a liveness heartbeat or response at once. Never blocks. False when the store is known to take no liveness heartbeats.
     pub fn signal(&self, Signal { to, kind, .. }: Signal) -> bool {
-        let may_take = self.shared.may_take_beats(to);
+        let may_take = self.shared.may_take_liveness(to);
         if may_take
             && !self.shared.is_blocked(to)
             && let Some(link) = self.link(to)

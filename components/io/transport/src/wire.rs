@@ -15,8 +15,8 @@ pub(crate) const MERGES: u64 = 1;
 
 /// A store with this bit takes connections of [frames](crate::frames) at its port.
 pub(crate) const FRAMES: u64 = 2;
-/// A store with this bit takes beats and echoes in its frames, and answers the questions of follower reads.
-pub(crate) const BEATS: u64 = 4;
+/// A store with this bit takes liveness messages in its frames, and answers the questions of follower reads.
+pub(crate) const LIVENESS: u64 = 4;
 /// A store with this bit takes an [urgent connection](crate::frames::Purpose::Urgent) beside a stream.
 pub(crate) const URGENT: u64 = 8;
 

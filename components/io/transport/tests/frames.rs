@@ -10,7 +10,7 @@ use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
-use transport::{CallError, Speech, TransportConfig};
+use transport::{CallError, Protocols, TransportConfig};
 use types::seed::Rng;
 
 use crate::common::{Addresses, Node, hello, quick, soon, travelling};
@@ -85,7 +85,7 @@ async fn a_good_hello_is_answered_and_messages_are_taken() {
     let (kind, content) = raw.hear().await.expect("it is welcome");
     let welcome = Welcome::decode(&content[..]).expect("it is a Welcome");
     assert_eq!((kind, welcome.store_id, welcome.instance), (MESSAGE, 2, crate::common::instance(2)));
-    assert_eq!(welcome.features, 15, "merges, frames, beats and urgent connections");
+    assert_eq!(welcome.features, 15, "merges, frames, liveness heartbeats and urgent connections");
     raw.say(&[frame(PROBE, &[])]).await;
     assert_eq!(raw.hear().await, Some((HERE, Vec::new())));
     raw.say(&[batch(vec![travelling(1, 2, 8)])]).await;
@@ -130,7 +130,7 @@ async fn later_frames_that_make_no_sense_end_their_connection_alone() {
     let addresses = Addresses::default();
     let config = TransportConfig { max_frame_bytes: 64 << 10, ..quick() };
     let node = Node::start_with(2, &addresses, config).await;
-    // A length alone gets no memory and no patience.
+    // A length alone gets no memory and no time.
     let promise = [&u32::MAX.to_be_bytes()[..], &[0; 5]].concat();
     for (later, code) in [(frame(MESSAGE, &[0; 65 << 10]), Code::OutOfRange), (promise, Code::OutOfRange)] {
         assert_eq!(Raw::open(&node, &[message(&hello(1, 2)), later]).await.end().await.0, code);
@@ -223,13 +223,13 @@ async fn garbage_in_frames_hurts_nobody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_of_both_kinds_understand_each_other_while_they_are_upgraded() {
     let addresses = Addresses::default();
-    let old = TransportConfig { speech: Speech::Grpc, ..quick() };
+    let old = TransportConfig { protocols: Protocols::Grpc, ..quick() };
     let (mut a, b) = (Node::start_with(1, &addresses, old).await, Node::start(2, &addresses).await);
     assert!(a.send(2, 1) && b.send(1, 2));
     eventually("both have arrived", || a.inbox.numbers() == [2] && b.inbox.numbers() == [1]).await;
     a.stop();
     // The older one comes back as a newer one, and then the other way round.
-    for (config, number) in [(quick(), 3), (TransportConfig { speech: Speech::Grpc, ..quick() }, 4)] {
+    for (config, number) in [(quick(), 3), (TransportConfig { protocols: Protocols::Grpc, ..quick() }, 4)] {
         let mut before = Node::start_with(1, &addresses, config).await;
         eventually("messages arrive again", || {
             b.send(1, number);

@@ -1,4 +1,4 @@
-//! What strangers, damaged stores and wrong configurations send is refused, and hurts nobody else.
+//! What strangers, damaged stores and wrong configurations send is refused, and hurts no other stream.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn end(mut stream: RawStream) -> Status {
     loop {
         match soon(stream.answers.message()).await {
             Ok(Some(_)) => {}
-            Ok(None) => panic!("the stream ended without a word"),
+            Ok(None) => panic!("the stream ended silently"),
             Err(status) => return status,
         }
     }

@@ -98,7 +98,7 @@ async fn relay(client: TcpStream, server: TcpStream, mut left: u64) {
         }
         left -= passed as u64;
     }
-    // Both sockets close here, in the middle of whatever it was.
+    // Both sockets close here, in the middle of any frame.
     back.abort();
 }
 
@@ -136,7 +136,7 @@ async fn a_store_that_is_not_there_or_takes_no_snapshots_is_given_up() {
     let config = TransportConfig { snapshot_attempts: 3, ..quick() };
     let mut pair = Pair::with(config, TransferLimits::default()).await;
     pair.b.stop();
-    let error = pair.deliver(pair.from.source(5, 2)).await.expect_err("nobody listens");
+    let error = pair.deliver(pair.from.source(5, 2)).await.expect_err("the port is closed");
     assert!(matches!(error, SendSnapshotError::Unreachable { attempts: 3, .. }), "{error}");
     let error = {
         let other = Node::start(3, &pair.addresses).await;
@@ -217,7 +217,7 @@ async fn a_receiver_whose_disk_is_full_is_not_asked_for_ever() {
     let pair = Pair::with(config, TransferLimits::default()).await;
     // Some chunks of each stream arrive and are thrown away with the next.
     pair.to.disk.set_capacity(pair.to.disk.used_bytes() + 100_000);
-    let error = pair.deliver(pair.from.source(5, 2)).await.expect_err("there is no room");
+    let error = pair.deliver(pair.from.source(5, 2)).await.expect_err("there is no space");
     let SendSnapshotError::Unreachable { attempts, cause } = &error else { panic!("{error}") };
     assert!(*attempts == 3 && cause.contains("disk is full"), "{error}");
     eventually("nothing is left of it", || pair.to.files_left() == 0 && pair.to.transfers.list().is_empty()).await;
@@ -266,7 +266,7 @@ async fn a_transport_that_is_dropped_takes_its_snapshots_along() {
     eventually("it is under way", || pair.from.sent_bytes() == WINDOW_BYTES).await;
     let (from, to) = (pair.from.clone(), pair.to.clone());
     drop(pair);
-    assert!(soon(outcome).await.is_err(), "nobody is told");
+    assert!(soon(outcome).await.is_err(), "the caller is not told");
     to.gate.open();
     eventually("its files are gone", || from.files_left() == 0 && from.transfers.list().is_empty()).await;
 }
@@ -284,7 +284,7 @@ fn frame(kind: snapshot_frame::Kind) -> SnapshotFrame {
 async fn open_raw(address: &str, first: SnapshotFrame) -> Result<RawStream, Status> {
     let mut client = SnapshotTransportClient::connect(format!("http://{address}")).await.expect("the server listens");
     let (frames, outgoing) = mpsc::channel(16);
-    frames.send(first).await.expect("there is room");
+    frames.send(first).await.expect("there is space");
     let answers = client.send(ReceiverStream::new(outgoing)).await?.into_inner();
     Ok(RawStream { frames, answers })
 }
@@ -354,7 +354,7 @@ async fn a_stream_without_an_offer_does_not_stay() {
     assert_eq!(stream.end_code().await, Some(Code::DeadlineExceeded));
 }
 
-/// Whoever lost its power closes nothing. Its stream would hold the region's only reception for ever, and nobody else could send.
+/// A sender that lost its power closes nothing. Its stream would hold the region's only reception for ever, and no other store could send.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_falls_silent_makes_room_for_another() {
     let config =

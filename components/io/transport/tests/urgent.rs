@@ -1,4 +1,4 @@
-//! Beats, heartbeats and votes have a connection of their own, to the stores that know it.
+//! Liveness messages, raft heartbeats and votes have a connection of their own, to the stores that know it.
 
 use lease::{Life, LivenessHeartbeat, Signal, SignalKind};
 use prost::Message as _;
@@ -7,7 +7,7 @@ use region::{MessageType, RegionMessage};
 use testkit::wait::eventually;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
-use transport::{Speech, TransportConfig};
+use transport::{Protocols, TransportConfig};
 use types::Instant;
 
 use crate::common::{Addresses, Node, hello, instance, message, quick, soon, travelling};
@@ -15,22 +15,22 @@ use crate::frames::{MESSAGE, PURPOSE, Raw, batch, frame, message as framed};
 
 const FOR_MESSAGES: u8 = 1;
 const FOR_URGENT: u8 = 4;
-/// Merges, frames and beats: the last release without urgent connections.
+/// Merges, frames and liveness heartbeats: the last release without urgent connections.
 const OLD_FEATURES: u64 = 7;
 const FEATURES: u64 = 15;
 
-fn beat(sent: u64) -> Signal {
-    let beat = LivenessHeartbeat {
+fn heartbeat(sent: u64) -> Signal {
+    let heartbeat = LivenessHeartbeat {
         life: Life(1),
         sent: Instant(sent),
         hears_you: true,
         needs_you: true,
         questions: Vec::new(),
     };
-    Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Heartbeat(beat) }
+    Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Heartbeat(heartbeat) }
 }
 
-fn framed_beat(sent: u64) -> Vec<u8> {
+fn framed_heartbeat(sent: u64) -> Vec<u8> {
     framed(&Batch { beat: Some(proto::transport::Beat { sent, ..Default::default() }), ..Batch::default() })
 }
 
@@ -45,7 +45,7 @@ fn send(node: &Node, kind: MessageType, bytes: usize) {
 /// Store 1, and the port of a store 2 that the test plays.
 async fn sender() -> (Node, TcpListener) {
     let addresses = Addresses::default();
-    let node = Node::start_with(1, &addresses, TransportConfig { speech: Speech::Frames, ..quick() }).await;
+    let node = Node::start_with(1, &addresses, TransportConfig { protocols: Protocols::Frames, ..quick() }).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     addresses.set(2, listener.local_addr().unwrap().to_string());
     (node, listener)
@@ -87,7 +87,7 @@ async fn beats_heartbeats_and_votes_overtake_an_append_that_is_stuck() {
     let _stream = welcome(&listener, FOR_MESSAGES, FEATURES).await;
     let mut urgent = welcome(&listener, FOR_URGENT, FEATURES).await;
     eventually("it is open", || node.transport.metrics().urgent_connections() == 1).await;
-    assert!(node.transport.signal(beat(7)));
+    assert!(node.transport.signal(heartbeat(7)));
     assert_eq!(next_batch(&mut urgent).await.beat.unwrap().sent, 7);
     for kind in [
         MessageType::MsgHeartbeat,
@@ -107,16 +107,16 @@ async fn beats_heartbeats_and_votes_overtake_an_append_that_is_stuck() {
 #[tokio::test(flavor = "multi_thread")]
 async fn beats_use_the_stream_while_the_urgent_connection_is_away() {
     let (node, listener) = sender().await;
-    node.transport.signal(beat(1));
+    node.transport.signal(heartbeat(1));
     let mut stream = welcome(&listener, FOR_MESSAGES, FEATURES).await;
     assert_eq!(next_batch(&mut stream).await.beat.unwrap().sent, 1);
     let urgent = welcome(&listener, FOR_URGENT, FEATURES).await;
     eventually("it is open", || node.transport.metrics().urgent_connections() == 1).await;
-    node.transport.signal(beat(2));
+    node.transport.signal(heartbeat(2));
     assert_eq!(next_batch(&mut stream).await, Batch::default(), "the idle stream shows that it works");
     drop(urgent);
     let _unanswered = accept(&listener, FOR_URGENT).await;
-    node.transport.signal(beat(3));
+    node.transport.signal(heartbeat(3));
     assert_eq!(next_batch(&mut stream).await.beat.unwrap().sent, 3);
 }
 
@@ -124,7 +124,7 @@ async fn beats_use_the_stream_while_the_urgent_connection_is_away() {
 async fn an_earlier_release_gets_everything_on_the_stream() {
     let (node, listener) = sender().await;
     for sent in 0..2 {
-        node.transport.signal(beat(sent));
+        node.transport.signal(heartbeat(sent));
         // The second time too, the next connection is a stream: no urgent one has come in between.
         let mut stream = welcome(&listener, FOR_MESSAGES, OLD_FEATURES).await;
         assert_eq!(next_batch(&mut stream).await.beat.unwrap().sent, sent);
@@ -141,7 +141,7 @@ async fn an_earlier_release_gets_everything_on_the_stream() {
 async fn the_beats_of_an_earlier_release_are_taken_from_its_stream() {
     let node = Node::start(2, &Addresses::default()).await;
     let mut raw = Raw::open(&node, &[framed(&Hello { features: OLD_FEATURES, ..hello(1, 2) })]).await;
-    raw.say(&Vec::from_iter((0..50).map(framed_beat))).await;
+    raw.say(&Vec::from_iter((0..50).map(framed_heartbeat))).await;
     eventually("all have arrived", || node.inbox.signals.lock().len() == 50).await;
 }
 
@@ -149,14 +149,14 @@ async fn the_beats_of_an_earlier_release_are_taken_from_its_stream() {
 async fn beats_count_only_while_the_stream_delivers() {
     let node = Node::start(2, &Addresses::default()).await;
     let counts = || (node.inbox.signals.lock().len() as u64, node.transport.metrics().refused("stream_stalled"));
-    let mut urgent = Raw::open_for(FOR_URGENT, &node, &[framed(&hello(1, 2)), framed_beat(0)]).await;
-    eventually("a beat without a stream is refused", || counts() == (0, 1)).await;
+    let mut urgent = Raw::open_for(FOR_URGENT, &node, &[framed(&hello(1, 2)), framed_heartbeat(0)]).await;
+    eventually("a liveness heartbeat without a stream is refused", || counts() == (0, 1)).await;
 
     let mut stream = Raw::open(&node, &[framed(&hello(1, 2))]).await;
     stream.hear().await.expect("it is welcome");
-    urgent.say(&Vec::from_iter((0..20).map(framed_beat))).await;
+    urgent.say(&Vec::from_iter((0..20).map(framed_heartbeat))).await;
     urgent.say(&[batch(vec![travelling(1, 2, 7)])]).await;
-    eventually("the later beats and the message are refused", || counts() == (12, 10)).await;
+    eventually("the later liveness heartbeats and the message are refused", || counts() == (12, 10)).await;
     assert!(node.inbox.numbers().is_empty());
 
     // A large frame on a slow network is progress long before its end.
@@ -164,8 +164,8 @@ async fn beats_count_only_while_the_stream_delivers() {
     soon(async {
         while counts().0 == 12 {
             let before = counts();
-            urgent.say(&[framed_beat(0)]).await;
-            eventually("the beat is judged", || counts() != before).await;
+            urgent.say(&[framed_heartbeat(0)]).await;
+            eventually("the liveness heartbeat is judged", || counts() != before).await;
         }
     })
     .await;
@@ -177,8 +177,8 @@ async fn beats_between_two_stores_go_on_beside_an_idle_stream() {
     let (a, b) = (Node::start(1, &addresses).await, Node::start(2, &addresses).await);
     assert!(a.send(2, 0));
     eventually("it is open", || a.transport.metrics().urgent_connections() == 1).await;
-    eventually("far more beats arrive than a stalled stream allows", || {
-        a.transport.signal(beat(0));
+    eventually("far more liveness heartbeats arrive than a stalled stream allows", || {
+        a.transport.signal(heartbeat(0));
         b.inbox.signals.lock().len() > 30
     })
     .await;

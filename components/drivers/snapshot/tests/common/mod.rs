@@ -27,7 +27,7 @@ pub const FROM: u64 = 1;
 pub const TO: u64 = 2;
 
 /// A state engine and the folder of its store's snapshots.
-pub struct Place {
+pub struct Host {
     pub engine: Arc<dyn StateEngine>,
     pub files: SharedFiles,
     /// What it lies on.
@@ -39,7 +39,7 @@ pub enum Disk {
     Real(TempDir),
 }
 
-impl Place {
+impl Host {
     pub fn memory() -> Self {
         Self::on(MemDisk::default())
     }
@@ -173,7 +173,7 @@ pub fn small_chunks() -> SendConfig {
     SendConfig { chunk_bytes: 1000, window_bytes: 3000, max_repeats: 16 }
 }
 
-impl Place {
+impl Host {
     pub fn accept(&self, manifest: &Bytes) -> Result<Receiver, ReceiveError> {
         let (engine, files) = (Arc::clone(&self.engine), Arc::clone(&self.files));
         Receiver::accept(engine, files, key(Direction::Incoming, 2), &announced(), manifest, ReceiveConfig::default())
@@ -262,7 +262,7 @@ fn look_through(sender: &mut Sender, receiver: &mut Receiver) -> End {
 }
 
 /// Sends without a fault.
-pub fn deliver(built: BuiltSnapshot, to: &Place) -> Received {
+pub fn deliver(built: BuiltSnapshot, to: &Host) -> Received {
     let mut receiver = to.accept(built.manifest_bytes()).unwrap();
     let mut sender = Sender::new(Arc::new(built), small_chunks());
     match stream(&mut sender, &mut receiver, |_| Fate::Arrives) {
@@ -275,11 +275,11 @@ pub fn deliver(built: BuiltSnapshot, to: &Place) -> Received {
 pub const FAMILY: ColumnFamily = ColumnFamily::Write;
 
 /// Ingests what a build made into another store, as its receiver will.
-pub fn ingest(from: &Place, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine) {
+pub fn ingest(from: &Host, built: &snapshot::BuiltSnapshot, to: &dyn StateEngine) {
     let places = built.manifest().files().iter().enumerate();
     let files: Vec<IngestFile> = places
-        .map(|(place, file)| {
-            let name = FileName::new(built.key(), Part::Data(file.family, place as u32)).to_string();
+        .map(|(host, file)| {
+            let name = FileName::new(built.key(), Part::Data(file.family, host as u32)).to_string();
             IngestFile { family: file.family.into(), path: from.files.path(&name) }
         })
         .collect();
@@ -287,13 +287,13 @@ pub fn ingest(from: &Place, built: &snapshot::BuiltSnapshot, to: &dyn StateEngin
 }
 
 /// A file of these keys as the engine writes it.
-pub fn file(place: &Place, keys: &[&str]) -> Bytes {
+pub fn file(host: &Host, keys: &[&str]) -> Bytes {
     let name = "hostile";
-    let mut writer = place.engine.sst_writer(FAMILY.into(), &place.files.path(name)).unwrap();
+    let mut writer = host.engine.sst_writer(FAMILY.into(), &host.files.path(name)).unwrap();
     keys.iter().for_each(|key| writer.put(key.as_bytes(), b"value").unwrap());
     writer.finish().unwrap();
-    let bytes = place.read(name).into();
-    place.files.remove(name).unwrap();
+    let bytes = host.read(name).into();
+    host.files.remove(name).unwrap();
     bytes
 }
 
@@ -308,7 +308,7 @@ pub fn manifest(files: Vec<FileEntry>) -> Manifest {
 }
 
 /// Hands a file in, chunk by chunk, and looks through it.
-pub fn bring(to: &Place, entry: FileEntry, bytes: &Bytes) -> Result<ReceiveStep, ReceiveError> {
+pub fn bring(to: &Host, entry: FileEntry, bytes: &Bytes) -> Result<ReceiveStep, ReceiveError> {
     let mut receiver = to.accept(&manifest(vec![entry]).encode())?;
     for (number, piece) in bytes.chunks(1000).enumerate() {
         let chunk = Chunk::new(0, FAMILY, 1000 * number as u64, 0, Bytes::copy_from_slice(piece));
@@ -323,15 +323,15 @@ pub fn bring(to: &Place, entry: FileEntry, bytes: &Bytes) -> Result<ReceiveStep,
 }
 
 /// A store with a region of a few files.
-pub fn sending(make: fn() -> Place, seed: u64) -> Place {
+pub fn sending(make: fn() -> Host, seed: u64) -> Host {
     make().with_region().with_data(seed, 60, 200)
 }
 
 /// A start as the store makes it: with a marker that names the snapshot.
-pub fn recover(place: &Place) -> Result<Received, ReceiveError> {
+pub fn recover(host: &Host) -> Result<Received, ReceiveError> {
     let key = key(Direction::Incoming, 2);
-    sweep(&*place.files, &BTreeSet::from([key])).unwrap();
-    let mut recovery = Recovery::open(Arc::clone(&place.engine), Arc::clone(&place.files), key)?;
+    sweep(&*host.files, &BTreeSet::from([key])).unwrap();
+    let mut recovery = Recovery::open(Arc::clone(&host.engine), Arc::clone(&host.files), key)?;
     loop {
         if let ReceiveStep::Received(received) = recovery.step(500)? {
             return Ok(received);

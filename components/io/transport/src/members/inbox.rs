@@ -12,7 +12,7 @@ use store::Signal;
 use types::{ClusterId, InstanceId, RequestError, Responder, StoreId};
 
 use super::address_book::AddressBook;
-use super::wire::{self, Asked, Introduction};
+use super::wire::{self, Introduction, MemberCall};
 use crate::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
 
 /// A member as the transport sees it.
@@ -39,7 +39,7 @@ impl Receiver for Inbox {
     fn call(&self, from: StoreIdentity, question: Bytes, answer: Answer) {
         let from = StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance };
         match wire::decode_question(question) {
-            Ok(Asked::Meet(Introduction { card, setup, address })) if card.ident == from => {
+            Ok(MemberCall::Meet(Introduction { card, setup, address })) if card.ident == from => {
                 self.book.learn(from.store, &address);
                 let (member, own) = (self.member.clone(), self.address.clone());
                 // It may write the guest's disk down.
@@ -48,7 +48,7 @@ impl Receiver for Inbox {
                     answer.give(wire::card_answer(&member.greet(&card), member.setup(), &own));
                 });
             }
-            Ok(Asked::Region(header, request)) => {
+            Ok(MemberCall::Region(header, request)) => {
                 let store = self.member.store();
                 let responder = Responder::new(move |answered| answer.give(wire::region_answer(answered)));
                 match Sealed::received(from, request).open(store).filter(|_| !self.member.is_refused()) {

@@ -20,7 +20,7 @@ const QUICK: Duration = Duration::from_millis(100);
 const SLOW: Duration = Duration::from_secs(10);
 
 /// How long a member may take to say who it is.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks the other members who they are.
 pub(crate) struct Introductions {
@@ -58,7 +58,7 @@ impl Introductions {
             let _ = answered.send(result);
         });
         self.transport.call(other, wire::meet(own, self.member.setup(), &self.address), told);
-        let answer = timeout(PATIENCE, answer).await.ok()?.ok()?.ok()?;
+        let answer = timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()?.ok()?;
         let Introduction { card, setup, address } = wire::decode_card_answer(answer).ok()?;
         self.book.learn(card.ident.store, &address);
         (card.ident.store == other).then_some((card, setup))

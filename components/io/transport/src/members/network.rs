@@ -25,13 +25,13 @@ use super::address_book::AddressBook;
 use super::inbox::Inbox;
 use super::introductions::Introductions;
 use super::wire;
-use crate::{CallError, Collaborators, Speech, StoreIdentity, Transport, TransportConfig, TransportMetrics};
+use crate::{CallError, Collaborators, Protocols, StoreIdentity, Transport, TransportConfig, TransportMetrics};
 
-/// How long a member that is opened waits for the others' word on its disk.
+/// How long a member that is opened waits for the others to check its disk.
 const FIRST_MEETING: Duration = Duration::from_secs(2);
 
 /// How long the tasks of a member that leaves are waited for, and how often they are looked at.
-const END_PATIENCE: Duration = Duration::from_secs(1);
+const END_TIMEOUT: Duration = Duration::from_secs(1);
 const END_PAUSE: Duration = Duration::from_millis(1);
 
 const NOT_REACHABLE: RequestError = RequestError::ServerIsBusy { reason: "the leader's store is not reachable" };
@@ -91,7 +91,7 @@ impl Drop for Joined {
     fn drop(&mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         // The address is free when the member is closed. A task that is aborted ends at its next step.
-        let deadline = std::time::Instant::now() + END_PATIENCE;
+        let deadline = std::time::Instant::now() + END_TIMEOUT;
         while self.tasks.iter().any(|task| !task.is_finished()) && std::time::Instant::now() < deadline {
             std::thread::park_timeout(END_PAUSE);
         }
@@ -167,7 +167,7 @@ impl TcpNetwork {
         let inbox =
             Arc::new(Inbox { member: member.clone(), book: Arc::clone(&self.book), address: self.address.clone() });
         let transport = Arc::new(Transport::start(
-            TransportConfig { security: security.clone(), speech: Speech::Frames, ..Default::default() },
+            TransportConfig { security: security.clone(), protocols: Protocols::Frames, ..Default::default() },
             self.runtime().handle().clone(),
             StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
             Collaborators {
@@ -211,7 +211,7 @@ impl TcpNetwork {
 
 /// Listens. A member that was closed just now may hold the address for a moment.
 fn listen(address: &str) -> io::Result<TcpListener> {
-    let deadline = std::time::Instant::now() + END_PATIENCE;
+    let deadline = std::time::Instant::now() + END_TIMEOUT;
     loop {
         match TcpListener::bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && std::time::Instant::now() < deadline => {

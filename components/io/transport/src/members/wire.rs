@@ -35,7 +35,7 @@ pub(crate) struct Introduction {
 
 /// What a member is asked.
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum MemberCall {
     /// Who are you? Says who asks.
     Meet(Introduction),
     /// For a region that it leads.
@@ -76,10 +76,10 @@ fn question(kind: QuestionKind) -> Bytes {
     Question { kind: Some(kind) }.encode_to_vec().into()
 }
 
-pub(crate) fn decode_question(bytes: Bytes) -> Result<Asked, Unknown> {
+pub(crate) fn decode_question(bytes: Bytes) -> Result<MemberCall, Unknown> {
     let question = Question::decode(bytes).map_err(|_| Unknown)?;
     match question.kind.ok_or(Unknown)? {
-        QuestionKind::Meet(card) => Ok(Asked::Meet(decode_card(card))),
+        QuestionKind::Meet(card) => Ok(MemberCall::Meet(decode_card(card))),
         QuestionKind::Region(call) => {
             let header = RequestHeader {
                 region_id: call.region_id.into(),
@@ -87,7 +87,7 @@ pub(crate) fn decode_question(bytes: Bytes) -> Result<Asked, Unknown> {
                 term: None,
                 epoch: call.epoch.ok_or(Unknown)?.into(),
             };
-            Ok(Asked::Region(header, decode_request(call.request.ok_or(Unknown)?)?))
+            Ok(MemberCall::Region(header, decode_request(call.request.ok_or(Unknown)?)?))
         }
     }
 }
@@ -306,7 +306,7 @@ mod tests {
             RegionRequest::Scan { family, range, limit: usize::MAX, reverse: true, key_only: false },
         ] {
             let asked = decode_question(region_call(&header, request.clone()));
-            let Ok(Asked::Region(found, decoded)) = asked else { panic!("{request:?} became {asked:?}") };
+            let Ok(MemberCall::Region(found, decoded)) = asked else { panic!("{request:?} became {asked:?}") };
             assert_eq!((found, format!("{decoded:?}")), (header, format!("{request:?}")));
         }
     }
@@ -362,7 +362,7 @@ mod tests {
         };
         let told = Introduction { card: card.clone(), setup: Some(setup.clone()), address: "a:1".to_owned() };
         assert_eq!(decode_card_answer(card_answer(&card, &setup, "a:1")), Ok(told.clone()));
-        assert!(matches!(decode_question(meet(&card, &setup, "a:1")), Ok(Asked::Meet(found)) if found == told));
+        assert!(matches!(decode_question(meet(&card, &setup, "a:1")), Ok(MemberCall::Meet(found)) if found == told));
         let of_earlier_release = wire::Card { setup: None, ..encode_card(&card, &setup, "a:1") };
         assert_eq!(decode_card(of_earlier_release), Introduction { setup: None, ..told });
     }

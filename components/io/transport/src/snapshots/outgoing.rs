@@ -192,13 +192,13 @@ impl OutgoingSnapshot {
         }
     }
 
-    /// Waits until there is room for a chunk, and listens meanwhile: a receiver that refuses reads no further.
+    /// Waits until there is space for a chunk, and listens meanwhile: a receiver that refuses reads no further.
     async fn send(&mut self, stream: &mut OpenStream, chunk: proto::transport::SnapshotChunk) -> Result<(), Attempt> {
         let frame = frame(snapshot_frame::Kind::Chunk(chunk));
         loop {
             tokio::select! {
-                room = stream.frames.reserve() => {
-                    room.map_err(|_| DialError::Closed)?.send(frame);
+                slot = stream.frames.reserve() => {
+                    slot.map_err(|_| DialError::Closed)?.send(frame);
                     return Ok(());
                 }
                 answer = stream.answers.next() => self.answered(answer).await?,
@@ -248,7 +248,7 @@ struct OpenStream {
 async fn open_by_grpc(dial: &Dial<'_>) -> Result<OpenStream, Attempt> {
     let mut client = SnapshotTransportClient::new(dial.grpc().await?);
     let (frames, outgoing) = mpsc::channel(FRAMES_IN_FLIGHT);
-    // The channel was just made, so there is room and a receiver.
+    // The channel was just made, so there is space and a receiver.
     let _ = frames.try_send(frame(snapshot_frame::Kind::Hello(dial.hello())));
     let limit = dial.shared.config.connect_timeout;
     let answer = within(limit, "saying Hello", client.send(ReceiverStream::new(outgoing))).await??;

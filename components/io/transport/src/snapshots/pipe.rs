@@ -28,7 +28,7 @@ async fn run<In: Message + Default + 'static>(
     mut said: BoxStream<impl Message + 'static>,
     heard: mpsc::Sender<Result<In, Status>>,
 ) {
-    let (mut place, mut is_deaf) = (None, false);
+    let (mut slot, mut is_deaf) = (None, false);
     loop {
         tokio::select! {
             // One at a time, so that no more waits here than the other side takes.
@@ -37,22 +37,22 @@ async fn run<In: Message + Default + 'static>(
                 Some(Err(status)) => return drop(frames.end(status).await),
                 None => return drop(frames.end(Status::ok("")).await),
             },
-            reserved = heard.reserve(), if place.is_none() && !is_deaf => match reserved {
-                Ok(free) => place = Some(free),
+            reserved = heard.reserve(), if slot.is_none() && !is_deaf => match reserved {
+                Ok(free) => slot = Some(free),
                 // What was said before is still to arrive.
                 Err(_) => is_deaf = true,
             },
-            turn = frames.turn(place.is_some()) => match turn {
+            turn = frames.turn(slot.is_some()) => match turn {
                 Ok(Turn::Sent) => {}
                 Ok(Turn::Over) => return,
                 Ok(Turn::Came(message)) => {
-                    if let Some(place) = place.take() {
-                        place.send(Ok(message));
+                    if let Some(slot) = slot.take() {
+                        slot.send(Ok(message));
                     }
                 }
                 Err(broken) => {
-                    // The place that is held is the only one.
-                    drop(place);
+                    // The slot that is held is the only one.
+                    drop(slot);
                     // A reader that does not listen any more does not miss it.
                     let _ = heard.send(Err(broken)).await;
                     return;

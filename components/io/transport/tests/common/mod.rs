@@ -45,7 +45,7 @@ impl Addresses {
         self.0.lock().insert(store.into(), Some(address));
     }
 
-    /// From now on nobody answers who asks for this store's address.
+    /// From now on a look-up of this store's address never ends.
     pub fn hang(&self, store: u64) {
         self.0.lock().insert(store.into(), None);
     }
@@ -297,7 +297,7 @@ pub struct RawStream {
 pub async fn open(address: &str, first: Frame) -> Result<RawStream, Status> {
     let mut client = StoreTransportClient::connect(format!("http://{address}")).await.expect("the server listens");
     let (frames, outgoing) = mpsc::channel(16);
-    frames.send(first).await.expect("there is room");
+    frames.send(first).await.expect("there is space");
     let answers = client.exchange(ReceiverStream::new(outgoing)).await?.into_inner();
     Ok(RawStream { frames, answers })
 }

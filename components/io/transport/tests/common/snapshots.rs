@@ -64,7 +64,7 @@ impl Gate {
         self.changed.notify_all();
     }
 
-    fn pass(&self) {
+    pub fn pass(&self) {
         let mut closed = self.closed.lock();
         self.changed.wait_while(&mut closed, |closed| *closed);
     }
@@ -136,7 +136,7 @@ impl Snapshots {
             index: metadata.index.into(),
             term: metadata.term.into(),
         };
-        let offer = Offer { announced, from_store: from, manifest, room: u64::MAX };
+        let offer = Offer { announced, from_store: from, manifest, free_bytes: u64::MAX };
         self.receptions.offer(&offer, now()).map_err(|error| error.refusal())
     }
 
