@@ -101,7 +101,8 @@ fn offer(receptions: &Receptions, snapshot: &BuiltSnapshot) -> Result<Reception,
     let apply_state = engine::ApplyState::BORN;
     let (index, term) = (apply_state.applied, apply_state.applied_term);
     let announced = Announced { region: REGION, store: 2.into(), peer: 20.into(), index, term };
-    let offer = Offer { announced, from_store: 1.into(), manifest: snapshot.manifest_bytes().clone(), room: u64::MAX };
+    let offer =
+        Offer { announced, from_store: 1.into(), manifest: snapshot.manifest_bytes().clone(), free_bytes: u64::MAX };
     receptions.offer(&offer, Moment::ORIGIN).map_err(words)
 }
 

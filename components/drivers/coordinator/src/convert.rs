@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use placement::{
-    DownPeer, Flow, OrderKind, PlacementError, RegionInfo, RegionLoad, RegionOrder, RegionReport, SplitPolicy,
+    CommandKind, DownPeer, Flow, PlacementError, RegionCommand, RegionInfo, RegionLoad, RegionReport, SplitPolicy,
 };
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
@@ -11,7 +11,7 @@ use proto::{eraftpb, metapb, pdpb};
 use types::{KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor};
 
 use crate::error::CoordinatorError;
-use crate::request::StoreOrders;
+use crate::request::StoreAnswer;
 use crate::safe_point::ServiceSafePoint;
 use crate::store_info::{SplitSize, StoreDescription, StoreState, StoreStats, StoreView};
 use crate::timestamp::Timestamp;
@@ -73,11 +73,11 @@ fn store_state(state: StoreState) -> metapb::StoreState {
 }
 
 /// The answer to a store's heartbeat.
-pub fn store_answer(orders: StoreOrders) -> pdpb::StoreHeartbeatResponse {
+pub fn store_answer(commands: StoreAnswer) -> pdpb::StoreHeartbeatResponse {
     pdpb::StoreHeartbeatResponse {
-        cluster_version: orders.cluster_version,
-        state: node_state(orders.state).into(),
-        bounds: Some(orders.bounds.into()),
+        cluster_version: commands.cluster_version,
+        state: node_state(commands.state).into(),
+        bounds: Some(commands.bounds.into()),
         ..Default::default()
     }
 }
@@ -198,32 +198,32 @@ fn down_peer(stats: pdpb::PeerStats) -> Result<DownPeer, ConvertError> {
     Ok(DownPeer { peer: peer.try_into()?, down_seconds: stats.down_seconds })
 }
 
-/// An order as a region's leader gets it.
-pub fn region_order(order: RegionOrder) -> pdpb::RegionHeartbeatResponse {
+/// A command as a region's leader gets it.
+pub fn region_command(command: RegionCommand) -> pdpb::RegionHeartbeatResponse {
     let answer = pdpb::RegionHeartbeatResponse {
-        region_id: order.region.0,
-        region_epoch: Some(order.epoch.into()),
-        target_peer: Some(order.leader.into()),
+        region_id: command.region.0,
+        region_epoch: Some(command.epoch.into()),
+        target_peer: Some(command.leader.into()),
         ..Default::default()
     };
-    match order.kind {
-        OrderKind::TransferLeader(to) => {
+    match command.kind {
+        CommandKind::TransferLeader(to) => {
             let peers: Vec<metapb::Peer> = to.into_iter().map(metapb::Peer::from).collect();
             // Stores that know only one target take the first; the others choose among all.
             let transfer_leader = Some(pdpb::TransferLeader { peer: peers.first().copied(), peers });
             pdpb::RegionHeartbeatResponse { transfer_leader, ..answer }
         }
-        OrderKind::ChangePeer(change) => {
+        CommandKind::ChangePeer(change) => {
             pdpb::RegionHeartbeatResponse { change_peer: Some(change_peer(change)), ..answer }
         }
-        OrderKind::ChangePeers(changes) => {
+        CommandKind::ChangePeers(changes) => {
             let changes = changes.into_iter().map(change_peer).collect();
             pdpb::RegionHeartbeatResponse { change_peer_v2: Some(pdpb::ChangePeerV2 { changes }), ..answer }
         }
-        OrderKind::Split(policy) => {
+        CommandKind::Split(policy) => {
             pdpb::RegionHeartbeatResponse { split_region: Some(split_region(policy)), ..answer }
         }
-        OrderKind::Merge(target) => {
+        CommandKind::Merge(target) => {
             let merge = Some(pdpb::Merge { target: Some((&*target).into()) });
             pdpb::RegionHeartbeatResponse { merge, ..answer }
         }

@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use observe::metrics::coordinator::{OperatorEvent, StoreCondition};
 use observe::{CoordinatorMetrics, Label};
 use parking_lot::Mutex;
-use placement::{Obstacle, RegionOrder};
+use placement::{Obstacle, RegionCommand};
 use region::Role;
 use runtime::clock::{Clock, WallClock};
 use slog::{Logger, error, info, warn};
@@ -45,10 +45,10 @@ pub struct Surroundings {
     pub logger: Logger,
 }
 
-/// Takes orders to stores. Must be short and must not block; what it cannot deliver is lost, and given again later.
-pub trait OrderSink: Send + Sync + 'static {
-    /// Takes an order for the store of its leader.
-    fn order(&self, order: RegionOrder);
+/// Takes commands to stores. Must be short and must not block; what it cannot deliver is lost, and given again later.
+pub trait CommandSink: Send + Sync + 'static {
+    /// Takes a command for the store of its leader.
+    fn command(&self, command: RegionCommand);
 }
 
 enum Letter {
@@ -68,7 +68,7 @@ struct Shared {
     mailbox: Mutex<Mailbox>,
     journal: Box<dyn Journal>,
     around: Surroundings,
-    orders: OnceLock<Arc<dyn OrderSink>>,
+    commands: OnceLock<Arc<dyn CommandSink>>,
     /// For the ends of writes and loads: they must not keep the coordinator alive.
     me: Weak<Shared>,
 }
@@ -103,16 +103,16 @@ impl Coordinator {
         let machine = Some(Machine::new(config)?);
         let mailbox = Mutex::new(Mailbox { letters: VecDeque::new(), machine, is_lost: false });
         let journal = Box::new(journal);
-        Ok(Self(Arc::new_cyclic(|me| Shared { mailbox, journal, around, orders: OnceLock::new(), me: me.clone() })))
+        Ok(Self(Arc::new_cyclic(|me| Shared { mailbox, journal, around, commands: OnceLock::new(), me: me.clone() })))
     }
 
-    /// From now on, sends orders at once through `sink`. Before this call, orders wait for the heartbeats of their
+    /// From now on, sends commands at once through `sink`. Before this call, commands wait for the heartbeats of their
     /// regions.
     ///
     /// # Panics
     /// When there is one already.
-    pub fn send_orders_by(&self, sink: Arc<dyn OrderSink>) {
-        assert!(self.0.orders.set(sink).is_ok(), "one way for orders to a coordinator");
+    pub fn send_commands_by(&self, sink: Arc<dyn CommandSink>) {
+        assert!(self.0.commands.set(sink).is_ok(), "one way for commands to a coordinator");
     }
 
     /// The region's peer here leads in a term.
@@ -207,7 +207,7 @@ impl Shared {
         ] {
             metrics.operators[event].inc_by(count);
         }
-        metrics.orders.inc_by(totals.orders);
+        metrics.orders.inc_by(totals.commands);
         metrics.operators_limited.inc_by(totals.limited);
         totals.lasted.iter().for_each(|lasted| metrics.operator_duration.observe(lasted.as_secs_f64()));
     }
@@ -236,9 +236,9 @@ impl Shared {
     fn carry_out(&self, effect: Effect) {
         match effect {
             Effect::Answer(answer) => answer.deliver(),
-            Effect::Order(order) => {
-                if let Some(sink) = self.orders.get() {
-                    sink.order(order);
+            Effect::Command(command) => {
+                if let Some(sink) = self.commands.get() {
+                    sink.command(command);
                 }
             }
             Effect::Write { task, term, writes } => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{
-    Command, Drain, Obstacle, OperatorId, Placement, RegionLoad, RegionOrder, RegionReport, RegionTable, StoreLoad,
-    StoreMerges,
+    AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
+    StoreLoad, StoreMerges,
 };
 use types::{Bounds, Instant, PeerId, RegionId, StoreId, Term, planted};
 
@@ -18,7 +18,7 @@ use crate::machine::{Answer, Totals};
 use crate::meta::Meta;
 use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::record::{ClusterRecord, Record, RecordWrite};
-use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreOrders};
+use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
 use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
 
@@ -61,8 +61,8 @@ pub(crate) struct Leader {
     /// What was given away and not counted yet.
     pub(crate) totals: Totals,
     pub(crate) placement: Placement,
-    /// Orders that are not the answer to a heartbeat.
-    pub(crate) orders: Vec<RegionOrder>,
+    /// Commands that are not the answer to a heartbeat.
+    pub(crate) commands: Vec<RegionCommand>,
     /// Stores that leave and cannot be emptied just now, to be told of.
     pub(crate) stalled: Vec<(StoreId, Drain)>,
     /// How many regions find no store for a new peer, by the reason, to be told of.
@@ -109,7 +109,7 @@ impl Leader {
             since: at.now,
             totals: Totals::default(),
             placement: Placement::with_table(meta.placement(config)?, at.now, table),
-            orders: Vec::new(),
+            commands: Vec::new(),
             stalled: Vec::new(),
             unplaced: BTreeMap::new(),
             unplaced_told: None,
@@ -151,8 +151,8 @@ impl Leader {
             Request::RegionHeartbeat { report, reply } => {
                 Some(reply.answer(self.region_heartbeat(config, at, *report)))
             }
-            Request::Command { region, command, reply } => {
-                Some(reply.answer(self.command(config, at, region, &command)))
+            Request::Admin { region, admin_request, reply } => {
+                Some(reply.answer(self.admin_request(config, at, region, &admin_request)))
             }
             Request::CancelOperator { region, reply } => {
                 Some(reply.answer(self.placement.cancel(at.now, region).map_err(CoordinatorError::from)))
@@ -201,7 +201,7 @@ impl Leader {
         Some(outcome)
     }
 
-    fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreOrders, CoordinatorError> {
+    fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let state = self.meta.live_store(stats.store)?.state;
         let (store, load) = (stats.store, load(&stats));
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
@@ -217,12 +217,12 @@ impl Leader {
         self.follow_merges(at.now);
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
-        self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.orders);
+        self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.commands);
         self.bury(at);
         self.look_for_stalls(at.now);
         self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
-        Ok(StoreOrders { state, cluster_version, bounds })
+        Ok(StoreAnswer { state, cluster_version, bounds })
     }
 
     /// Regions merge while every store of the cluster has said that it understands merges.
@@ -264,7 +264,7 @@ impl Leader {
         config: &CoordinatorConfig,
         at: Moment,
         report: RegionReport,
-    ) -> Result<Option<RegionOrder>, CoordinatorError> {
+    ) -> Result<Option<RegionCommand>, CoordinatorError> {
         if self.meta.layout.is_none() {
             return Err(self.meta.not_bootstrapped(config));
         }
@@ -272,23 +272,23 @@ impl Leader {
         let region = report.id();
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
-        let order = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.orders);
-        order.map_err(|error| CoordinatorError::of_report(region, error))
+        let command = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.commands);
+        command.map_err(|error| CoordinatorError::of_report(region, error))
     }
 
-    fn command(
+    fn admin_request(
         &mut self,
         config: &CoordinatorConfig,
         at: Moment,
         region: RegionId,
-        command: &Command,
+        admin_request: &AdminRequest,
     ) -> Result<OperatorId, CoordinatorError> {
         if self.meta.layout.is_none() {
             return Err(self.meta.not_bootstrapped(config));
         }
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
-        Ok(self.placement.command(at.now, region, command, &mut take, &mut self.orders)?)
+        Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
     }
 
     /// Asks for the end of stores that leave and are empty.

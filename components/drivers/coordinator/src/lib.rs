@@ -57,14 +57,14 @@ pub mod view;
 
 pub use config::{CoordinatorConfig, even_split_keys};
 pub use error::CoordinatorError;
-pub use host::{Coordinator, OrderSink, Surroundings};
+pub use host::{CommandSink, Coordinator, Surroundings};
 pub use journal::{Journal, StoreJournal};
 pub use layout::LayoutAnswer;
 pub use leadership::{Leadership, home_region};
 pub use machine::{Effect, Input, Machine};
 pub use placement::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
-pub use request::{Change, IdBatch, Moment, Reply, Request, StoreOrders};
+pub use request::{Change, IdBatch, Moment, Reply, Request, StoreAnswer};
 pub use safe_point::{SafePoints, ServiceAnswer, ServiceSafePoint, TxnAdvance};
 pub use store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreState, StoreStats, StoreView};
 pub use timestamp::Timestamp;

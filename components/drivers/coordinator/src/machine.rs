@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use placement::{Drain, Obstacle, RegionOrder};
+use placement::{Drain, Obstacle, RegionCommand};
 use types::{Instant, RequestError, StoreId, Term, planted};
 
 use crate::config::CoordinatorConfig;
@@ -110,8 +110,8 @@ pub enum Effect {
     },
     /// Send an answer.
     Answer(Answer),
-    /// Give a region's leader an order that it did not ask for. One that is lost is given again when the region reports.
-    Order(RegionOrder),
+    /// Give a region's leader a command that it did not ask for. One that is lost is given again when the region reports.
+    Command(RegionCommand),
     /// Say that a store that was told to leave cannot be emptied just now; comes at most once a minute for each.
     Stalled {
         /// The store.
@@ -332,11 +332,11 @@ impl Machine {
         match &mut self.phase {
             Phase::Serving(leader) => {
                 effects.extend(leader.take(&self.config, at, request).map(Effect::Answer));
-                // Before any order: what it names may have been given before.
+                // Before any command: what it names may have been given before.
                 if let Some(error) = leader.outdated.take() {
                     return self.fail(error, effects);
                 }
-                effects.extend(leader.orders.drain(..).map(Effect::Order));
+                effects.extend(leader.commands.drain(..).map(Effect::Command));
                 effects.extend(leader.stalled.drain(..).map(|(store, drain)| Effect::Stalled { store, drain }));
                 let unplaced = std::mem::take(&mut leader.unplaced).into_iter();
                 effects.extend(unplaced.map(|(obstacle, regions)| Effect::Unplaced { regions, obstacle }));

@@ -1,7 +1,7 @@
 //! What can be asked of the coordinator, and the promise that each request is answered exactly once.
 
 use bytes::Bytes;
-use placement::{Command, OperatorId, RegionOrder, RegionReport};
+use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport};
 use types::request::Unanswered;
 use types::{Bounds, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, StoreId};
 
@@ -32,7 +32,7 @@ pub struct IdBatch {
 
 /// What a store is told when it reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoreOrders {
+pub struct StoreAnswer {
     /// Where it is in its life; [`StoreState::Offline`] means that it is being emptied.
     pub state: StoreState,
     /// The oldest version in the cluster.
@@ -56,21 +56,21 @@ pub enum Request {
         /// What it reports.
         stats: Box<StoreStats>,
         /// Told what to do.
-        reply: Reply<StoreOrders>,
+        reply: Reply<StoreAnswer>,
     },
     /// A region's leader reports.
     RegionHeartbeat {
         /// What it reports.
         report: Box<RegionReport>,
         /// Told what to do once it is taken over.
-        reply: Reply<Option<RegionOrder>>,
+        reply: Reply<Option<RegionCommand>>,
     },
-    /// People want something done to a region. The order goes out at once, and again with the region's heartbeats.
-    Command {
+    /// People want something done to a region. The command goes out at once, and again with the region's heartbeats.
+    Admin {
         /// The region.
         region: RegionId,
         /// What.
-        command: Box<Command>,
+        admin_request: Box<AdminRequest>,
         /// Told the operator that does it.
         reply: Reply<OperatorId>,
     },
@@ -269,7 +269,7 @@ impl Request {
             Self::Timestamps { reply, .. } => reply.answer(Err(error)),
             Self::StoreHeartbeat { reply, .. } => reply.answer(Err(error)),
             Self::RegionHeartbeat { reply, .. } => reply.answer(Err(error)),
-            Self::Command { reply, .. } => reply.answer(Err(error)),
+            Self::Admin { reply, .. } => reply.answer(Err(error)),
             Self::CancelOperator { reply, .. } => reply.answer(Err(error)),
             Self::Change(change) => change.refuse(error),
         }

@@ -449,8 +449,8 @@ fn health_is_the_silence_since_the_last_heartbeat_or_the_leadership() {
     let health = |bench: &Bench, store| bench.machine.view(bench.at).unwrap().store(StoreId(store)).unwrap().health;
     bench.pass(Duration::from_secs(15));
     let stats = StoreStats { store: StoreId(1), region_count: 3, ..StoreStats::default() };
-    let orders = bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats.clone()), reply }).unwrap();
-    assert_eq!(orders.cluster_version, "8.5.6");
+    let commands = bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats.clone()), reply }).unwrap();
+    assert_eq!(commands.cluster_version, "8.5.6");
     bench.pass(Duration::from_secs(15));
     assert_eq!((health(&bench, 1), health(&bench, 2)), (StoreHealth::Up, StoreHealth::Disconnected));
     bench.pass(Duration::from_secs(1780));

@@ -1,10 +1,10 @@
-//! Operators by way of the coordinator: orders in the answers to heartbeats, stores that leave, settings that stay.
+//! Operators by way of the coordinator: commands in the answers to heartbeats, stores that leave, settings that stay.
 
 use std::time::Duration;
 
 use coordinator::record::Record;
 use coordinator::{Change, CoordinatorError, RegionReport, Request, StoreState, StoreStats};
-use placement::{Command, Obstacle, OrderKind, PlacementError, RegionOrder, Unfit};
+use placement::{AdminRequest, CommandKind, Obstacle, PlacementError, RegionCommand, Unfit};
 use types::{
     KeyRange, MemberChange, MemberChangeKind, NewRegionIds, Peer, PeerId, PeerRole, RegionDescriptor, RegionId,
     StoreId, Term,
@@ -44,7 +44,7 @@ fn region_heartbeat(
     region: &RegionDescriptor,
     leader: usize,
     term: u64,
-) -> Result<Option<RegionOrder>, CoordinatorError> {
+) -> Result<Option<RegionCommand>, CoordinatorError> {
     bench.ask(|reply| Request::RegionHeartbeat { report: Box::new(report(region, leader, term)), reply })
 }
 
@@ -61,8 +61,8 @@ fn hear_stores(bench: &mut Bench, stores: &[(u64, u32)]) {
     }
 }
 
-fn command(bench: &mut Bench, region: RegionId, command: Command) -> Result<(), CoordinatorError> {
-    bench.ask(|reply| Request::Command { region, command: Box::new(command), reply }).map(drop)
+fn admin_request(bench: &mut Bench, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
+    bench.ask(|reply| Request::Admin { region, admin_request: Box::new(admin_request), reply }).map(drop)
 }
 
 fn remove(bench: &mut Bench, store: u64) -> Result<StoreState, CoordinatorError> {
@@ -79,9 +79,9 @@ fn configure(bench: &mut Bench, settings: &[(&str, &str)]) -> Result<(), Coordin
 }
 
 /// The region does as it is told.
-fn obey(region: &mut RegionDescriptor, order: &RegionOrder) {
-    let OrderKind::ChangePeers(changes) = &order.kind else { panic!("{order:?}") };
-    assert_eq!((order.region, order.epoch), (region.id, region.epoch));
+fn obey(region: &mut RegionDescriptor, command: &RegionCommand) {
+    let CommandKind::ChangePeers(changes) = &command.kind else { panic!("{command:?}") };
+    assert_eq!((command.region, command.epoch), (region.id, region.epoch));
     let is_joint = changes.len() > 1;
     region.epoch.conf_ver += changes.len() as u64;
     for MemberChange { kind, peer, store } in changes {
@@ -95,7 +95,7 @@ fn obey(region: &mut RegionDescriptor, order: &RegionOrder) {
             (MemberChangeKind::Vote, Some(known)) if is_joint => known.role = PeerRole::IncomingVoter,
             (MemberChangeKind::Vote, Some(known)) => known.role = PeerRole::Voter,
             (MemberChangeKind::Remove, _) => region.peers.retain(|known| known.id != *peer),
-            (MemberChangeKind::Vote, None) => panic!("{order:?}"),
+            (MemberChangeKind::Vote, None) => panic!("{command:?}"),
         }
     }
     if changes.is_empty() {
@@ -111,17 +111,17 @@ fn obey(region: &mut RegionDescriptor, order: &RegionOrder) {
     }
 }
 
-/// Obeys until nothing more is ordered. Leaders hand over to store 2 when they are told to.
+/// Obeys until nothing more is commanded. Leaders hand over to store 2 when they are told to.
 fn obey_all(bench: &mut Bench, region: &mut RegionDescriptor, mut leader: usize, mut term: u64) -> usize {
-    for orders in 0..20 {
-        let Some(order) = region_heartbeat(bench, region, leader, term).unwrap() else { return orders };
-        if let OrderKind::TransferLeader(to) = &order.kind {
+    for commands in 0..20 {
+        let Some(command) = region_heartbeat(bench, region, leader, term).unwrap() else { return commands };
+        if let CommandKind::TransferLeader(to) = &command.kind {
             leader = region.peers.iter().position(|peer| peer.id == to[0].id).unwrap();
             term += 1;
             continue;
         }
         let leading = region.peers[leader].id;
-        obey(region, &order);
+        obey(region, &command);
         leader = region.peers.iter().position(|peer| peer.id == leading).unwrap();
     }
     panic!("it never ends: {region:?}");
@@ -132,10 +132,10 @@ fn an_answer_carries_the_order_until_it_is_obeyed() {
     let mut bench = bench();
     let mut region = regions(&bench)[0].clone();
     let other = region.peers[1];
-    command(&mut bench, region.id, Command::TransferLeader { to: other.store_id }).unwrap();
-    let first = bench.orders.pop().expect("at once");
+    admin_request(&mut bench, region.id, AdminRequest::TransferLeader { to: other.store_id }).unwrap();
+    let first = bench.commands.pop().expect("at once");
     assert_eq!((first.region, first.leader, first.epoch), (region.id, region.peers[0], region.epoch));
-    assert_eq!(first.kind, OrderKind::TransferLeader(vec![other]));
+    assert_eq!(first.kind, CommandKind::TransferLeader(vec![other]));
     region.epoch.version += 1;
     let again = region_heartbeat(&mut bench, &region, 0, 6).unwrap().expect("again with each heartbeat");
     assert_eq!((again.kind, again.epoch), (first.kind, region.epoch));
@@ -148,14 +148,14 @@ fn an_answer_carries_the_order_until_it_is_obeyed() {
 #[test]
 fn commands_are_refused_with_placements_reason() {
     let mut bench = bench();
-    let unknown = command(&mut bench, RegionId(999), Command::TransferLeader { to: StoreId(1) });
+    let unknown = admin_request(&mut bench, RegionId(999), AdminRequest::TransferLeader { to: StoreId(1) });
     assert_eq!(unknown, Err(CoordinatorError::Placement(PlacementError::RegionUnknown { region: RegionId(999) })));
     assert!(unknown.unwrap_err().is_retryable());
     let region = regions(&bench)[0].id;
     let cancelled = bench.ask(|reply| Request::CancelOperator { region, reply });
     assert_eq!(cancelled, Err(CoordinatorError::Placement(PlacementError::NoOperator { region })));
     let to = regions(&bench)[0].peers[1].store_id;
-    command(&mut bench, region, Command::TransferLeader { to }).unwrap();
+    admin_request(&mut bench, region, AdminRequest::TransferLeader { to }).unwrap();
     bench.ask(|reply| Request::CancelOperator { region, reply }).unwrap();
     let region = regions(&bench)[0].clone();
     assert_eq!(region_heartbeat(&mut bench, &region, 0, 6), Ok(None));
@@ -166,8 +166,8 @@ fn new_peers_get_ids_that_nobody_had() {
     let mut bench = bench();
     let region = regions(&bench)[0].clone();
     let from = region.peers[2].store_id;
-    command(&mut bench, region.id, Command::MovePeer { from, to: StoreId(16) }).unwrap();
-    let OrderKind::ChangePeers(changes) = &bench.orders[0].kind else { panic!("{:?}", bench.orders) };
+    admin_request(&mut bench, region.id, AdminRequest::MovePeer { from, to: StoreId(16) }).unwrap();
+    let CommandKind::ChangePeers(changes) = &bench.commands[0].kind else { panic!("{:?}", bench.commands) };
     assert_eq!((changes[0].store, changes[0].peer), (StoreId(16), PeerId(17)));
     let next = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap();
     assert_eq!(next.last, 18);
@@ -185,7 +185,7 @@ fn the_reserve_of_ids_never_runs_dry() {
     let region = regions(&bench)[0].clone();
     let from = region.peers[2].store_id;
     for _ in 0..3000 {
-        command(&mut bench, region.id, Command::MovePeer { from, to: StoreId(16) }).unwrap();
+        admin_request(&mut bench, region.id, AdminRequest::MovePeer { from, to: StoreId(16) }).unwrap();
         bench.ask(|reply| Request::CancelOperator { region: region.id, reply }).unwrap();
     }
     assert!(bench.writes < 50, "{} writes", bench.writes);
@@ -297,7 +297,7 @@ fn a_store_that_leaves_may_stay_after_all() {
     let mut bench = bench();
     remove(&mut bench, 3).unwrap();
     bench.ask(|reply| Change::RestoreStore { store: StoreId(3), reply }).unwrap();
-    bench.orders.clear();
+    bench.commands.clear();
     hear_stores(&mut bench, &[(1, 3), (2, 3), (3, 3), (16, 0)]);
     for region in regions(&bench) {
         assert_eq!(region_heartbeat(&mut bench, &region, 0, 6), Ok(None));
@@ -345,7 +345,7 @@ fn a_lost_disk_is_replaced_at_its_own_address() {
     assert_eq!(bench.put_store(description(3)), Err(CoordinatorError::StoreTombstone { store: StoreId(3) }));
     bench.put_store(successor).unwrap();
     hear_stores(&mut bench, &[(id, 0)]);
-    assert_eq!(bench.orders.len(), 3, "the repairs wait for no report of their regions");
+    assert_eq!(bench.commands.len(), 3, "the repairs wait for no report of their regions");
     for mut region in regions(&bench) {
         let leader = region.peers.iter().position(|peer| peer.store_id == StoreId(1)).unwrap();
         obey_all(&mut bench, &mut region, leader, 7);
@@ -395,7 +395,7 @@ fn a_store_that_gets_a_peer_is_not_gone_at_once() {
     let mut bench = bench();
     let region = regions(&bench)[0].clone();
     let from = region.peers[2].store_id;
-    command(&mut bench, region.id, Command::MovePeer { from, to: StoreId(16) }).unwrap();
+    admin_request(&mut bench, region.id, AdminRequest::MovePeer { from, to: StoreId(16) }).unwrap();
     assert_eq!(remove(&mut bench, 16), Ok(StoreState::Offline));
     let view = bench.machine.view(bench.at).unwrap();
     assert_eq!(view.placement().operators().len(), 0, "nothing goes to a store that leaves");
@@ -517,8 +517,8 @@ fn an_operator_outlives_a_split_of_its_region() {
     let mut bench = bench();
     let mut parent = regions(&bench)[0].clone();
     let from = parent.peers[2].store_id;
-    command(&mut bench, parent.id, Command::MovePeer { from, to: StoreId(16) }).unwrap();
-    let order = bench.orders.pop().unwrap();
+    admin_request(&mut bench, parent.id, AdminRequest::MovePeer { from, to: StoreId(16) }).unwrap();
+    let command = bench.commands.pop().unwrap();
     let mut child = parent.clone();
     child.id = RegionId(500);
     child.peers.iter_mut().for_each(|peer| peer.id = PeerId(peer.id.0 + 500));
@@ -528,7 +528,7 @@ fn an_operator_outlives_a_split_of_its_region() {
     region_heartbeat(&mut bench, &child, 0, 6).unwrap();
     assert!(bench.machine.view(bench.at).unwrap().region(parent.id).is_none(), "its old range is the child's");
     let again = region_heartbeat(&mut bench, &parent, 0, 6).unwrap().expect("the move goes on");
-    assert_eq!((&again.kind, again.epoch.version), (&order.kind, 2));
+    assert_eq!((&again.kind, again.epoch.version), (&command.kind, 2));
     obey(&mut parent, &again);
     assert!(region_heartbeat(&mut bench, &parent, 0, 6).unwrap().is_some());
 }
@@ -539,10 +539,10 @@ fn operators_are_forgotten_with_the_leadership_and_found_again_by_need() {
     remove(&mut bench, 3).unwrap();
     let mut region = regions(&bench).into_iter().find(|region| region.peers[0].store_id != StoreId(3)).unwrap();
     hear_stores(&mut bench, &[(1, 3), (2, 3), (3, 3), (16, 0)]);
-    let order = region_heartbeat(&mut bench, &region, 0, 6).unwrap().unwrap();
-    obey(&mut region, &order);
-    let order = region_heartbeat(&mut bench, &region, 0, 6).unwrap().unwrap();
-    obey(&mut region, &order);
+    let command = region_heartbeat(&mut bench, &region, 0, 6).unwrap().unwrap();
+    obey(&mut region, &command);
+    let command = region_heartbeat(&mut bench, &region, 0, 6).unwrap().unwrap();
+    obey(&mut region, &command);
     assert!(region.peers.iter().any(|peer| peer.role == PeerRole::IncomingVoter), "in the middle of it");
     bench.depose();
     bench.elect();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use coordinator::{
-    Change, CoordinatorError, LayoutAnswer, Recovery, RecoveryError, RegionReport, Request, StoreDescription,
-    StoreOrders, StoreState, StoreStats, StoreSurvey,
+    Change, CoordinatorError, LayoutAnswer, Recovery, RecoveryError, RegionReport, Request, StoreAnswer,
+    StoreDescription, StoreState, StoreStats, StoreSurvey,
 };
 use engine::Told;
 use types::{Bounds, ClusterId, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, Term};
@@ -63,7 +63,7 @@ fn next_id(bench: &mut Bench) -> Result<u64, CoordinatorError> {
     bench.ask(|reply| Change::AllocateIds { count: 1, reply }).map(|batch| batch.last)
 }
 
-fn heartbeat(bench: &mut Bench, store: u64, known: Option<u64>) -> StoreOrders {
+fn heartbeat(bench: &mut Bench, store: u64, known: Option<u64>) -> StoreAnswer {
     let known = known.map(|ids| Bounds { ids, timestamps_ms: 0 });
     let stats = StoreStats { store: StoreId(store), known, ..StoreStats::default() };
     bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap()
@@ -109,8 +109,8 @@ fn ids_go_on_above_all_that_can_have_been_given() {
     for known in [0, 5, BLOCK - 1, BLOCK, 7 * BLOCK + 3] {
         let mut lost = serving(&recover(surveys(known), NOW_MS, false).unwrap());
         // From here on it is the coordinator that will be lost. Its stores are told where it is.
-        let orders: Vec<StoreOrders> = (1..=3).map(|store| heartbeat(&mut lost, store, Some(0))).collect();
-        let kept = orders[0].bounds.ids;
+        let commands: Vec<StoreAnswer> = (1..=3).map(|store| heartbeat(&mut lost, store, Some(0))).collect();
+        let kept = commands[0].bounds.ids;
         (1..=3).for_each(|store| drop(heartbeat(&mut lost, store, Some(kept))));
         // They keep nothing from here on, and are in touch all the while.
         let mut last = 0;
@@ -145,7 +145,7 @@ fn a_coordinator_that_stores_have_outlived_gives_nothing_more() {
         bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap();
         let refused = next_id(&mut bench).unwrap_err();
         assert!(matches!(refused, CoordinatorError::Failed { .. }) && bench.failed.is_some(), "{refused}");
-        assert!(bench.orders.is_empty());
+        assert!(bench.commands.is_empty());
     }
 }
 

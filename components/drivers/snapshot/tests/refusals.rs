@@ -20,7 +20,7 @@ fn receiver(to: &Host) -> Receiver {
 }
 
 fn chunk(place: u32, offset: u64, length: usize) -> Chunk {
-    Chunk::new(host, FAMILY, offset, 0, vec![0; length].into())
+    Chunk::new(place, FAMILY, offset, 0, vec![0; length].into())
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn chunks_that_cannot_be_are_refused() {
         ("length", chunk(0, u64::MAX, 10)),
         ("length", chunk(0, 0, MAX_CHUNK_BYTES + 1)),
         ("attempt", attempt),
-        ("host", chunk(0, 10, 10)),
+        ("place", chunk(0, 10, 10)),
     ];
     for (expected, chunk) in impossible {
         let mut receiver = receiver(&to);
@@ -110,7 +110,7 @@ fn a_chunk_that_comes_twice_is_refused() {
     let to = Host::memory();
     let mut receiver = receiver(&to);
     assert_eq!(receiver.take(&chunk(0, 0, 10)).unwrap(), Some(Answer::Verified { place: 0, offset: 10 }));
-    assert!(matches!(receiver.take(&chunk(0, 0, 10)), Err(ReceiveError::Chunk { field: "host", .. })));
+    assert!(matches!(receiver.take(&chunk(0, 0, 10)), Err(ReceiveError::Chunk { field: "place", .. })));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn answers_that_cannot_be_are_refused() {
     let impossible = [
         Answer::Wanted { verified: vec![0; files] },
         Answer::Verified { place: 0, offset: 1001 },
-        Answer::Verified { host: files as u32, offset: 0 },
+        Answer::Verified { place: files as u32, offset: 0 },
         Answer::Verified { place: u32::MAX, offset: 0 },
         Answer::Again { place: 0, offset: 1001 },
         Answer::Again { place: u32::MAX, offset: 0 },
@@ -198,8 +198,8 @@ fn random_chunks_and_answers_never_panic() {
             }
             let answer = match (rng.below(8), receiver.take(&chunk)) {
                 (_, Err(_)) => break,
-                (0, _) => Answer::Verified { host: rng.below(3) as u32, offset: rng.below(3000) },
-                (1, _) => Answer::Again { host: rng.below(3) as u32, offset: rng.below(3000) },
+                (0, _) => Answer::Verified { place: rng.below(3) as u32, offset: rng.below(3000) },
+                (1, _) => Answer::Again { place: rng.below(3) as u32, offset: rng.below(3000) },
                 (_, Ok(Some(answer))) => answer,
                 (_, Ok(None)) => continue,
             };

@@ -207,8 +207,8 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
     let manifest = built.manifest().clone();
     let config = SendConfig { chunk_bytes: 100, ..small_chunks() };
     let (mut twice, mut once) = (0, 0);
-    for (host, file) in manifest.files().iter().enumerate() {
-        let name = FileName::new(built.key(), Part::Data(file.family, host as u32)).to_string();
+    for (place, file) in manifest.files().iter().enumerate() {
+        let name = FileName::new(built.key(), Part::Data(file.family, place as u32)).to_string();
         let good = from.read(&name);
         for at in 0..good.len() {
             from.overwrite(&name, &flip(&good.clone().into(), at));
@@ -228,10 +228,10 @@ fn every_byte_of_a_file_that_was_damaged_at_its_sender_is_noticed() {
                 if chunk.attempt > 0 {
                     from.overwrite(&name, &good);
                     let range = chunk.offset as usize..chunk.offset as usize + chunk.data.len();
-                    let mended = if chunk.host as usize == host { &good[range] } else { &chunk.data[..] };
-                    let (host, family, offset) = (chunk.host, chunk.family, chunk.offset);
+                    let mended = if chunk.place as usize == place { &good[range] } else { &chunk.data[..] };
+                    let (place, family, offset) = (chunk.place, chunk.family, chunk.offset);
                     let mended = Bytes::copy_from_slice(mended);
-                    return Fate::Becomes(Chunk::new(host, family, offset, chunk.attempt, mended));
+                    return Fate::Becomes(Chunk::new(place, family, offset, chunk.attempt, mended));
                 }
                 Fate::Arrives
             });

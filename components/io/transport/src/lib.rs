@@ -19,8 +19,9 @@
 //! - Every incoming message is checked: it must be a raft message, from the store that said Hello, to this store. Other
 //!   messages are dropped and counted, or end the stream. No incoming data can make this crate panic.
 //!
-//! **Liveness messages, raft heartbeats and votes** have an *urgent connection* beside the stream, so they never wait behind large
-//! entries. The receiver takes them only while the stream delivers too. With stores of earlier releases they use the stream.
+//! **Liveness messages, raft heartbeats and votes** have an *urgent connection* beside the stream, so they never wait
+//! behind large entries. The receiver takes them only while the stream delivers too. With stores of earlier releases
+//! they use the stream.
 //!
 //! **Snapshots** have a connection each, so they never delay a message. The sender offers a manifest, and the receiver
 //! says which parts it needs. The sender stays within a window of what the receiver has verified. After a broken

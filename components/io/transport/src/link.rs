@@ -31,8 +31,8 @@ use crate::wire;
 /// them.
 const FRAMES_IN_FLIGHT: usize = 2;
 
-/// With one of so many liveness heartbeats on the urgent connection, an empty frame goes to the stream. So the receiver can tell an idle stream
-/// from a stream that delivers nothing (P9).
+/// With one of so many heartbeats on the urgent connection, an empty frame goes to the stream. So the receiver can tell
+/// an idle stream from a stream that delivers nothing (P9).
 pub(crate) const HEARTBEATS_PER_KEEPALIVE: u32 = 3;
 
 /// A link's own state: the waiting messages, and their destination.

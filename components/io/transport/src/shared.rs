@@ -95,7 +95,8 @@ impl Shared {
         self.features.read().get(&store).is_some_and(|features| features & wire::MERGES != 0)
     }
 
-    /// Whether liveness heartbeats may go to a store. True before the store has said anything, so that the first liveness heartbeat opens a connection.
+    /// Whether liveness heartbeats may go to a store. True before the store has said anything, so that the first one
+    /// opens a connection.
     pub(crate) fn may_take_liveness(&self, store: StoreId) -> bool {
         self.own_features() & self.features.read().get(&store).unwrap_or(&wire::LIVENESS) & wire::LIVENESS != 0
     }

@@ -194,7 +194,8 @@ impl Transport {
         }
     }
 
-    /// Sends a liveness heartbeat or response at once. Never blocks. False when the store is known to take no liveness heartbeats.
+    /// Sends a liveness heartbeat or response at once. Never blocks. False when the store is known to take no liveness
+    /// heartbeats.
     pub fn signal(&self, Signal { to, kind, .. }: Signal) -> bool {
         let may_take = self.shared.may_take_liveness(to);
         if may_take

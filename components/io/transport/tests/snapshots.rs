@@ -354,7 +354,8 @@ async fn a_stream_without_an_offer_does_not_stay() {
     assert_eq!(stream.end_code().await, Some(Code::DeadlineExceeded));
 }
 
-/// A sender that lost its power closes nothing. Its stream would hold the region's only reception for ever, and no other store could send.
+/// A sender that lost its power closes nothing. Its stream would hold the region's only reception for ever, and no
+/// other store could send.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_falls_silent_makes_room_for_another() {
     let config =

@@ -1,9 +1,9 @@
 //! Decides where regions should be: heartbeats in, operators out.
 //!
 //! [`Placement`] is a pure machine. Its inputs are the reports of stores and regions, and the requests of people. Its
-//! outputs are orders for regions. An *operator* is a plan for one region, made of typed [`Step`]s. Each heartbeat of
+//! outputs are commands for regions. An *operator* is a plan for one region, made of typed [`Step`]s. Each heartbeat of
 //! the region shows whether the present step is finished, still under way, or impossible. While the step is under way,
-//! each answer repeats the order. Orders carry the region's epoch, so a late or repeated order does no harm.
+//! each answer repeats the command. Commands carry the region's epoch, so a late or repeated command does no harm.
 //!
 //! Invariants:
 //! - A region has one operator at a time. Only a more urgent one replaces it.
@@ -25,13 +25,13 @@
 //!
 //! Reading order, which is also the direction of the imports:
 //! 1. [`table`]: what is known of regions and stores. The coordinator routes clients from the same table.
-//! 2. [`operator`]: steps, the orders that carry them out, and the operators under way with their limits.
+//! 2. [`operator`]: steps, the commands that carry them out, and the operators under way with their limits.
 //! 3. `plan`: which store is fit for a peer, and which steps lead from one membership to another.
-//! 4. `checker` and [`command`]: the two sources of operators.
+//! 4. `checker` and [`admin`]: the two sources of operators.
 //! 5. [`machine`], then [`drain`] and `repairs`, which tell people how the work goes.
 
+pub mod admin;
 mod checker;
-pub mod command;
 pub mod config;
 pub mod drain;
 pub mod machine;
@@ -40,15 +40,15 @@ mod plan;
 mod repairs;
 pub mod table;
 
+pub use admin::AdminRequest;
 pub use checker::obstacle::Obstacle;
-pub use command::Command;
 pub use config::{ConfigError, PlacementConfig};
 pub use drain::Drain;
 pub use machine::Placement;
+pub use operator::command::{CommandKind, RegionCommand, SplitPolicy};
 pub use operator::controller::{OperatorRecord, Totals};
 pub use operator::error::PlacementError;
 pub use operator::members::Members;
-pub use operator::order::{OrderKind, RegionOrder, SplitPolicy};
 pub use operator::step::Step;
 pub use operator::{Ending, Operator, OperatorId, Origin, Priority};
 pub use plan::candidates::Unfit;

@@ -1,18 +1,18 @@
-//! The machine: what it is told, and the orders that follow.
+//! The machine: what it is told, and the commands that follow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId};
 
+use crate::admin::scatter::Scatterer;
+use crate::admin::{self, AdminRequest};
 use crate::checker::obstacle::Obstacle;
 use crate::checker::{self, PeerIds, Verdict};
-use crate::command::scatter::Scatterer;
-use crate::command::{self, Command};
 use crate::config::PlacementConfig;
+use crate::operator::command::RegionCommand;
 use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
 use crate::operator::error::PlacementError;
-use crate::operator::order::RegionOrder;
 use crate::operator::{Ending, Operator, OperatorId, Priority};
 use crate::plan::candidates::{Context, Unfit};
 use crate::table::{Cluster, RegionReport, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
@@ -193,7 +193,7 @@ impl Placement {
         store: StoreId,
         load: StoreLoad,
         ids: TakePeerId<'_>,
-        orders: &mut Vec<RegionOrder>,
+        commands: &mut Vec<RegionCommand>,
     ) {
         if let Some(known) = self.cluster.store_mut(store) {
             if known.load.is_none() {
@@ -205,11 +205,11 @@ impl Placement {
         }
         self.waiting.extend(self.controller.expire(&self.config, now));
         self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
-        self.order_again(now, orders);
-        self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, orders);
+        self.repeat_commands(now, commands);
+        self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, commands);
     }
 
-    /// A region's leader reports. Returns the order for this region. Orders for other regions, which waited for the end of
+    /// A region's leader reports. Returns the command for this region. Commands for other regions, which waited for the end of
     /// its operator, are pushed.
     ///
     /// # Errors
@@ -219,8 +219,8 @@ impl Placement {
         now: Instant,
         report: RegionReport,
         ids: TakePeerId<'_>,
-        orders: &mut Vec<RegionOrder>,
-    ) -> Result<Option<RegionOrder>, ReportError> {
+        commands: &mut Vec<RegionCommand>,
+    ) -> Result<Option<RegionCommand>, ReportError> {
         let id = report.id();
         // The replaced regions go first: a merge is finished only when its source is gone.
         for replaced in self.cluster.table_mut().report(report, now)? {
@@ -230,43 +230,43 @@ impl Placement {
         let merged = self.controller.heard_target(now, &self.cluster, &region);
         self.waiting.extend(merged);
         let has_ended = match self.controller.heard(&self.config, now, &region) {
-            Reaction::UnderWay(order) => return Ok(order),
+            Reaction::UnderWay(command) => return Ok(command),
             Reaction::Idle => merged.is_some(),
             Reaction::Ended => true,
         };
-        let order = self.consider(now, &region, ids);
+        let command = self.consider(now, &region, ids);
         if has_ended {
-            self.patrol(now, PATROL_ON_END, ids, orders);
+            self.patrol(now, PATROL_ON_END, ids, commands);
         }
-        Ok(order)
+        Ok(command)
     }
 
-    /// People want something done. Pushes the first order.
+    /// People want something done. Pushes the first command.
     ///
     /// # Errors
     /// [`PlacementError`].
-    pub fn command(
+    pub fn admin_request(
         &mut self,
         now: Instant,
         region: RegionId,
-        command: &Command,
+        admin_request: &AdminRequest,
         ids: TakePeerId<'_>,
-        orders: &mut Vec<RegionOrder>,
+        commands: &mut Vec<RegionCommand>,
     ) -> Result<OperatorId, PlacementError> {
         let state = self.cluster.region(region).cloned().ok_or(PlacementError::RegionUnknown { region })?;
-        let priority = match command {
-            Command::Scatter { .. } => Priority::Medium,
+        let priority = match admin_request {
+            AdminRequest::Scatter { .. } => Priority::Medium,
             _ => Priority::Urgent,
         };
         self.controller.check_may_begin(region, priority)?;
         let Self { config, cluster, controller, merges, scatterer, .. } = self;
         let context = Context { config, now, cluster, controller, merges: *merges };
-        let proposal = match command {
-            Command::Scatter { group } => scatterer.propose(context, &state, group, ids),
-            _ => command::propose(context, &state, command, ids),
+        let proposal = match admin_request {
+            AdminRequest::Scatter { group } => scatterer.propose(context, &state, group, ids),
+            _ => admin::propose(context, &state, admin_request, ids),
         }?;
-        let (operator, order) = self.begin(now, &state, proposal);
-        orders.extend(order);
+        let (operator, command) = self.begin(now, &state, proposal);
+        commands.extend(command);
         Ok(operator)
     }
 
@@ -282,7 +282,7 @@ impl Placement {
     }
 
     /// Looks at regions that wait, beginning behind the one that was looked at last.
-    fn patrol(&mut self, now: Instant, most: usize, ids: TakePeerId<'_>, orders: &mut Vec<RegionOrder>) {
+    fn patrol(&mut self, now: Instant, most: usize, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
         self.prepare(now);
         let behind = (std::ops::Bound::Excluded(self.patrolled), std::ops::Bound::Unbounded);
         let next = self.waiting.range(behind).chain(self.waiting.range(..=self.patrolled)).copied();
@@ -291,27 +291,27 @@ impl Placement {
             self.patrolled = region;
             match self.cluster.region(region).cloned() {
                 Some(state) if self.controller.operator(region).is_none() => {
-                    orders.extend(self.consider(now, &state, ids));
+                    commands.extend(self.consider(now, &state, ids));
                 }
                 _ => drop(self.waiting.remove(&region)),
             }
         }
     }
 
-    /// Gives orders again that may have been lost on their way, by what the regions reported last. Stale ones do no harm.
-    fn order_again(&mut self, now: Instant, orders: &mut Vec<RegionOrder>) {
-        for region in self.controller.ordered_long_ago(now) {
+    /// Gives commands again that may have been lost on their way, by what the regions reported last. Stale ones do no harm.
+    fn repeat_commands(&mut self, now: Instant, commands: &mut Vec<RegionCommand>) {
+        for region in self.controller.commanded_long_ago(now) {
             let Some(state) = self.cluster.region(region).cloned() else { continue };
             match self.controller.heard(&self.config, now, &state) {
-                Reaction::UnderWay(order) => orders.extend(order),
+                Reaction::UnderWay(command) => commands.extend(command),
                 Reaction::Ended => drop(self.waiting.insert(region)),
                 Reaction::Idle => {}
             }
         }
     }
 
-    /// Lets checkers look at a region without an operator. Gives the first order of what they make of it.
-    fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionOrder> {
+    /// Lets checkers look at a region without an operator. Gives the first command of what they make of it.
+    fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionCommand> {
         self.unplaced.remove(&region.id());
         if self.config.halt_scheduling || !self.is_prepared {
             return None;
@@ -341,10 +341,15 @@ impl Placement {
         }
     }
 
-    fn begin(&mut self, now: Instant, region: &RegionReport, proposal: Proposal) -> (OperatorId, Option<RegionOrder>) {
+    fn begin(
+        &mut self,
+        now: Instant,
+        region: &RegionReport,
+        proposal: Proposal,
+    ) -> (OperatorId, Option<RegionCommand>) {
         let id = self.controller.begin(&self.config, now, region, proposal);
         match self.controller.heard(&self.config, now, region) {
-            Reaction::UnderWay(order) => (id, order),
+            Reaction::UnderWay(command) => (id, command),
             Reaction::Idle | Reaction::Ended => (id, None),
         }
     }

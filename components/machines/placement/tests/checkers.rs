@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Drain, Ending, Obstacle, PlacementConfig, Priority, StoreLoad, Unfit};
+use placement::{AdminRequest, Drain, Ending, Obstacle, PlacementConfig, Priority, StoreLoad, Unfit};
 use types::{Peer, PeerRole};
 
 use crate::common::{Bench, GIB, line, region};
@@ -103,8 +103,8 @@ fn a_store_that_leaves_loses_its_leaders_first_and_then_its_peers() {
     bench.hear_stores();
     assert_eq!(line(&bench.pushed.remove(0)), "transfer to 2 or 3");
     assert_eq!(bench.placement.operator(1.into()).unwrap().priority(), Priority::High);
-    let orders = bench.obey_all(1);
-    assert_eq!(orders, ["transfer to 2 or 3", "learner 4", "voter 4, learner 1", "leave joint", "remove 1"]);
+    let commands = bench.obey_all(1);
+    assert_eq!(commands, ["transfer to 2 or 3", "learner 4", "voter 4, learner 1", "leave joint", "remove 1"]);
     let names: Vec<_> = bench.placement.records().map(|record| record.operator.name()).collect();
     assert_eq!(names, ["evict-leader", "replace-offline-replica"]);
     assert!(bench.placement.is_vacant(1.into()) && !bench.placement.is_vacant(4.into()));
@@ -203,9 +203,9 @@ fn a_learner_that_never_catches_up_makes_way() {
         assert_eq!(bench.hear(1), None);
     }
     bench.hear_stores();
-    let order = bench.hear(1).unwrap();
-    assert_eq!(line(&order), "remove 5");
-    bench.obey(&order);
+    let command = bench.hear(1).unwrap();
+    assert_eq!(line(&command), "remove 5");
+    bench.obey(&command);
     bench.region_mut(1).pending_peers.clear();
     assert_eq!(bench.obey_all(1), ["learner 3", "voter 3"]);
 }
@@ -218,8 +218,8 @@ fn what_is_too_much_goes() {
     assert_eq!(bench.last_ending(), ("remove-extra-learner", Ending::Finished));
     bench.set(region(2, &[1, 2, 3, 4]));
     bench.set(region(3, &[4, 2, 1]));
-    let orders = bench.obey_all(2);
-    assert_eq!(orders, ["transfer to 2 or 3 or 4", "learner 1", "remove 1"], "the fullest store, though it leads");
+    let commands = bench.obey_all(2);
+    assert_eq!(commands, ["transfer to 2 or 3 or 4", "learner 1", "remove 1"], "the fullest store, though it leads");
     assert_eq!(bench.members(2), ["2", "3", "4"]);
 }
 
@@ -239,8 +239,8 @@ fn a_joint_configuration_that_nobody_owns_is_left() {
     peers[0].role = PeerRole::DemotingVoter;
     peers.push(Peer { role: PeerRole::IncomingVoter, ..Peer::voter(999.into(), 4.into()) });
     bench.descriptor_mut(1).epoch.conf_ver += 3;
-    let orders = bench.obey_all(1);
-    assert_eq!(orders, ["transfer to 2 or 3 or 4", "leave joint", "remove 1"]);
+    let commands = bench.obey_all(1);
+    assert_eq!(commands, ["transfer to 2 or 3 or 4", "leave joint", "remove 1"]);
     let names: Vec<_> = bench.placement.records().map(|record| record.operator.name()).collect();
     assert_eq!(names, ["leave-joint-state", "remove-extra-learner"]);
 }
@@ -310,8 +310,8 @@ fn replicas_that_share_a_place_move_apart_and_then_stay() {
     let mut bench = zoned(3, &["a", "a", "b", "c"]);
     bench.regions.insert(1.into(), region(1, &[1, 2, 3]));
     bench.set(region(2, &[2, 3, 4]));
-    let orders = bench.obey_all(1);
-    assert_eq!(orders[0], "learner 4");
+    let commands = bench.obey_all(1);
+    assert_eq!(commands[0], "learner 4");
     assert_eq!(bench.last_ending(), ("move-to-better-location", Ending::Finished));
     let members = bench.members(1);
     assert!(members == ["1", "3", "4"] || members == ["2", "3", "4"], "{members:?}");
@@ -379,8 +379,8 @@ fn limits_hold_and_what_waits_goes_on_when_there_is_room() {
     assert_eq!((bench.placement.operators().len(), bench.placement.waiting()), (2, 8));
     assert!(bench.placement.drain_totals().limited > 0);
     let mut done = 0;
-    while let Some(order) = bench.pushed.pop() {
-        bench.obey_all(order.region.0);
+    while let Some(command) = bench.pushed.pop() {
+        bench.obey_all(command.region.0);
         done += 1;
         assert!(bench.placement.operators().len() <= 2);
     }
@@ -412,7 +412,7 @@ fn people_are_not_limited_but_count() {
         bench.set(region(id, &[1, 2, 3]));
     }
     for id in 1..=4 {
-        bench.command(id, &Command::MovePeer { from: 3.into(), to: 4.into() }).unwrap();
+        bench.admin_request(id, &AdminRequest::MovePeer { from: 3.into(), to: 4.into() }).unwrap();
     }
     bench.leave(3, &[]);
     bench.hear_stores();
@@ -428,7 +428,7 @@ fn halted_scheduling_leaves_people_alone() {
     bench.leave(3, &[]);
     bench.hear_stores();
     assert_eq!((bench.hear(1), bench.pushed.len()), (None, 0));
-    bench.command(1, &Command::TransferLeader { to: 2.into() }).unwrap();
+    bench.admin_request(1, &AdminRequest::TransferLeader { to: 2.into() }).unwrap();
     bench.placement.cancel(bench.now, 1.into()).unwrap();
     config.set("schedule.halt-scheduling", "false").unwrap();
     bench.placement.set_config(config);
@@ -464,7 +464,7 @@ fn the_demotion_of_a_living_voter_makes_way_when_other_stores_fall_silent() {
 #[test]
 fn a_transfer_to_a_silent_store_is_given_up() {
     let mut bench = bench(3);
-    bench.command(1, &Command::TransferLeader { to: 2.into() }).unwrap();
+    bench.admin_request(1, &AdminRequest::TransferLeader { to: 2.into() }).unwrap();
     bench.stores.remove(&2.into());
     (0..3).for_each(|_| bench.hear_stores());
     assert!(matches!(bench.last_ending(), ("admin-transfer-leader", Ending::Cancelled(_))));
@@ -488,8 +488,8 @@ fn a_scattered_group_is_spread_evenly() {
         bench.set(region(id, &[1, 2, 3]));
     }
     for id in 1..=12 {
-        let scatter = Command::Scatter { group: "table".to_owned() };
-        if bench.command(id, &scatter).is_ok() {
+        let scatter = AdminRequest::Scatter { group: "table".to_owned() };
+        if bench.admin_request(id, &scatter).is_ok() {
             bench.obey_all(id);
         }
     }
@@ -502,7 +502,7 @@ fn a_scattered_group_is_spread_evenly() {
 #[test]
 fn a_region_that_is_forgotten_and_comes_back_goes_on() {
     let mut bench = bench(4);
-    bench.command(1, &Command::MovePeer { from: 3.into(), to: 4.into() }).unwrap();
+    bench.admin_request(1, &AdminRequest::MovePeer { from: 3.into(), to: 4.into() }).unwrap();
     bench.placement.forget_region(1.into());
     assert_eq!(bench.placement.cluster().regions().count(), 0);
     assert_eq!(bench.placement.cluster().counts(1.into()), placement::StoreCounts::default());

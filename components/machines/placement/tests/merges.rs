@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::{Command, Ending, PlacementConfig, RegionLoad, RegionReport, StoreMerges};
+use placement::{AdminRequest, Ending, PlacementConfig, RegionLoad, RegionReport, StoreMerges};
 use types::{Peer, PeerRole};
 
 use crate::common::{Bench, line, region};
@@ -94,7 +94,7 @@ fn a_region_stays_when() {
             change(bench, 2, |peers| peers[2].role = PeerRole::DemotingVoter);
         }),
         ("the neighbour has an operator", |bench| {
-            bench.command(2, &Command::TransferLeader { to: 2.into() }).unwrap();
+            bench.admin_request(2, &AdminRequest::TransferLeader { to: 2.into() }).unwrap();
         }),
         ("the neighbour is unknown", |bench| bench.placement.forget_region(2.into())),
         ("the next region is no neighbour", |bench| bench.descriptor_mut(2).range.start = vec![2, 1].into()),
@@ -213,7 +213,7 @@ fn the_smaller_neighbour_is_preferred_and_then_the_nearer_one() {
 fn members_move_to_the_neighbours_stores_first() {
     let mut bench = bench();
     bench.set(sized(2, &[3, 4, 5], 100));
-    let orders = bench.obey_all(1);
+    let commands = bench.obey_all(1);
     let expected = [
         "learner 4",
         "learner 5",
@@ -224,7 +224,7 @@ fn members_move_to_the_neighbours_stores_first() {
         "remove 2",
         "merge into 2",
     ];
-    assert_eq!(orders, expected);
+    assert_eq!(commands, expected);
     bench.hear(2);
     assert_eq!(bench.last_ending(), ("merge-region", Ending::Finished));
 }
@@ -245,7 +245,7 @@ fn members_move_within_the_limits() {
             configure(bench, "schedule.store-limit", "1");
             for id in 10..15 {
                 bench.set(region(id, &[3, 1, 2, 5]));
-                bench.command(id, &Command::RemovePeer { from: 3.into() }).ok();
+                bench.admin_request(id, &AdminRequest::RemovePeer { from: 3.into() }).ok();
             }
         }),
     ];
@@ -344,10 +344,10 @@ fn another_change_of_either_region_ends_the_operator() {
 #[test]
 fn a_merge_is_done_when_the_region_is_gone() {
     let mut bench = bench();
-    let order = bench.hear(1).unwrap();
+    let command = bench.hear(1).unwrap();
     let mut source = bench.report(1);
     Arc::make_mut(&mut source.descriptor).range = types::KeyRange::new(vec![0], vec![1]);
-    bench.obey(&order);
+    bench.obey(&command);
     bench.hear_without_ids(source);
     bench.hear(2);
     assert_eq!(bench.placement.operators().len(), 1);
@@ -368,21 +368,21 @@ fn a_neighbour_has_no_other_operator_but_a_more_urgent_one() {
     assert_eq!(bench.last_ending(), ("merge-region", Ending::Replaced(replaced_by)));
     let mut bench = self::bench();
     bench.hear(1).unwrap();
-    let (people, _) = bench.command(2, &Command::TransferLeader { to: 2.into() }).unwrap();
+    let (people, _) = bench.admin_request(2, &AdminRequest::TransferLeader { to: 2.into() }).unwrap();
     assert_eq!(bench.last_ending(), ("merge-region", Ending::Replaced(people)));
 }
 
 #[test]
 fn a_neighbour_moves_to_a_better_place_after_the_merge() {
     let mut bench = bench();
-    let order = bench.hear(1).unwrap();
+    let command = bench.hear(1).unwrap();
     for (store, zone) in [(1, "a"), (2, "a"), (3, "b"), (4, "c")] {
         bench.add_store(store, &[("zone", zone)]);
     }
     configure(&mut bench, "replication.location-labels", "zone");
     assert_eq!(bench.hear(2), None);
     assert!(bench.placement.operator(1.into()).is_some());
-    bench.obey(&order);
+    bench.obey(&command);
     assert_eq!(line(&bench.hear(2).unwrap()), "learner 4");
 }
 

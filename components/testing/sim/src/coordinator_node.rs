@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use coordinator::journal::{LoadDone, WriteDone};
 use coordinator::record::RecordWrite;
 use coordinator::{
-    Change, Coordinator, CoordinatorError, IdBatch, Journal, LayoutAnswer, Leadership, OrderSink, Reply, Request,
+    Change, CommandSink, Coordinator, CoordinatorError, IdBatch, Journal, LayoutAnswer, Leadership, Reply, Request,
     StoreJournal, View, convert,
 };
 use node::agent::{self, Answer, CallError, CallErrorKind, Outcome};
-use placement::RegionOrder;
+use placement::RegionCommand;
 use proto::log::Command;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
 use store::{RegionView, StoreError, StoreObserver};
@@ -60,9 +60,12 @@ impl Life {
     }
 }
 
-impl OrderSink for Life {
-    fn order(&self, order: RegionOrder) {
-        self.tell_store(order.leader.store_id, FromCoordinator::OperatorStep(Box::new(convert::region_order(order))));
+impl CommandSink for Life {
+    fn command(&self, command: RegionCommand) {
+        self.tell_store(
+            command.leader.store_id,
+            FromCoordinator::OperatorStep(Box::new(convert::region_command(command))),
+        );
     }
 }
 
@@ -151,9 +154,9 @@ pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what:
         ToCoordinator::Call { number, call } => serve_store(coordinator, Attempt { life, store, number }, call),
         ToCoordinator::RegionHeartbeat { stream, heartbeat } if stream == life.number => {
             let report = Box::new(convert::region_report(*heartbeat).expect("an agent's heartbeat is valid"));
-            let reply = Reply::new(move |result: Result<Option<RegionOrder>, _>| {
-                if let Ok(Some(order)) = result {
-                    life.order(order);
+            let reply = Reply::new(move |result: Result<Option<RegionCommand>, _>| {
+                if let Ok(Some(command)) = result {
+                    life.command(command);
                 }
             });
             coordinator.request(Request::RegionHeartbeat { report, reply });
@@ -208,7 +211,7 @@ fn serve_store(coordinator: &Coordinator, attempt: Attempt, call: agent::Call) {
             coordinator.request(Change::ConfirmBootstrap { store, instance, reply: attempt.reply(done) });
         }
         agent::Call::StoreHeartbeat { stats, .. } => {
-            let reply = attempt.reply(|orders| Answer::StoreHeartbeat(Box::new(convert::store_answer(orders))));
+            let reply = attempt.reply(|commands| Answer::StoreHeartbeat(Box::new(convert::store_answer(commands))));
             coordinator.request(Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
         }
         agent::Call::GetRegionById(region) => coordinator.query(move |view| {

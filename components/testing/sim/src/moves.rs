@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coordinator::{Change, Reply, Request, StoreState};
 use parking_lot::Mutex;
-use placement::{Command, SplitPolicy};
+use placement::{AdminRequest, SplitPolicy};
 use store::RegionView;
 use types::limits::MAX_SPLIT_REGIONS;
 use types::{MemberChangeKind, Peer, PeerRole, RegionId, Responder, StoreId};
@@ -267,10 +267,10 @@ impl Simulation {
         let pair = choice.pick(&fitting).or(choice.pick(&pairs));
         if let Some((_, source, target)) = pair.filter(|_| choice.below(3) == 0) {
             // The coordinator moves the region's peers where the neighbour's are, and orders the merge then.
-            let (region, command) = (source.descriptor.id, Command::Merge { into: target.descriptor.id });
+            let (region, command) = (source.descriptor.id, AdminRequest::Merge { into: target.descriptor.id });
             return self.tell_operator(move |coordinator| {
                 let (command, reply) = (Box::new(command), Reply::new(|_| {}));
-                coordinator.request(Request::Command { region, command, reply });
+                coordinator.request(Request::Admin { region, admin_request: command, reply });
             });
         }
         if let Some((at, source, target)) = choice.pick(&fitting) {
@@ -447,24 +447,24 @@ impl Simulation {
         let Some(from) = choice.pick(&view.descriptor.peers).map(|peer| peer.store_id) else { return Ok(()) };
         let Some(to) = choice.pick(&homes) else { return Ok(()) };
         let command = match kind {
-            0 => Command::TransferLeader { to: from },
-            1 => Command::AddPeer { to },
-            2 => Command::AddLearner { to },
-            3 => Command::RemovePeer { from },
-            4 => Command::MovePeer { from, to },
+            0 => AdminRequest::TransferLeader { to: from },
+            1 => AdminRequest::AddPeer { to },
+            2 => AdminRequest::AddLearner { to },
+            3 => AdminRequest::RemovePeer { from },
+            4 => AdminRequest::MovePeer { from, to },
             5 if self.has_all_regions() => return Ok(()),
             5 => {
                 let mut keys = Vec::new();
                 self.run(at, true, |running, _| keys = keys_in(&running.stepper.handle(), &view.descriptor))?;
                 let key = keys.get(choice.below(keys.len())).cloned();
                 let keys = key.map(|key| SplitPolicy::Keys(vec![key]));
-                Command::Split { policy: keys.filter(|_| choice.below(2) == 0).unwrap_or(SplitPolicy::Scan) }
+                AdminRequest::Split { policy: keys.filter(|_| choice.below(2) == 0).unwrap_or(SplitPolicy::Scan) }
             }
-            _ => Command::Scatter { group: "all".to_owned() },
+            _ => AdminRequest::Scatter { group: "all".to_owned() },
         };
         self.tell_operator(move |coordinator| {
             let (command, reply) = (Box::new(command), Reply::new(|_| {}));
-            coordinator.request(Request::Command { region, command, reply });
+            coordinator.request(Request::Admin { region, admin_request: command, reply });
         })
     }
 

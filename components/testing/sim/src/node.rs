@@ -214,7 +214,7 @@ impl Node {
                 logger: observe::discard_logger(),
             };
             let coordinator = Coordinator::new(config, journal, around).expect("the configuration was checked");
-            coordinator.send_orders_by(Arc::new(life.clone()));
+            coordinator.send_commands_by(Arc::new(life.clone()));
             observer.leadership.attach(&coordinator);
             coordinator
         });

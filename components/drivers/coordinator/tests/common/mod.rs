@@ -44,8 +44,8 @@ pub struct Bench {
     pub at: Moment,
     pub writes: u64,
     pub failed: Option<CoordinatorError>,
-    /// Orders that were no answer.
-    pub orders: Vec<placement::RegionOrder>,
+    /// Commands that were no answer.
+    pub commands: Vec<placement::RegionCommand>,
     /// Stores that were said to leave and not to get empty.
     pub stalled: Vec<(StoreId, placement::Drain)>,
     /// Numbers of regions that were said to find no store, with the reasons.
@@ -79,7 +79,7 @@ impl Bench {
             at: Moment { now: Instant(1), unix_ms: 1_700_000_000_000 },
             writes: 0,
             failed: None,
-            orders: Vec::new(),
+            commands: Vec::new(),
             stalled: Vec::new(),
             unplaced: Vec::new(),
         }
@@ -104,7 +104,7 @@ impl Bench {
         for effect in effects {
             match effect {
                 Effect::Answer(answer) => answer.deliver(),
-                Effect::Order(order) => self.orders.push(order),
+                Effect::Command(command) => self.commands.push(command),
                 Effect::Stalled { store, drain } => self.stalled.push((store, drain)),
                 Effect::Unplaced { regions, obstacle } => self.unplaced.push((regions, obstacle)),
                 Effect::Write { task, term, writes } => self.tasks.push_back(Task::Write(task, term, writes)),

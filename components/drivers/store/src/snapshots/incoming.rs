@@ -118,7 +118,7 @@ pub(crate) fn offer(
         term: metadata.term.into(),
     };
     let room = shared.disk.for_snapshots(&shared.snapshots.transfers.list());
-    let offer = Offer { announced, from_store, manifest, room };
+    let offer = Offer { announced, from_store, manifest, free_bytes: room };
     let now = shared.around.clock.now();
     shared.snapshots.incoming.receptions.offer(&offer, now).map_err(|error| error.refusal())
 }

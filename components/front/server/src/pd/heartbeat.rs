@@ -1,6 +1,6 @@
-//! The stream on which a store reports the regions that it leads, and gets its orders.
+//! The stream on which a store reports the regions that it leads, and gets its commands.
 //!
-//! A report that was taken over is answered by the order for its region, if there is one. Orders come between reports
+//! A report that was taken over is answered by the command for its region, if there is one. Commands come between reports
 //! too; one that the region has outrun meanwhile is dropped. A report that is stale or makes no sense is answered by an error in the header
 //! that names the region, its epoch and the peer that reported it; the stream stays open, for the store's other regions
 //! are none the worse. A store that is not known, another cluster and a coordinator that does not lead end the stream:
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coordinator::{CoordinatorError, Request, View};
 use observe::metrics::coordinator::CoordinatorRequest;
-use placement::RegionOrder;
+use placement::RegionCommand;
 use proto::pdpb;
 use slog::debug;
 use tokio::sync::mpsc;
@@ -20,12 +20,12 @@ use types::{ClusterId, RegionId};
 
 use super::bridge::Bridge;
 use super::call::{answer, check_cluster, header};
+use super::commands::{Binding, CommandStreams};
 use super::exchange::Exchange;
-use super::orders::{Binding, OrderStreams};
 use super::refusal::{Refusal, status};
 use coordinator::convert;
 
-/// How often a stream carries an answer without an order, so that both ends notice when the other is gone.
+/// How often a stream carries an answer without a command, so that both ends notice when the other is gone.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One store's stream.
@@ -34,7 +34,7 @@ pub(super) struct HeartbeatExchange {
     cluster: ClusterId,
     reports: Streaming<pdpb::RegionHeartbeatRequest>,
     binding: Binding,
-    orders: mpsc::Receiver<pdpb::RegionHeartbeatResponse>,
+    commands: mpsc::Receiver<pdpb::RegionHeartbeatResponse>,
     keepalive: Interval,
 }
 
@@ -43,20 +43,20 @@ impl HeartbeatExchange {
         bridge: Bridge,
         cluster: ClusterId,
         reports: Streaming<pdpb::RegionHeartbeatRequest>,
-        streams: &OrderStreams,
+        streams: &CommandStreams,
         keepalive_interval: Duration,
     ) -> Self {
-        let (binding, orders) = streams.open();
+        let (binding, commands) = streams.open();
         let mut keepalive = interval_at(Instant::now() + keepalive_interval, keepalive_interval);
         keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { bridge, cluster, reports, binding, orders, keepalive }
+        Self { bridge, cluster, reports, binding, commands, keepalive }
     }
 
-    fn with_header(&self, order: pdpb::RegionHeartbeatResponse) -> pdpb::RegionHeartbeatResponse {
-        pdpb::RegionHeartbeatResponse { header: Some(header(self.cluster, None)), ..order }
+    fn with_header(&self, command: pdpb::RegionHeartbeatResponse) -> pdpb::RegionHeartbeatResponse {
+        pdpb::RegionHeartbeatResponse { header: Some(header(self.cluster, None)), ..command }
     }
 
-    /// Takes a report; what it gives back is an order or an objection.
+    /// Takes a report; what it gives back is a command or an objection.
     async fn take(
         &mut self,
         report: pdpb::RegionHeartbeatRequest,
@@ -70,7 +70,7 @@ impl HeartbeatExchange {
             ..Default::default()
         };
         let refusal = match self.hand_over(report).await {
-            Ok(order) => return Ok(order.map(|order| self.with_header(convert::region_order(order)))),
+            Ok(command) => return Ok(command.map(|command| self.with_header(convert::region_command(command)))),
             Err(refusal) => refusal,
         };
         measure.failed();
@@ -79,13 +79,13 @@ impl HeartbeatExchange {
         Ok(Some(pdpb::RegionHeartbeatResponse { header: objection.header, ..about }))
     }
 
-    async fn hand_over(&mut self, report: pdpb::RegionHeartbeatRequest) -> Result<Option<RegionOrder>, Refusal> {
+    async fn hand_over(&mut self, report: pdpb::RegionHeartbeatRequest) -> Result<Option<RegionCommand>, Refusal> {
         let report = Box::new(convert::region_report(report)?);
         let store = report.leader.store_id;
         match self.bridge.ask(|reply| Request::RegionHeartbeat { report, reply }).await {
-            Ok(order) => {
+            Ok(command) => {
                 self.binding.bind(store);
-                Ok(order)
+                Ok(command)
             }
             Err(unknown @ CoordinatorError::StoreNotFound { .. }) => Err(Refusal::Call(status(&unknown))),
             Err(error) => Err(error.into()),
@@ -93,9 +93,9 @@ impl HeartbeatExchange {
     }
 }
 
-/// Whether the region is still as it was when the order was given.
-async fn is_current(bridge: &Bridge, order: &pdpb::RegionHeartbeatResponse) -> bool {
-    let (region, epoch, leader) = (RegionId(order.region_id), order.region_epoch, order.target_peer);
+/// Whether the region is still as it was when the command was given.
+async fn is_current(bridge: &Bridge, command: &pdpb::RegionHeartbeatResponse) -> bool {
+    let (region, epoch, leader) = (RegionId(command.region_id), command.region_epoch, command.target_peer);
     let query = move |view: View<'_>| {
         let Some(known) = view.region(region) else { return Ok(false) };
         let is_led = leader.is_none_or(|leader| known.leader().is_some_and(|known| known.id.0 == leader.id));
@@ -111,9 +111,9 @@ impl Exchange for HeartbeatExchange {
         loop {
             // Each of the three loses nothing when another one is quicker.
             tokio::select! {
-                Some(order) = self.orders.recv() => {
-                    if is_current(&self.bridge, &order).await {
-                        return Ok(Some(self.with_header(order)));
+                Some(command) = self.commands.recv() => {
+                    if is_current(&self.bridge, &command).await {
+                        return Ok(Some(self.with_header(command)));
                     }
                 }
                 _ = self.keepalive.tick() => return Ok(Some(self.with_header(Default::default()))),

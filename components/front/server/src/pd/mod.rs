@@ -18,6 +18,7 @@
 
 mod bridge;
 mod call;
+mod commands;
 mod compat;
 mod exchange;
 mod heartbeat;
@@ -25,7 +26,6 @@ mod http;
 mod layout;
 mod member;
 mod operators;
-mod orders;
 mod pd_service;
 mod refusal;
 mod regions;
@@ -34,7 +34,7 @@ mod services;
 mod stores;
 mod timestamps;
 
+pub use commands::{COMMANDS_CAPACITY, CommandError, CommandStreams};
 pub use heartbeat::KEEPALIVE_INTERVAL;
 pub use member::{Member, MemberError};
-pub use orders::{ORDERS_CAPACITY, OrderError, OrderStreams};
 pub use services::{MAX_REQUEST_BYTES, PdServices};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::{Change, CoordinatorError, Request, View};
-use placement::{Command, Ending, Operator, Origin, PlacementError, SplitPolicy, Step};
+use placement::{AdminRequest, Ending, Operator, Origin, PlacementError, SplitPolicy, Step};
 use proto::metapb;
 use proto::pdpb::*;
 use slog::debug;
@@ -138,8 +138,8 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
             return Ok(SplitDone { asked: keys.len(), regions: found.begun });
         }
         for (region, keys) in found.inside {
-            let command = Command::Split { policy: SplitPolicy::Keys(keys) };
-            match order(bridge, region, command).await {
+            let admin_request = AdminRequest::Split { policy: SplitPolicy::Keys(keys) };
+            match submit(bridge, region, admin_request).await {
                 // One that is under way, of this call or another's, or that a limit keeps back: look again.
                 Ok(()) => {}
                 Err(CoordinatorError::Placement(refused))
@@ -151,9 +151,13 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     }
 }
 
-pub(super) async fn order(bridge: &Bridge, region: RegionId, command: Command) -> Result<(), CoordinatorError> {
-    let command = Box::new(command);
-    bridge.ask(|reply| Request::Command { region, command, reply }).await.map(drop)
+pub(super) async fn submit(
+    bridge: &Bridge,
+    region: RegionId,
+    admin_request: AdminRequest,
+) -> Result<(), CoordinatorError> {
+    let admin_request = Box::new(admin_request);
+    bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await.map(drop)
 }
 
 /// Where keys lie.
@@ -188,7 +192,7 @@ pub(super) async fn scatter_all(
 ) -> Result<Vec<RegionId>, CoordinatorError> {
     let mut failed = Vec::new();
     for region in regions {
-        match order(bridge, *region, Command::Scatter { group: group.to_owned() }).await {
+        match submit(bridge, *region, AdminRequest::Scatter { group: group.to_owned() }).await {
             Ok(()) | Err(CoordinatorError::Placement(PlacementError::Nothing { .. })) => {}
             Err(CoordinatorError::Placement(_)) => failed.push(*region),
             Err(error) => return Err(error),
@@ -213,7 +217,7 @@ pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Re
     let failed = scatter_all(&bridge, &regions, &request.group).await?;
     if let ([region], [_]) = (&regions[..], &failed[..]) {
         // A single one is refused with its reason.
-        order(&bridge, *region, Command::Scatter { group: request.group }).await?;
+        submit(&bridge, *region, AdminRequest::Scatter { group: request.group }).await?;
     }
     Ok(ScatterRegionResponse {
         finished_percentage: percentage(regions.len() - failed.len(), regions.len()),

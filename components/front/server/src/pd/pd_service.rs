@@ -9,8 +9,8 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::bridge::Bridge;
+use super::commands::CommandStreams;
 use super::heartbeat::HeartbeatExchange;
-use super::orders::OrderStreams;
 use super::refusal::status;
 use super::regions::QueryExchange;
 use super::timestamps::TimestampExchange;
@@ -19,13 +19,13 @@ use super::{operators, regions, safe_points, stores, timestamps};
 /// The coordinator's service.
 pub(super) struct PdService {
     bridge: Bridge,
-    orders: OrderStreams,
+    commands: CommandStreams,
     keepalive_interval: Duration,
 }
 
 impl PdService {
-    pub(super) fn new(bridge: Bridge, orders: OrderStreams, keepalive_interval: Duration) -> Self {
-        Self { bridge, orders, keepalive_interval }
+    pub(super) fn new(bridge: Bridge, commands: CommandStreams, keepalive_interval: Duration) -> Self {
+        Self { bridge, commands, keepalive_interval }
     }
 
     /// The cluster, for a stream that begins: its requests are compared with it.
@@ -55,7 +55,7 @@ impl Pd for PdService {
     ) -> Result<Response<BoxStream<RegionHeartbeatResponse>>, Status> {
         let (bridge, cluster) = (self.bridge.clone(), self.cluster().await?);
         let reports = reports.into_inner();
-        Ok(self.bridge.hold(HeartbeatExchange::new(bridge, cluster, reports, &self.orders, self.keepalive_interval)))
+        Ok(self.bridge.hold(HeartbeatExchange::new(bridge, cluster, reports, &self.commands, self.keepalive_interval)))
     }
 
     async fn report_buckets(

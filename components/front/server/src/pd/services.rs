@@ -18,12 +18,12 @@ use crate::http::Guard;
 use crate::status::StatusSource;
 
 use super::bridge::Bridge;
+use super::commands::CommandStreams;
 use super::compat::{EtcdService, KeyspaceService, MetaStorageService};
 use super::heartbeat::KEEPALIVE_INTERVAL;
 use super::http;
 use super::layout::LayoutService;
 use super::member::Member;
-use super::orders::OrderStreams;
 use super::pd_service::PdService;
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
@@ -32,22 +32,22 @@ pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 /// The services of the coordinator's port.
 pub struct PdServices {
     bridge: Bridge,
-    orders: OrderStreams,
+    commands: CommandStreams,
     keepalive_interval: Duration,
     metrics: Option<Arc<dyn StatusSource>>,
     guard: Guard,
 }
 
 impl PdServices {
-    /// Services over a coordinator, which may not lead yet, with the same surroundings. Its orders go out here.
+    /// Services over a coordinator, which may not lead yet, with the same surroundings. Its commands go out here.
     ///
     /// # Panics
     /// When there are services over it already.
     pub fn new(coordinator: Coordinator, member: Member, around: Surroundings) -> Self {
-        let orders = OrderStreams::default();
-        coordinator.send_orders_by(Arc::new(orders.clone()));
+        let commands = CommandStreams::default();
+        coordinator.send_commands_by(Arc::new(commands.clone()));
         let bridge = Bridge::new(coordinator, member, around);
-        Self { bridge, orders, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
+        Self { bridge, commands, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
     }
 
     /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a coordinator's.
@@ -76,7 +76,7 @@ impl PdServices {
     /// accepts HTTP/1.
     pub fn routes(&self) -> Routes {
         let bridge = || self.bridge.clone();
-        let pd = PdService::new(bridge(), self.orders.clone(), self.keepalive_interval);
+        let pd = PdService::new(bridge(), self.commands.clone(), self.keepalive_interval);
         let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(CoordinatorServer::new(LayoutService(bridge())))
             .add_service(KeyspaceServer::new(KeyspaceService(bridge())))
@@ -97,9 +97,9 @@ impl PdServices {
         })
     }
 
-    /// The way to give orders to stores.
-    pub fn orders(&self) -> &OrderStreams {
-        &self.orders
+    /// The way to give commands to stores.
+    pub fn commands(&self) -> &CommandStreams {
+        &self.commands
     }
 
     /// Ends all streams, now and in future: a server that stops gently waits for them. Other calls are still answered.

@@ -94,8 +94,8 @@ pub(super) async fn heartbeat(
 ) -> Result<StoreHeartbeatResponse, Refusal> {
     let stats = request.stats.ok_or_else(|| Refusal::invalid("the heartbeat has no statistics"))?;
     let stats = Box::new(convert::store_stats(&stats));
-    let orders = bridge.ask(|reply| Request::StoreHeartbeat { stats, reply }).await?;
-    Ok(convert::store_answer(orders))
+    let commands = bridge.ask(|reply| Request::StoreHeartbeat { stats, reply }).await?;
+    Ok(convert::store_answer(commands))
 }
 
 /// Nothing reads how far a store's transactions are resolved: there are no reads of old data on followers yet.

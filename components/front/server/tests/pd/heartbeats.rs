@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::pdpb::*;
-use server::pd::OrderError;
+use server::pd::CommandError;
 use testkit::wait::eventually;
 use tonic::Code;
 use types::StoreId;
@@ -81,7 +81,7 @@ async fn strangers_and_lost_leaderships_end_the_stream() {
     port.depose();
     stream.say(report(&region, 0, 6)).await;
     assert_eq!(stream.end().await.unwrap_err().code(), Code::Unavailable);
-    assert_eq!(port.services.orders().stores(), [], "none of them was ever bound");
+    assert_eq!(port.services.commands().stores(), [], "none of them was ever bound");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,15 +89,15 @@ async fn orders_go_out_on_the_stream_of_the_leaders_store() {
     let port = Port::laid_out().await;
     let mut client = port.client().await;
     let region = get_region(&mut client, "a").await.region.unwrap();
-    let orders = port.services.orders();
-    let order = || RegionHeartbeatResponse { region_id: region.id, ..Default::default() };
+    let commands = port.services.commands();
+    let command = || RegionHeartbeatResponse { region_id: region.id, ..Default::default() };
     let store = StoreId(region.peers[0].store_id);
-    assert_eq!(orders.send(store, order()), Err(OrderError::NotConnected { store }));
+    assert_eq!(commands.send(store, command()), Err(CommandError::NotConnected { store }));
     let mut stream = talk!(client, region_heartbeat);
-    assert_eq!(orders.send(store, order()), Err(OrderError::NotConnected { store }), "it has not said who it is");
+    assert_eq!(commands.send(store, command()), Err(CommandError::NotConnected { store }), "it has not said who it is");
     stream.say(report(&region, 0, 6)).await;
     sync(&mut stream).await;
-    orders.send(store, order()).unwrap();
+    commands.send(store, command()).unwrap();
     let received = stream.hear().await;
     assert_eq!(received.region_id, region.id);
     assert!(outcome(received.header).is_ok());
@@ -105,10 +105,10 @@ async fn orders_go_out_on_the_stream_of_the_leaders_store() {
     reconnected.say(report(&region, 0, 6)).await;
     sync(&mut reconnected).await;
     drop(stream);
-    orders.send(store, order()).unwrap();
+    commands.send(store, command()).unwrap();
     assert_eq!(reconnected.hear().await.region_id, region.id);
     drop(reconnected);
-    eventually("the stream is forgotten", || orders.stores().is_empty()).await;
+    eventually("the stream is forgotten", || commands.stores().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Orders on the wire, ids for splits, splits and scattering on demand.
+//! Commands on the wire, ids for splits, splits and scattering on demand.
 
 use bytes::Bytes;
 use proto::eraftpb::ConfChangeType;
@@ -74,7 +74,7 @@ async fn a_move_goes_over_the_wire_as_the_real_driver_orders_it() {
     );
     assert_eq!(learner.role(), metapb::PeerRole::Learner);
 
-    // It has not caught up: no order, until it has.
+    // It has not caught up: no command, until it has.
     region.peers.push(learner);
     region.region_epoch.as_mut().unwrap().conf_ver += 1;
     let place = leader_on(&region, 1);
@@ -118,9 +118,9 @@ async fn without_joint_consensus_changes_have_the_older_form() {
     assert_eq!(call(&port, "POST", "/config", r#"{"enable-joint-consensus":false}"#).await.0, 200);
     let body = format!(r#"{{"name":"add-peer","region_id":{},"store_id":{FOURTH}}}"#, regions[0].id);
     assert_eq!(call(&port, "POST", "/operators", &body).await.0, 200);
-    let order = stream.hear().await;
-    assert_eq!(order.change_peer_v2, None);
-    let change = order.change_peer.unwrap();
+    let command = stream.hear().await;
+    assert_eq!(command.change_peer_v2, None);
+    let change = command.change_peer.unwrap();
     assert_eq!((change.change_type(), change.peer.unwrap().store_id), (ConfChangeType::AddLearnerNode, FOURTH));
 }
 
@@ -156,8 +156,8 @@ async fn orders_that_a_region_has_outrun_are_dropped() {
     let (mut client, mut stream, regions) = reported(&port).await;
     let region = regions[0].clone();
     let leader = region.peers[leader_on(&region, 1)];
-    let orders = port.services.orders();
-    let order = |epoch: u64| RegionHeartbeatResponse {
+    let commands = port.services.commands();
+    let command = |epoch: u64| RegionHeartbeatResponse {
         region_id: region.id,
         region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: epoch }),
         target_peer: Some(leader),
@@ -167,12 +167,15 @@ async fn orders_that_a_region_has_outrun_are_dropped() {
     newer.region_epoch.as_mut().unwrap().version = 2;
     stream.say(report(&newer, leader_on(&newer, 1), 6)).await;
     sync(&mut stream).await;
-    orders.send(1.into(), order(1)).unwrap();
-    orders
-        .send(1.into(), RegionHeartbeatResponse { target_peer: Some(region.peers[leader_on(&region, 2)]), ..order(2) })
+    commands.send(1.into(), command(1)).unwrap();
+    commands
+        .send(
+            1.into(),
+            RegionHeartbeatResponse { target_peer: Some(region.peers[leader_on(&region, 2)]), ..command(2) },
+        )
         .unwrap();
-    orders.send(1.into(), RegionHeartbeatResponse { region_id: 9999, ..order(2) }).unwrap();
-    orders.send(1.into(), order(2)).unwrap();
+    commands.send(1.into(), RegionHeartbeatResponse { region_id: 9999, ..command(2) }).unwrap();
+    commands.send(1.into(), command(2)).unwrap();
     assert_eq!(stream.hear().await.region_epoch.unwrap().version, 2, "the first that is not stale");
     assert_eq!(get_region(&mut client, "a").await.region, Some(newer));
 }
@@ -236,10 +239,10 @@ async fn obey(mut stream: Stream, regions: Vec<metapb::Region>) {
     let mut known: std::collections::BTreeMap<u64, metapb::Region> =
         regions.into_iter().map(|region| (region.id, region)).collect();
     let mut next_id = 50_000;
-    while let Ok(Some(order)) = stream.answers.message().await {
-        let Some(split) = order.split_region else { continue };
-        let parent = known[&order.region_id].clone();
-        if order.region_epoch != parent.region_epoch {
+    while let Ok(Some(command)) = stream.answers.message().await {
+        let Some(split) = command.split_region else { continue };
+        let parent = known[&command.region_id].clone();
+        if command.region_epoch != parent.region_epoch {
             continue;
         }
         let ends: Vec<Bytes> = split.keys.iter().cloned().chain([parent.end_key.clone()]).collect();

@@ -68,8 +68,8 @@ impl Default for TcpOptions {
 
 /// Connects one embedded member with those in other processes.
 ///
-/// Each process makes one for its member, and names where the others are. Members find out about those that join later. The threads of
-/// the network are its own: calls from asynchronous programs and from blocking ones are the same to it.
+/// Each process makes one for its member, and names where the others are. Members find out about those that join later.
+/// The threads of the network are its own: calls from asynchronous programs and from blocking ones are the same to it.
 pub struct TcpNetwork {
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,

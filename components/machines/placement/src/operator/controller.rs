@@ -6,9 +6,9 @@ use std::time::Duration;
 use types::{Instant, Peer, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
+use crate::operator::command::RegionCommand;
 use crate::operator::error::PlacementError;
 use crate::operator::limits::{Charge, StoreLimits};
-use crate::operator::order::RegionOrder;
 use crate::operator::step::{Progress, Stage, Step, target_progress};
 use crate::operator::{Advance, Ending, Operator, OperatorId, Origin, Priority};
 use crate::table::{Cluster, RegionReport};
@@ -19,8 +19,8 @@ pub const MAX_OPERATORS: usize = 4096;
 /// How many operators that have ended are remembered.
 pub const MAX_RECORDS: usize = 1000;
 
-/// An order without a reaction is repeated after this time, even if its region sends no report.
-const ORDER_AGAIN_AFTER: Duration = Duration::from_secs(8);
+/// A command without a reaction is repeated after this time, even if its region sends no report.
+const REPEAT_AFTER: Duration = Duration::from_secs(8);
 
 /// An operator that is about to be made.
 #[derive(Clone, Debug)]
@@ -66,8 +66,8 @@ pub struct Totals {
     pub cancelled: u64,
     /// Operators that made way for more urgent ones.
     pub replaced: u64,
-    /// Orders given, repetitions included.
-    pub orders: u64,
+    /// Commands given, repetitions included.
+    pub commands: u64,
     /// How often a limit kept a checker from making an operator.
     pub limited: u64,
     /// How long the operators took that ended as planned.
@@ -91,8 +91,8 @@ pub(crate) struct Controller {
 pub(crate) enum Reaction {
     /// There is none.
     Idle,
-    /// It goes on; perhaps with an order.
-    UnderWay(Option<RegionOrder>),
+    /// It goes on; perhaps with a command.
+    UnderWay(Option<RegionCommand>),
     /// It ended just now.
     Ended,
 }
@@ -183,7 +183,7 @@ impl Controller {
             current: 0,
             created: now,
             step_began: now,
-            ordered: now,
+            commanded: now,
             epoch: region.descriptor.epoch,
             approximate_bytes: bytes,
             source: region.leader.store_id,
@@ -215,12 +215,12 @@ impl Controller {
         let advance = operator.advance(config, now, region);
         count(&mut self.influence, operator, |count, more| *count += more);
         match advance {
-            Advance::UnderWay(order) => {
-                if order.is_some() {
-                    operator.ordered = now;
-                    self.totals.orders += 1;
+            Advance::UnderWay(command) => {
+                if command.is_some() {
+                    operator.commanded = now;
+                    self.totals.commands += 1;
                 }
-                Reaction::UnderWay(order)
+                Reaction::UnderWay(command)
             }
             Advance::Ended(ending) => {
                 self.end(now, region.id(), ending);
@@ -289,9 +289,9 @@ impl Controller {
         stuck.into_iter().map(|(region, _)| region).collect()
     }
 
-    /// The regions of operators whose order was given some time ago. It may have been lost.
-    pub(crate) fn ordered_long_ago(&self, now: Instant) -> Vec<RegionId> {
-        let is_old = |operator: &&Operator| now.since(operator.ordered) > ORDER_AGAIN_AFTER;
+    /// The regions of operators whose command was given some time ago. It may have been lost.
+    pub(crate) fn commanded_long_ago(&self, now: Instant) -> Vec<RegionId> {
+        let is_old = |operator: &&Operator| now.since(operator.commanded) > REPEAT_AFTER;
         self.running.values().filter(is_old).map(|operator| operator.region).collect()
     }
 

@@ -145,7 +145,7 @@ impl PlacementError {
         })
     }
 
-    /// Whether the same command may succeed later without any further action.
+    /// Whether the same request may succeed later without any further action.
     pub const fn is_retryable(&self) -> bool {
         matches!(
             self,

@@ -5,11 +5,11 @@
 //! - Only a report of the region finishes a step.
 //! - The [`controller`] holds one operator for a region at most, and counts what each operator does to the stores.
 
+pub mod command;
 pub mod controller;
 pub mod error;
 mod limits;
 pub mod members;
-pub mod order;
 pub mod step;
 
 use std::fmt;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use types::{Instant, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
-use crate::operator::order::RegionOrder;
+use crate::operator::command::RegionCommand;
 use crate::operator::step::{Progress, Stage, Step};
 use crate::table::RegionReport;
 
@@ -62,7 +62,7 @@ impl Priority {
 pub enum Origin {
     /// A checker.
     Checker,
-    /// People, by a command.
+    /// People, by an admin request.
     People,
 }
 
@@ -101,8 +101,8 @@ pub struct Operator {
     pub(crate) current: usize,
     pub(crate) created: Instant,
     pub(crate) step_began: Instant,
-    /// When its order was given last.
-    pub(crate) ordered: Instant,
+    /// When its command was given last.
+    pub(crate) commanded: Instant,
     pub(crate) epoch: RegionEpoch,
     pub(crate) approximate_bytes: u64,
     pub(crate) source: StoreId,
@@ -111,8 +111,8 @@ pub struct Operator {
 /// What a heartbeat made of an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Advance {
-    /// It goes on; perhaps with an order.
-    UnderWay(Option<RegionOrder>),
+    /// It goes on; perhaps with a command.
+    UnderWay(Option<RegionCommand>),
     /// It ended.
     Ended(Ending),
 }
@@ -199,25 +199,25 @@ impl Operator {
                     self.current += 1;
                     self.step_began = now;
                 }
-                Progress::UnderWay { order } => return self.go_on(config, now, region, order),
+                Progress::UnderWay { command } => return self.go_on(config, now, region, command),
                 Progress::Impossible(why) => return Advance::Ended(Ending::Cancelled(why.to_owned())),
             }
         }
         Advance::Ended(Ending::Finished)
     }
 
-    fn go_on(&self, config: &PlacementConfig, now: Instant, region: &RegionReport, order: bool) -> Advance {
+    fn go_on(&self, config: &PlacementConfig, now: Instant, region: &RegionReport, command: bool) -> Advance {
         let step = &self.stages[self.current].step;
         if let Some(ending) = self.overdue(config, now) {
             return Advance::Ended(ending);
         }
-        let order = order.then(|| RegionOrder {
+        let command = command.then(|| RegionCommand {
             region: self.region,
             epoch: region.descriptor.epoch,
             leader: region.leader,
-            kind: step.order(config),
+            kind: step.command(config),
         });
-        Advance::UnderWay(order)
+        Advance::UnderWay(command)
     }
 
     /// The ending of an operator that has used up its time.

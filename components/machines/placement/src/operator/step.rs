@@ -6,8 +6,8 @@ use std::time::Duration;
 use types::{MemberChange, Peer, PeerRole, RegionDescriptor, RegionEpoch};
 
 use crate::config::PlacementConfig;
+use crate::operator::command::{CommandKind, SplitPolicy};
 use crate::operator::members::{Members, Misfit};
-use crate::operator::order::{OrderKind, SplitPolicy};
 use crate::table::RegionReport;
 
 /// How many bytes a second a snapshot moves at the least; a region has time accordingly.
@@ -71,8 +71,8 @@ pub enum Step {
 pub(crate) enum Progress {
     /// What it was to reach is reached.
     Finished,
-    /// Not yet. Says whether the order should be given again: the leader may have lost it.
-    UnderWay { order: bool },
+    /// Not yet. Says whether the command should be given again: the leader may have lost it.
+    UnderWay { command: bool },
     /// It will not be reached any more.
     Impossible(&'static str),
 }
@@ -129,28 +129,28 @@ impl Step {
         }
     }
 
-    /// The order that a region's leader is given for it.
-    pub(crate) fn order(&self, config: &PlacementConfig) -> OrderKind {
+    /// The command that a region's leader is given for it.
+    pub(crate) fn command(&self, config: &PlacementConfig) -> CommandKind {
         let single = |change| {
             if config.enable_joint_consensus {
-                OrderKind::ChangePeers(vec![change])
+                CommandKind::ChangePeers(vec![change])
             } else {
-                OrderKind::ChangePeer(change)
+                CommandKind::ChangePeer(change)
             }
         };
         let vote = |peer: &Peer| MemberChange::vote(peer.id, peer.store_id);
         let learn = |peer: &Peer| MemberChange::learn(peer.id, peer.store_id);
         match self {
-            Self::TransferLeader { to } => OrderKind::TransferLeader(to.clone()),
+            Self::TransferLeader { to } => CommandKind::TransferLeader(to.clone()),
             Self::AddLearner { peer } | Self::Demote { peer } => single(learn(peer)),
             Self::Promote { peer } => single(vote(peer)),
             Self::RemovePeer { peer } => single(MemberChange::remove(peer.id, peer.store_id)),
             Self::EnterJoint { promote, demote } => {
-                OrderKind::ChangePeers(promote.iter().map(vote).chain(demote.iter().map(learn)).collect())
+                CommandKind::ChangePeers(promote.iter().map(vote).chain(demote.iter().map(learn)).collect())
             }
-            Self::LeaveJoint => OrderKind::ChangePeers(Vec::new()),
-            Self::Split { policy, .. } => OrderKind::Split(policy.clone()),
-            Self::Merge { target, .. } => OrderKind::Merge(Arc::clone(target)),
+            Self::LeaveJoint => CommandKind::ChangePeers(Vec::new()),
+            Self::Split { policy, .. } => CommandKind::Split(policy.clone()),
+            Self::Merge { target, .. } => CommandKind::Merge(Arc::clone(target)),
         }
     }
 }
@@ -179,7 +179,7 @@ impl Stage {
             return if region.descriptor.epoch.version > version {
                 Progress::Finished
             } else {
-                Progress::UnderWay { order: true }
+                Progress::UnderWay { command: true }
             };
         }
         if let Step::Merge { source, .. } = &self.step {
@@ -193,14 +193,14 @@ impl Stage {
             };
         }
         if is_at(&self.before) {
-            return Progress::UnderWay { order: true };
+            return Progress::UnderWay { command: true };
         }
         if !is_at(&self.after) {
             let is_ahead = later.iter().any(|stage| is_at(&stage.after));
             return if is_ahead { Progress::Finished } else { Progress::Impossible(MOVED_OTHERWISE) };
         }
         match self.step {
-            Step::AddLearner { peer } if !region.keeps_up(peer.id) => Progress::UnderWay { order: false },
+            Step::AddLearner { peer } if !region.keeps_up(peer.id) => Progress::UnderWay { command: false },
             _ => Progress::Finished,
         }
     }
@@ -230,8 +230,8 @@ impl Stage {
             RegionEpoch { conf_ver: before.conf_ver.saturating_add(1), version: before.version.saturating_add(1) };
         let is_same = now.range == source.range && self.before.peers().eq(Members::of(now).peers());
         match now.epoch {
-            epoch if is_same && epoch == before => Progress::UnderWay { order: true },
-            epoch if is_same && epoch == begun => Progress::UnderWay { order: false },
+            epoch if is_same && epoch == before => Progress::UnderWay { command: true },
+            epoch if is_same && epoch == begun => Progress::UnderWay { command: false },
             _ => Progress::Impossible(CHANGED_OTHERWISE),
         }
     }
@@ -242,11 +242,11 @@ impl Stage {
             return Progress::Finished;
         }
         if to.iter().any(|peer| region.keeps_up(peer.id)) {
-            return Progress::UnderWay { order: true };
+            return Progress::UnderWay { command: true };
         }
         // The first report of a term lists all members as pending, and each failed transfer begins a new term.
         if to.iter().any(|peer| region.down_seconds(peer.id).is_none()) {
-            return Progress::UnderWay { order: false };
+            return Progress::UnderWay { command: false };
         }
         Progress::Impossible("no peer that could take the leadership keeps up")
     }
@@ -260,10 +260,10 @@ pub(crate) fn target_progress(
     source_is_gone: bool,
 ) -> Progress {
     if now.range.encloses(&source.range) {
-        return if source_is_gone { Progress::Finished } else { Progress::UnderWay { order: false } };
+        return if source_is_gone { Progress::Finished } else { Progress::UnderWay { command: false } };
     }
     match now.epoch == target.epoch {
-        true => Progress::UnderWay { order: false },
+        true => Progress::UnderWay { command: false },
         false => Progress::Impossible(TARGET_CHANGED_OTHERWISE),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{
-    Command, DownPeer, Ending, OperatorId, OrderKind, Placement, PlacementConfig, PlacementError, RegionOrder,
+    AdminRequest, CommandKind, DownPeer, Ending, OperatorId, Placement, PlacementConfig, PlacementError, RegionCommand,
     RegionReport, StoreLoad,
 };
 use types::{
@@ -21,8 +21,8 @@ pub struct Bench {
     term: Term,
     pub stores: BTreeMap<StoreId, StoreLoad>,
     pub regions: BTreeMap<RegionId, RegionReport>,
-    /// Orders for other regions than the one that reported.
-    pub pushed: Vec<RegionOrder>,
+    /// Commands for other regions than the one that reported.
+    pub pushed: Vec<RegionCommand>,
 }
 
 pub fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -90,14 +90,14 @@ impl Bench {
     }
 
     /// A region reports as it is.
-    pub fn hear(&mut self, id: u64) -> Option<RegionOrder> {
+    pub fn hear(&mut self, id: u64) -> Option<RegionCommand> {
         let region = self.report(id);
         let Self { placement, now, next_id, pushed, .. } = self;
         placement.region_heartbeat(*now, region, &mut || take(next_id), pushed).unwrap()
     }
 
     /// A region reports while no id for a new peer is at hand.
-    pub fn hear_without_ids(&mut self, region: RegionReport) -> Option<RegionOrder> {
+    pub fn hear_without_ids(&mut self, region: RegionReport) -> Option<RegionCommand> {
         self.placement.region_heartbeat(self.now, region, &mut || None, &mut Vec::new()).unwrap()
     }
 
@@ -107,21 +107,21 @@ impl Bench {
         RegionReport { term: self.term, ..self.regions[&RegionId(id)].clone() }
     }
 
-    pub fn set(&mut self, region: RegionReport) -> Option<RegionOrder> {
+    pub fn set(&mut self, region: RegionReport) -> Option<RegionCommand> {
         let id = region.id();
         self.regions.insert(id, region);
         self.hear(id.0)
     }
 
-    /// Gives a command, and the order that it made.
-    pub fn command(
+    /// Gives an admin request, and the command that it made.
+    pub fn admin_request(
         &mut self,
         region: u64,
-        command: &Command,
-    ) -> Result<(OperatorId, Option<RegionOrder>), PlacementError> {
+        admin_request: &AdminRequest,
+    ) -> Result<(OperatorId, Option<RegionCommand>), PlacementError> {
         let Self { placement, now, next_id, pushed, .. } = self;
         assert!(pushed.is_empty());
-        let operator = placement.command(*now, region.into(), command, &mut || take(next_id), pushed)?;
+        let operator = placement.admin_request(*now, region.into(), admin_request, &mut || take(next_id), pushed)?;
         Ok((operator, self.pushed.pop()))
     }
 
@@ -140,18 +140,18 @@ impl Bench {
     }
 
     /// The region does what it is told.
-    pub fn obey(&mut self, order: &RegionOrder) {
-        let region = self.regions.get_mut(&order.region).unwrap();
-        assert_eq!((order.epoch, order.leader.id), (region.descriptor.epoch, region.leader.id), "it is not stale");
-        match &order.kind {
-            OrderKind::TransferLeader(to) => region.leader = to[0],
-            OrderKind::ChangePeer(change) => change_peers(Arc::make_mut(&mut region.descriptor), &[(*change).into()]),
-            OrderKind::ChangePeers(changes) => {
+    pub fn obey(&mut self, command: &RegionCommand) {
+        let region = self.regions.get_mut(&command.region).unwrap();
+        assert_eq!((command.epoch, command.leader.id), (region.descriptor.epoch, region.leader.id), "it is not stale");
+        match &command.kind {
+            CommandKind::TransferLeader(to) => region.leader = to[0],
+            CommandKind::ChangePeer(change) => change_peers(Arc::make_mut(&mut region.descriptor), &[(*change).into()]),
+            CommandKind::ChangePeers(changes) => {
                 let changes: Vec<_> = changes.iter().map(|change| (*change).into()).collect();
                 change_peers(Arc::make_mut(&mut region.descriptor), &changes);
             }
-            OrderKind::Split(_) => Arc::make_mut(&mut region.descriptor).epoch.version += 1,
-            OrderKind::Merge(target) => self.merge(order.region, target.id),
+            CommandKind::Split(_) => Arc::make_mut(&mut region.descriptor).epoch.version += 1,
+            CommandKind::Merge(target) => self.merge(command.region, target.id),
         }
     }
 
@@ -167,13 +167,13 @@ impl Bench {
         self.placement.forget_region(source.id());
     }
 
-    /// Obeys until there is nothing more to do; one line for each order.
+    /// Obeys until there is nothing more to do; one line for each command.
     pub fn obey_all(&mut self, id: u64) -> Vec<String> {
         let mut lines = Vec::new();
-        while let Some(order) = self.regions.contains_key(&RegionId(id)).then(|| self.hear(id)).flatten() {
+        while let Some(command) = self.regions.contains_key(&RegionId(id)).then(|| self.hear(id)).flatten() {
             assert!(lines.len() < 50, "it never ends: {lines:#?}");
-            lines.push(line(&order));
-            self.obey(&order);
+            lines.push(line(&command));
+            self.obey(&command);
         }
         lines
     }
@@ -202,22 +202,24 @@ fn take(next_id: &mut u64) -> Option<PeerId> {
     Some(PeerId(*next_id))
 }
 
-/// An order as one line.
-pub fn line(order: &RegionOrder) -> String {
+/// A command as one line.
+pub fn line(command: &RegionCommand) -> String {
     let change = |kind: MemberChangeKind, store: StoreId| match kind {
         MemberChangeKind::Vote => format!("voter {store}"),
         MemberChangeKind::Learn => format!("learner {store}"),
         MemberChangeKind::Remove => format!("remove {store}"),
     };
-    match &order.kind {
-        OrderKind::TransferLeader(to) => {
+    match &command.kind {
+        CommandKind::TransferLeader(to) => {
             format!("transfer to {}", to.iter().map(|peer| peer.store_id.to_string()).collect::<Vec<_>>().join(" or "))
         }
-        OrderKind::ChangePeer(one) => format!("simple {}", change(one.kind, one.store)),
-        OrderKind::ChangePeers(all) if all.is_empty() => "leave joint".to_owned(),
-        OrderKind::ChangePeers(all) => all.iter().map(|one| change(one.kind, one.store)).collect::<Vec<_>>().join(", "),
-        OrderKind::Split(policy) => format!("split by {}", policy.name()),
-        OrderKind::Merge(target) => format!("merge into {}", target.id),
+        CommandKind::ChangePeer(one) => format!("simple {}", change(one.kind, one.store)),
+        CommandKind::ChangePeers(all) if all.is_empty() => "leave joint".to_owned(),
+        CommandKind::ChangePeers(all) => {
+            all.iter().map(|one| change(one.kind, one.store)).collect::<Vec<_>>().join(", ")
+        }
+        CommandKind::Split(policy) => format!("split by {}", policy.name()),
+        CommandKind::Merge(target) => format!("merge into {}", target.id),
     }
 }
 

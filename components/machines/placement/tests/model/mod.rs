@@ -1,6 +1,6 @@
 //! A cluster on one seed that obeys a coordinator as real stores do: late, sometimes not at all, sometimes twice.
 //!
-//! Time goes in seconds. Heartbeats and orders travel with delays, overtake each other and get lost. Learners take their
+//! Time goes in seconds. Heartbeats and commands travel with delays, overtake each other and get lost. Learners take their
 //! time; leaders leave joint configurations by themselves, fail over, split their regions. The coordinator restarts and
 //! forgets everything. What must hold is checked at every second.
 
@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::{
-    Command, DownPeer, Members, OrderKind, Origin, Placement, PlacementConfig, RegionOrder, RegionReport, ReportError,
-    Step, StoreLoad, StoreMerges,
+    AdminRequest, CommandKind, DownPeer, Members, Origin, Placement, PlacementConfig, RegionCommand, RegionReport,
+    ReportError, Step, StoreLoad, StoreMerges,
 };
 use types::MemberChangeKind;
 use types::seed::Rng;
@@ -48,7 +48,7 @@ struct Region {
 #[derive(Clone, Debug)]
 enum Event {
     Report(RegionReport),
-    Order(RegionOrder),
+    Command(RegionCommand),
 }
 
 /// How hostile the world is.
@@ -221,21 +221,21 @@ impl Model {
     pub fn random_command(&mut self) {
         let region = RegionId(1 + self.rng.below(self.regions.len() as u64));
         let (from, to) = (StoreId(self.random_store()), StoreId(self.random_store()));
-        let command = match self.rng.below(5) {
-            0 => Command::TransferLeader { to },
-            1 => Command::AddPeer { to },
-            2 => Command::MovePeer { from, to },
-            3 => Command::AddLearner { to },
-            _ => Command::Scatter { group: "all".to_owned() },
+        let admin_request = match self.rng.below(5) {
+            0 => AdminRequest::TransferLeader { to },
+            1 => AdminRequest::AddPeer { to },
+            2 => AdminRequest::MovePeer { from, to },
+            3 => AdminRequest::AddLearner { to },
+            _ => AdminRequest::Scatter { group: "all".to_owned() },
         };
-        let mut orders = Vec::new();
+        let mut commands = Vec::new();
         let (now, next_id) = (self.now(), &mut self.next_id);
         let mut ids = || {
             *next_id += 1;
             Some(PeerId(*next_id))
         };
-        drop(self.placement.command(now, region, &command, &mut ids, &mut orders));
-        orders.into_iter().for_each(|order| self.post(Event::Order(order)));
+        drop(self.placement.admin_request(now, region, &admin_request, &mut ids, &mut commands));
+        commands.into_iter().for_each(|command| self.post(Event::Command(command)));
     }
 
     // The network.
@@ -266,7 +266,7 @@ impl Model {
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= self.now_s) {
             match entry.remove() {
                 Event::Report(state) => self.deliver_report(state),
-                Event::Order(order) => self.deliver_order(&order),
+                Event::Command(command) => self.deliver_command(&command),
             }
         }
         let ids: Vec<RegionId> = self.regions.keys().copied().collect();
@@ -386,12 +386,12 @@ impl Model {
             *next_id += 1;
             Some(PeerId(*next_id))
         };
-        let order = match self.placement.region_heartbeat(now, state, &mut ids, &mut pushed) {
+        let command = match self.placement.region_heartbeat(now, state, &mut ids, &mut pushed) {
             // A newer report has overtaken this one.
             Err(ReportError::Stale { .. }) => return,
             answer => answer.unwrap(),
         };
-        pushed.into_iter().chain(order).for_each(|order| self.post(Event::Order(order)));
+        pushed.into_iter().chain(command).for_each(|command| self.post(Event::Command(command)));
     }
 
     fn store_heartbeat(&mut self, store: StoreId) {
@@ -405,26 +405,26 @@ impl Model {
             Some(PeerId(*next_id))
         };
         self.placement.store_heartbeat(now, store, load, &mut ids, &mut pushed);
-        pushed.into_iter().for_each(|order| self.post(Event::Order(order)));
+        pushed.into_iter().for_each(|command| self.post(Event::Command(command)));
     }
 
-    /// The leader obeys, unless the order is stale or cannot be.
-    fn deliver_order(&mut self, order: &RegionOrder) {
-        let Some(region) = self.regions.get(&order.region) else { return };
-        let stale = order.epoch != region.descriptor.epoch || order.leader.id != region.leader.id;
+    /// The leader obeys, unless the command is stale or cannot be.
+    fn deliver_command(&mut self, command: &RegionCommand) {
+        let Some(region) = self.regions.get(&command.region) else { return };
+        let stale = command.epoch != region.descriptor.epoch || command.leader.id != region.leader.id;
         if stale || !self.is_alive(region.leader) {
             return;
         }
-        self.note(&[self.now_s, order.region.0, order.epoch.conf_ver]);
-        match &order.kind {
-            OrderKind::TransferLeader(to) => self.transfer(order.region, to),
-            OrderKind::ChangePeer(change) => self.change(order.region, &[(*change).into()]),
-            OrderKind::ChangePeers(changes) => {
+        self.note(&[self.now_s, command.region.0, command.epoch.conf_ver]);
+        match &command.kind {
+            CommandKind::TransferLeader(to) => self.transfer(command.region, to),
+            CommandKind::ChangePeer(change) => self.change(command.region, &[(*change).into()]),
+            CommandKind::ChangePeers(changes) => {
                 let changes: Vec<Change> = changes.iter().map(|change| (*change).into()).collect();
-                self.change(order.region, &changes);
+                self.change(command.region, &changes);
             }
-            OrderKind::Split(_) => self.split(order.region, None),
-            OrderKind::Merge(target) => self.merge(order.region, target),
+            CommandKind::Split(_) => self.split(command.region, None),
+            CommandKind::Merge(target) => self.merge(command.region, target),
         }
     }
 

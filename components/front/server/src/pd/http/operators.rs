@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use coordinator::{Request, View};
-use placement::{Command, Operator, OperatorRecord, SplitPolicy, Step};
+use placement::{AdminRequest, Operator, OperatorRecord, SplitPolicy, Step};
 use proto::pdpb::OperatorStatus;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use types::{Peer, RegionId, StoreId};
 
 use super::{Answer, Refused, bad, from_hex, refuse};
 use crate::pd::bridge::Bridge;
-use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, order, scatter_all};
+use crate::pd::operators::{MAX_GROUP_BYTES, MAX_SCATTERED, ending, kind, scatter_all, submit};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Shape {
@@ -110,7 +110,7 @@ pub(super) async fn add(State(bridge): State<Bridge>, body: Result<Json<Operator
         return scatter(&bridge, body).await;
     }
     let (name, region) = (body.name.clone(), RegionId(body.source_region_id.unwrap_or(body.region_id)));
-    order(&bridge, region, command(body)?).await?;
+    submit(&bridge, region, admin_request(body)?).await?;
     info!(bridge.logger(), "operator asked for"; "name" => name, "region_id" => region.0);
     Ok(Json(json!("The operator is created.")))
 }
@@ -126,25 +126,29 @@ async fn scatter(bridge: &Bridge, body: OperatorBody) -> Answer {
     Ok(Json(json!({ "processed-percentage": done, "failed-regions": failed })))
 }
 
-fn command(body: OperatorBody) -> Result<Command, Refused> {
+fn admin_request(body: OperatorBody) -> Result<AdminRequest, Refused> {
     let needs = |field: Option<u64>, name: &str| {
         field.map(StoreId).ok_or_else(|| bad(format!("{} needs a number {name}", body.name)))
     };
     Ok(match body.name.as_str() {
-        "transfer-leader" => Command::TransferLeader { to: needs(body.to_store_id.or(body.store_id), "to_store_id")? },
-        "add-peer" => Command::AddPeer { to: needs(body.store_id, "store_id")? },
-        "add-learner" => Command::AddLearner { to: needs(body.store_id, "store_id")? },
-        "remove-peer" => Command::RemovePeer { from: needs(body.store_id, "store_id")? },
-        "transfer-peer" | "move-peer" => Command::MovePeer {
+        "transfer-leader" => {
+            AdminRequest::TransferLeader { to: needs(body.to_store_id.or(body.store_id), "to_store_id")? }
+        }
+        "add-peer" => AdminRequest::AddPeer { to: needs(body.store_id, "store_id")? },
+        "add-learner" => AdminRequest::AddLearner { to: needs(body.store_id, "store_id")? },
+        "remove-peer" => AdminRequest::RemovePeer { from: needs(body.store_id, "store_id")? },
+        "transfer-peer" | "move-peer" => AdminRequest::MovePeer {
             from: needs(body.from_store_id, "from_store_id")?,
             to: needs(body.to_store_id, "to_store_id")?,
         },
-        "split-region" | "split" => Command::Split { policy: policy(body.policy.as_deref(), body.keys.as_deref())? },
+        "split-region" | "split" => {
+            AdminRequest::Split { policy: policy(body.policy.as_deref(), body.keys.as_deref())? }
+        }
         "merge-region" | "merge" => {
             let into = body.target_region_id.map(RegionId);
-            Command::Merge { into: into.ok_or_else(|| bad("merge-region needs a number target_region_id"))? }
+            AdminRequest::Merge { into: into.ok_or_else(|| bad("merge-region needs a number target_region_id"))? }
         }
-        "scatter-region" => Command::Scatter { group: body.group },
+        "scatter-region" => AdminRequest::Scatter { group: body.group },
         other => {
             return Err(bad(format!(
                 "there is no operator {other:?}: ask for transfer-leader, add-peer, add-learner, remove-peer, \

@@ -1,31 +1,31 @@
-//! Which heartbeat stream belongs to which store, so that orders find their way.
+//! Which heartbeat stream belongs to which store, so that commands find their way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::OrderSink;
+use coordinator::CommandSink;
 use parking_lot::Mutex;
-use placement::RegionOrder;
+use placement::RegionCommand;
 use proto::pdpb::RegionHeartbeatResponse;
 use tokio::sync::mpsc;
 use types::StoreId;
 
 use coordinator::convert;
 
-/// Most orders that wait for one store to read them.
-pub const ORDERS_CAPACITY: usize = 1024;
+/// Most commands that wait for one store to read them.
+pub const COMMANDS_CAPACITY: usize = 1024;
 
-/// Why an order was not sent. It is lost: the coordinator gives a new one once the region reports again.
+/// Why a command was not sent. It is lost: the coordinator gives a new one once the region reports again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OrderError {
+pub enum CommandError {
     /// No stream of the store is open.
     #[error("store {store} has no heartbeat stream: wait for its next region heartbeat")]
     NotConnected {
         /// The store.
         store: StoreId,
     },
-    /// The store does not read its orders.
-    #[error("store {store} has {ORDERS_CAPACITY} orders waiting: wait until it reads them")]
+    /// The store does not read its commands.
+    #[error("store {store} has {COMMANDS_CAPACITY} commands waiting: wait until it reads them")]
     Full {
         /// The store.
         store: StoreId,
@@ -34,7 +34,7 @@ pub enum OrderError {
 
 /// The open heartbeat streams by store; clones are the same.
 #[derive(Clone, Debug, Default)]
-pub struct OrderStreams(Arc<Mutex<Open>>);
+pub struct CommandStreams(Arc<Mutex<Open>>);
 
 #[derive(Debug, Default)]
 struct Open {
@@ -45,20 +45,20 @@ struct Open {
 #[derive(Clone, Debug)]
 struct OpenStream {
     number: u64,
-    orders: mpsc::Sender<RegionHeartbeatResponse>,
+    commands: mpsc::Sender<RegionHeartbeatResponse>,
 }
 
-impl OrderStreams {
-    /// Sends an order to a store, on its newest stream. Never waits. The header is filled in on the way.
+impl CommandStreams {
+    /// Sends a command to a store, on its newest stream. Never waits. The header is filled in on the way.
     ///
     /// # Errors
-    /// [`OrderError`].
-    pub fn send(&self, store: StoreId, order: RegionHeartbeatResponse) -> Result<(), OrderError> {
-        let orders = self.0.lock().streams.get(&store).map(|stream| stream.orders.clone());
-        let orders = orders.ok_or(OrderError::NotConnected { store })?;
-        orders.try_send(order).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => OrderError::Full { store },
-            mpsc::error::TrySendError::Closed(_) => OrderError::NotConnected { store },
+    /// [`CommandError`].
+    pub fn send(&self, store: StoreId, command: RegionHeartbeatResponse) -> Result<(), CommandError> {
+        let commands = self.0.lock().streams.get(&store).map(|stream| stream.commands.clone());
+        let commands = commands.ok_or(CommandError::NotConnected { store })?;
+        commands.try_send(command).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => CommandError::Full { store },
+            mpsc::error::TrySendError::Closed(_) => CommandError::NotConnected { store },
         })
     }
 
@@ -69,34 +69,34 @@ impl OrderStreams {
 
     /// A place for a new stream, which belongs to no store yet.
     pub(super) fn open(&self) -> (Binding, mpsc::Receiver<RegionHeartbeatResponse>) {
-        let (orders, receiver) = mpsc::channel(ORDERS_CAPACITY);
+        let (commands, receiver) = mpsc::channel(COMMANDS_CAPACITY);
         let mut open = self.0.lock();
         open.last_number += 1;
-        let stream = OpenStream { number: open.last_number, orders };
+        let stream = OpenStream { number: open.last_number, commands };
         (Binding { streams: self.clone(), stream, store: None }, receiver)
     }
 }
 
-impl OrderSink for OrderStreams {
-    /// To the store of the region's leader. Where that is not connected or does not read, the order is lost: it is given
+impl CommandSink for CommandStreams {
+    /// To the store of the region's leader. Where that is not connected or does not read, the command is lost: it is given
     /// again when the region reports.
-    fn order(&self, order: RegionOrder) {
-        let store = order.leader.store_id;
-        let _ = self.send(store, convert::region_order(order));
+    fn command(&self, command: RegionCommand) {
+        let store = command.leader.store_id;
+        let _ = self.send(store, convert::region_command(command));
     }
 }
 
 /// A stream's place among the open ones, given up when it is dropped.
 #[derive(Debug)]
 pub(super) struct Binding {
-    streams: OrderStreams,
+    streams: CommandStreams,
     stream: OpenStream,
     store: Option<StoreId>,
 }
 
 impl Binding {
     /// The stream belongs to a store: it brought a report of one of its leaders. An older stream of the store, whose end
-    /// was not noticed, gets no more orders.
+    /// was not noticed, gets no more commands.
     pub(super) fn bind(&mut self, store: StoreId) {
         if self.store != Some(store) {
             self.unbind();
@@ -129,36 +129,36 @@ impl Drop for Binding {
 mod tests {
     use super::*;
 
-    fn order(region_id: u64) -> RegionHeartbeatResponse {
+    fn command(region_id: u64) -> RegionHeartbeatResponse {
         RegionHeartbeatResponse { region_id, ..Default::default() }
     }
 
-    fn next(orders: &mut mpsc::Receiver<RegionHeartbeatResponse>) -> Option<u64> {
-        orders.try_recv().ok().map(|order| order.region_id)
+    fn next(commands: &mut mpsc::Receiver<RegionHeartbeatResponse>) -> Option<u64> {
+        commands.try_recv().ok().map(|command| command.region_id)
     }
 
     #[test]
     fn orders_go_to_the_newest_stream_of_their_store() {
-        let (streams, store) = (OrderStreams::default(), StoreId(1));
-        assert_eq!(streams.send(store, order(1)), Err(OrderError::NotConnected { store }));
+        let (streams, store) = (CommandStreams::default(), StoreId(1));
+        assert_eq!(streams.send(store, command(1)), Err(CommandError::NotConnected { store }));
         let (mut older, mut to_older) = streams.open();
         let (mut newer, mut to_newer) = streams.open();
         older.bind(store);
         newer.bind(store);
-        streams.send(store, order(2)).unwrap();
+        streams.send(store, command(2)).unwrap();
         assert_eq!((next(&mut to_older), next(&mut to_newer)), (None, Some(2)));
         drop(older);
-        streams.send(store, order(3)).unwrap();
+        streams.send(store, command(3)).unwrap();
         assert_eq!(next(&mut to_newer), Some(3), "the older one's end takes nothing from the newer one");
         drop(newer);
-        assert_eq!(streams.send(store, order(4)), Err(OrderError::NotConnected { store }));
+        assert_eq!(streams.send(store, command(4)), Err(CommandError::NotConnected { store }));
         assert_eq!(streams.stores(), []);
     }
 
     #[test]
     fn a_stream_belongs_to_one_store_at_a_time() {
-        let streams = OrderStreams::default();
-        let (mut binding, _orders) = streams.open();
+        let streams = CommandStreams::default();
+        let (mut binding, _commands) = streams.open();
         binding.bind(StoreId(1));
         binding.bind(StoreId(2));
         assert_eq!(streams.stores(), [StoreId(2)]);
@@ -166,13 +166,13 @@ mod tests {
 
     #[test]
     fn a_store_that_does_not_read_is_given_no_more() {
-        let (streams, store) = (OrderStreams::default(), StoreId(1));
-        let (mut binding, mut orders) = streams.open();
+        let (streams, store) = (CommandStreams::default(), StoreId(1));
+        let (mut binding, mut commands) = streams.open();
         binding.bind(store);
-        let sent = (0..).take_while(|_| streams.send(store, order(7)).is_ok()).count();
-        assert_eq!(sent, ORDERS_CAPACITY);
-        assert_eq!(streams.send(store, order(7)), Err(OrderError::Full { store }));
-        assert_eq!(next(&mut orders), Some(7));
-        assert_eq!(streams.send(store, order(7)), Ok(()));
+        let sent = (0..).take_while(|_| streams.send(store, command(7)).is_ok()).count();
+        assert_eq!(sent, COMMANDS_CAPACITY);
+        assert_eq!(streams.send(store, command(7)), Err(CommandError::Full { store }));
+        assert_eq!(next(&mut commands), Some(7));
+        assert_eq!(streams.send(store, command(7)), Ok(()));
     }
 }

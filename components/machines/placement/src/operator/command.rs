@@ -5,22 +5,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use types::{MemberChange, Peer, RegionDescriptor, RegionEpoch, RegionId};
 
-/// An order for a region. Its leader ignores it when the epoch is not the region's or it leads no more.
+/// A command for a region. Its leader ignores it when the epoch is not the region's or it leads no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegionOrder {
+pub struct RegionCommand {
     /// The region.
     pub region: RegionId,
-    /// Its epoch when the order was given.
+    /// Its epoch when the command was given.
     pub epoch: RegionEpoch,
-    /// Its leader when the order was given.
+    /// Its leader when the command was given.
     pub leader: Peer,
     /// What to do.
-    pub kind: OrderKind,
+    pub kind: CommandKind,
 }
 
 /// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OrderKind {
+pub enum CommandKind {
     /// Hand the leadership to the first of these, or to any other of them.
     TransferLeader(Vec<Peer>),
     /// Make one change of membership, in the older form that knows no joint consensus.

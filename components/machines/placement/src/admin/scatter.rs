@@ -27,7 +27,7 @@ struct Chosen {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scatterer {
     groups: BTreeMap<String, BTreeMap<StoreId, Chosen>>,
-    order: VecDeque<String>,
+    command: VecDeque<String>,
 }
 
 impl Scatterer {
@@ -104,12 +104,12 @@ impl Scatterer {
 
     fn remember(&mut self, group: &str, stores: &[StoreId], leader: Option<Peer>) {
         if !self.groups.contains_key(group) {
-            if self.order.len() == MAX_GROUPS
-                && let Some(oldest) = self.order.pop_front()
+            if self.command.len() == MAX_GROUPS
+                && let Some(oldest) = self.command.pop_front()
             {
                 self.groups.remove(&oldest);
             }
-            self.order.push_back(group.to_owned());
+            self.command.push_back(group.to_owned());
         }
         let chosen = self.groups.entry(group.to_owned()).or_default();
         for store in stores {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use types::{Peer, PeerRole, RegionId, StoreId};
 
 use crate::checker::{PeerIds, merge_goal};
+use crate::operator::command::SplitPolicy;
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
-use crate::operator::order::SplitPolicy;
 use crate::operator::step::{Stage, Step};
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
@@ -20,7 +20,7 @@ pub const MAX_SPLIT_KEYS: usize = 1024;
 
 /// Something that should be done to one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
+pub enum AdminRequest {
     /// Let the peer on a store lead.
     TransferLeader {
         /// Where.
@@ -65,7 +65,7 @@ pub enum Command {
     },
 }
 
-impl Command {
+impl AdminRequest {
     /// Its name.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -81,39 +81,39 @@ impl Command {
     }
 }
 
-/// An operator for a command, all but for `Scatter`, which needs to know the region's group.
+/// An operator for an admin request, all but for `Scatter`, which needs to know the region's group.
 pub(crate) fn propose(
     context: Context<'_>,
     region: &RegionReport,
-    command: &Command,
+    admin_request: &AdminRequest,
     ids: PeerIds<'_>,
 ) -> Result<Proposal, PlacementError> {
-    let stages = match command {
-        Command::TransferLeader { to } => transfer_leader(context, region, *to),
-        Command::AddPeer { to } => {
+    let stages = match admin_request {
+        AdminRequest::TransferLeader { to } => transfer_leader(context, region, *to),
+        AdminRequest::AddPeer { to } => {
             let peer = peer_to_add(context, region, *to, ids)?;
             let add = region.peer_on(*to).is_none().then_some(peer).into_iter().collect();
             context.plan(region, Goal { add, promote: vec![peer], ..Goal::default() })
         }
-        Command::AddLearner { to } => {
+        AdminRequest::AddLearner { to } => {
             check_absent(region, *to)?;
             let peer = peer_to_add(context, region, *to, ids)?;
             context.plan(region, Goal { add: vec![peer], ..Goal::default() })
         }
-        Command::RemovePeer { from } => {
+        AdminRequest::RemovePeer { from } => {
             let peer = member(region, *from)?;
             context.plan(region, Goal { remove: vec![peer], ..Goal::default() })
         }
-        Command::MovePeer { from, to } => {
+        AdminRequest::MovePeer { from, to } => {
             let leaving = voter(region, *from)?;
             let peer = peer_to_add(context, region, *to, ids)?;
             context.plan(region, Goal::replace(region, peer, leaving))
         }
-        Command::Split { policy } => split(context, region, policy),
-        Command::Merge { into } => merge(context, region, *into, ids),
-        Command::Scatter { .. } => Err(PlacementError::Nothing { region: region.id() }),
+        AdminRequest::Split { policy } => split(context, region, policy),
+        AdminRequest::Merge { into } => merge(context, region, *into, ids),
+        AdminRequest::Scatter { .. } => Err(PlacementError::Nothing { region: region.id() }),
     }?;
-    Ok(Proposal { name: command.name(), origin: Origin::People, priority: Priority::Urgent, stages })
+    Ok(Proposal { name: admin_request.name(), origin: Origin::People, priority: Priority::Urgent, stages })
 }
 
 fn member(region: &RegionReport, store: StoreId) -> Result<Peer, PlacementError> {
