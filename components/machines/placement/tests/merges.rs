@@ -1,6 +1,5 @@
 //! When regions merge, and how operators end that merge them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{AdminRequest, Ending, PlacementConfig, RegionLoad, RegionReport, StoreMerges};
@@ -23,6 +22,16 @@ fn sized(id: u64, stores: &[u64], mib: u64) -> RegionReport {
 /// Five stores. Region 1 is small, its only neighbour 2 is not, and both are older than an hour.
 fn bench() -> Bench {
     let mut bench = young();
+    age(&mut bench);
+    bench
+}
+
+/// The same, with loads from the first report on: a later report without a load leaves the last one in the table.
+fn bench_with_loads(own: Option<RegionLoad>, neighbours: Option<RegionLoad>) -> Bench {
+    let mut bench = Bench::new(PlacementConfig::default(), 5);
+    bench.placement.set_merges(bench.now, MERGES);
+    bench.set(RegionReport { load: own, ..sized(1, &[1, 2, 3], 10) });
+    bench.set(RegionReport { load: neighbours, ..sized(2, &[1, 2, 3], 100) });
     age(&mut bench);
     bench
 }
@@ -149,8 +158,7 @@ fn no_merge_makes_a_busy_region() {
         (load(0, 0), None, false),
     ];
     for (own, neighbours, merges) in cases {
-        let mut bench = bench();
-        (bench.region_mut(1).load, bench.region_mut(2).load) = (own, neighbours);
+        let mut bench = bench_with_loads(own, neighbours);
         bench.hear(2);
         assert_eq!(bench.hear(1).is_some(), merges, "{own:?} and {neighbours:?}");
     }
@@ -340,19 +348,17 @@ fn another_change_of_either_region_ends_the_operator() {
     }
 }
 
-/// The keys alone do not say it: the region may have reported other keys since.
+/// A late report of the region does not end its merge. The neighbour's report does, and takes the region out of the table.
 #[test]
 fn a_merge_is_done_when_the_region_is_gone() {
     let mut bench = bench();
     let command = bench.hear(1).unwrap();
-    let mut source = bench.report(1);
-    Arc::make_mut(&mut source.descriptor).range = types::KeyRange::new(vec![0], vec![1]);
+    let source = bench.report(1);
     bench.obey(&command);
     bench.hear_without_ids(source);
-    bench.hear(2);
     assert_eq!(bench.placement.operators().len(), 1);
-    bench.placement.forget_region(1.into());
     bench.hear(2);
+    assert!(bench.placement.cluster().region(1.into()).is_none());
     assert_eq!(bench.last_ending(), ("merge-region", Ending::Finished));
 }
 

@@ -76,8 +76,7 @@ impl StaleRoutes {
 
     /// The routes that share a key with a range, by their first keys.
     pub(super) fn overlapping<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a StaleRoute> {
-        let first = self.at(&range.start).map_or_else(|| range.start.clone(), |found| found.part.start().clone());
-        let range = range.clone();
+        let first = self.at(&range.start).map_or(&range.start, |found| found.part.start());
         let behind = self.kept.range::<[u8], _>((Bound::Included(&first[..]), Bound::Unbounded));
         behind
             .map(|(_, stale_route)| stale_route)
