@@ -290,13 +290,10 @@ fn hidden_test_feature(feature: &Feature) -> Vec<String> {
 
 /// Crates without a layer or in the folder of another layer, and layers without a crate.
 fn misplaced_crates(graph: &Graph) -> Vec<String> {
-    let misplaced =
-        graph.crates.iter().filter(|(name, _)| *name != "mesh").filter_map(|(name, folder)| match position(name) {
-            None => Some(format!("{name} has no layer: add it to LAYERS here and to ARCHITECTURE.md")),
-            Some(at) => {
-                (at.folder != folder).then(|| format!("{name} lies in {folder}, and its layer is {}", at.folder))
-            }
-        });
+    let misplaced = graph.crates.iter().filter_map(|(name, folder)| match position(name) {
+        None => Some(format!("{name} has no layer: add it to LAYERS here and to ARCHITECTURE.md")),
+        Some(at) => (at.folder != folder).then(|| format!("{name} lies in {folder}, and its layer is {}", at.folder)),
+    });
     let gone = positions().filter(|at| !graph.crates.contains_key(at.name));
     misplaced.chain(gone.map(|at| format!("{} is in LAYERS but not in the workspace", at.name))).collect()
 }
