@@ -71,3 +71,34 @@ impl Simulation {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::chance::Dice;
+    use crate::faults::Faults;
+    use crate::guests::NoGuests;
+    use crate::profile::Profile;
+    use crate::shape::{Shape, draw_workload};
+    use crate::workload::Workload;
+
+    #[test]
+    fn the_load_of_clients_reaches_the_coordinator_and_ends_with_them() {
+        let _guard = runtime::clock::simulate();
+        let shape = Shape::draw(3, 2, &mut Dice::fork(1, "shape", 0));
+        let workload = Workload::new(draw_workload(&shape, &mut Dice::fork(1, "clients", 0)), 1);
+        let faults = Faults::new(Profile::Calm, Dice::fork(1, "faults", 0));
+        let mut simulation = Simulation::new(1, shape, faults, Some(workload), Box::new(NoGuests), false);
+        let busy = |simulation: &mut Simulation| {
+            let loads = simulation.reported_regions().into_iter().filter_map(|known| known.report.load);
+            loads.filter(|load| load.requests_per_second > 0 && load.bytes_per_second > 0).count()
+        };
+        simulation.found().unwrap();
+        simulation.ask_clients(|workload, now, wishes| workload.start(now, wishes));
+        simulation.until(BOUND, "both regions have a load", |simulation| busy(simulation) == 2).unwrap();
+        simulation.ask_clients(|workload, _, _| workload.stop());
+        simulation.until(BOUND, "no region has a load", |simulation| busy(simulation) == 0).unwrap();
+        simulation.check_reports().unwrap();
+    }
+}

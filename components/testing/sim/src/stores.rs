@@ -227,7 +227,7 @@ impl Simulation {
             return Ok(());
         }
         let Process::Running(running) = std::mem::replace(&mut node.process, Process::Down) else { return Ok(()) };
-        // Nobody in the process may hold its store while it stops.
+        // No guest and no agent may hold the store while it stops.
         self.move_out(at);
         let node = &mut self.nodes[at];
         node.show(now);
@@ -362,7 +362,7 @@ fn pause(stepped: bool, dice: &mut crate::chance::Dice) -> Duration {
     if stepped { dice.micros(5, 1500) } else { dice.millis(2, 20) }
 }
 
-/// Whom a poller takes next: in order, or anyone, and now and then nobody more.
+/// The region that a poller takes next: the first one, or any, and now and then none.
 fn pick(shuffles: bool, dice: &mut crate::chance::Dice, length: usize) -> Option<usize> {
     match shuffles {
         false => Some(0),

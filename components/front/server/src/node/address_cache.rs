@@ -1,5 +1,5 @@
-//! The other stores of the cluster, as the placement driver described them last. They are kept on disk, so that stores find each
-//! other while the placement driver is away, also behind a restart.
+//! The other stores of the cluster, as the coordinator described them last. They are kept on disk, so that stores find each
+//! other while the coordinator is away, also after a restart.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ use super::files::replace;
 const NAME: &str = "STORES";
 const VERSION: u8 = 1;
 
-/// How often the placement driver is asked for all of them.
+/// How often the coordinator is asked for all of them.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The stores that this one knows.
@@ -48,7 +48,7 @@ impl AddressCache {
     }
 
     /// Remembers a store.
-    pub(super) fn meet(&self, store: &metapb::Store) {
+    pub(super) fn insert(&self, store: &metapb::Store) {
         let store = lasting(store);
         if self.stores.lock().insert(store.id, store.clone()).as_ref() != Some(&store) {
             self.changed.notify_one();
@@ -56,7 +56,7 @@ impl AddressCache {
     }
 
     /// Remembers these stores and no others.
-    fn meet_all(&self, stores: &[metapb::Store]) {
+    fn replace_all(&self, stores: &[metapb::Store]) {
         let stores: BTreeMap<u64, metapb::Store> = stores.iter().map(|store| (store.id, lasting(store))).collect();
         let mut known = self.stores.lock();
         if *known != stores {
@@ -70,7 +70,7 @@ impl AddressCache {
         self.stores.lock().values().cloned().collect()
     }
 
-    /// The stores whose status can be asked, as the placement driver would name them.
+    /// The stores whose status can be asked, as the coordinator would name them.
     pub(super) fn to_ask(&self) -> Vec<answers::Store> {
         let known = |store: &metapb::Store| {
             let (address, status_address) = (store.address.clone(), store.status_address.clone());
@@ -109,16 +109,16 @@ fn lasting(store: &metapb::Store) -> metapb::Store {
 }
 
 /// Asks for all stores now and then, and writes down what is new. Runs until it is dropped.
-pub(super) async fn refresh_addresses(met: Arc<AddressCache>, pd: PdClient, logger: Logger) {
+pub(super) async fn refresh_addresses(addresses: Arc<AddressCache>, pd: PdClient, logger: Logger) {
     loop {
         match pd.get_all_stores().await {
-            Ok(stores) => met.meet_all(&stores),
+            Ok(stores) => addresses.replace_all(&stores),
             Err(error) => debug!(logger, "cannot ask for the cluster's stores"; "reason" => %error),
         }
-        // A store that was met in between is written down at once.
-        while timeout(REFRESH_INTERVAL, met.changed.notified()).await.is_ok() {
-            let met = Arc::clone(&met);
-            let written = tokio::task::spawn_blocking(move || met.write()).await;
+        // A store that is added meanwhile is written at once.
+        while timeout(REFRESH_INTERVAL, addresses.changed.notified()).await.is_ok() {
+            let addresses = Arc::clone(&addresses);
+            let written = tokio::task::spawn_blocking(move || addresses.write()).await;
             if let Ok(Err(error)) = written {
                 warn!(logger, "the addresses of other stores are not written down"; "cause" => %error);
             }
@@ -158,22 +158,22 @@ mod tests {
     #[test]
     fn a_restart_knows_the_stores_that_were_met() {
         let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
-        let met = AddressCache::open(dir.path(), &logger);
-        met.meet_all(&[store(1, "a:1"), store(2, "b:1")]);
-        met.meet(&metapb::Store { peer_address: "b:2".to_owned(), ..store(2, "b:1") });
-        met.write().unwrap();
-        let met = AddressCache::open(dir.path(), &logger);
-        let address = |store: u64| met.peer_address(store.into());
+        let addresses = AddressCache::open(dir.path(), &logger);
+        addresses.replace_all(&[store(1, "a:1"), store(2, "b:1")]);
+        addresses.insert(&metapb::Store { peer_address: "b:2".to_owned(), ..store(2, "b:1") });
+        addresses.write().unwrap();
+        let addresses = AddressCache::open(dir.path(), &logger);
+        let address = |store: u64| addresses.peer_address(store.into());
         assert_eq!((address(1), address(2), address(3)), (Some("a:1".to_owned()), Some("b:2".to_owned()), None));
-        assert!(met.is_store("b:1") && !met.is_store("b:2") && !met.is_store(""));
+        assert!(addresses.is_store("b:1") && !addresses.is_store("b:2") && !addresses.is_store(""));
     }
 
     #[test]
     fn a_damaged_file_is_as_good_as_none() {
         let (dir, logger) = (tempfile::tempdir().unwrap(), observe::discard_logger());
-        let met = AddressCache::open(dir.path(), &logger);
-        met.meet(&store(1, "a:1"));
-        met.write().unwrap();
+        let addresses = AddressCache::open(dir.path(), &logger);
+        addresses.insert(&store(1, "a:1"));
+        addresses.write().unwrap();
         let mut bytes = std::fs::read(dir.path().join(NAME)).unwrap();
         for place in 0..bytes.len() {
             bytes[place] ^= 1;

@@ -1,4 +1,4 @@
-//! A coordinator that serves: its region in a store of its own, the placement driver's services, and status.
+//! A coordinator that serves: its region in a store of its own, its gRPC services, and status.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -25,7 +25,7 @@ use types::{ClusterId, StoreId};
 
 use super::error::NodeError;
 use super::listen::listen;
-use super::recovery::{RecoverFrom, question};
+use super::recovery::{RecoverFrom, survey_stores};
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
@@ -109,7 +109,7 @@ impl CoordinatorNode {
     /// # Errors
     /// When the last flush fails; nothing that was answered is lost by that.
     pub fn stop(mut self) -> Result<(), NodeError> {
-        // It leads alone: there is nobody to hand over to, and no reason to answer meanwhile.
+        // It leads alone: no peer can take over, and it has no reason to answer meanwhile.
         self.serving.disconnect();
         self.serving.stop(&mut |_| {})
     }
@@ -237,9 +237,9 @@ async fn make_anew(
     if store::bootstrapped(engines)?.is_some() {
         return Err(NodeError::CoordinatorExists { data_dir: data_dir.display().to_string() });
     }
-    let witnesses = question(&from.addresses, security, logger).await?;
+    let surveys = survey_stores(&from.addresses, security, logger).await?;
     let Recovery { cluster, records, roll, bounds } =
-        coordinator::recover(witnesses, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
+        coordinator::recover(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
     let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into() };
     store::bootstrap_holding(engines, ident, &[home_region(STORE)], &records)?;
     info!(logger, "the coordinator is made anew"; "cluster_id" => cluster.0, "stores" => %roll,
@@ -264,7 +264,7 @@ impl StoreObserver for Observer {
     }
 }
 
-/// There is nobody to send to.
+/// The region has no other member to send to.
 struct Alone;
 
 impl Outbox for Alone {

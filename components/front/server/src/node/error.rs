@@ -49,7 +49,7 @@ pub enum NodeError {
     /// The store cannot start or go on.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The placement driver refused.
+    /// The coordinator refused.
     #[error(transparent)]
     Pd(#[from] PdError),
     /// The coordinator cannot start.

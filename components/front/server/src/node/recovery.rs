@@ -1,6 +1,6 @@
-//! A coordinator that is made anew out of its stores, because the disk of the last one is lost: asking them.
+//! Surveys the stores for a new coordinator, after the disk of the last one is lost.
 //!
-//! What becomes of their answers is decided in [`coordinator::recovery`].
+//! [`coordinator::recovery`] judges their answers.
 
 mod earlier;
 
@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::testify;
+use coordinator::convert::store_description;
 use coordinator::{StoreDescription, StoreSurvey};
 use engine::Told;
 use futures::future::join_all;
@@ -18,10 +19,9 @@ use tonic::{Code, Status};
 use types::StoreState;
 
 use super::error::NodeError;
-use coordinator::convert::store_description;
 
 /// How long a store may take for its answer: it looks through all of its regions.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Out of what a coordinator is made anew.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,11 +32,11 @@ pub struct RecoverFrom {
     pub incomplete: bool,
 }
 
-/// Asks stores what they know, and those that they name, until nobody new is named.
+/// Asks stores what they know, and those that they name, until no new store is named.
 ///
 /// # Errors
-/// `NoSurvey` when nobody answers.
-pub(super) async fn question(
+/// `NoSurvey` when no store answers.
+pub(super) async fn survey_stores(
     addresses: &[String],
     security: &Security,
     logger: &Logger,
@@ -47,12 +47,12 @@ pub(super) async fn question(
         let answers = join_all(next.iter().map(|address| ask(address, security))).await;
         for (address, answer) in std::mem::take(&mut next).into_iter().zip(answers) {
             match answer {
-                Ok(witness) => {
-                    info!(logger, "a store tells what it knows"; "store_id" => witness.description.id.0,
-                        "address" => &address, "cluster_id" => witness.cluster.0, "regions" => witness.regions.len(),
-                        "told" => ?witness.told, "largest_id" => witness.largest_id);
-                    next.extend(witness.others.iter().map(|other| other.address.clone()));
-                    surveys.push(witness);
+                Ok(survey) => {
+                    info!(logger, "a store tells what it knows"; "store_id" => survey.description.id.0,
+                        "address" => &address, "cluster_id" => survey.cluster.0, "regions" => survey.regions.len(),
+                        "told" => ?survey.told, "largest_id" => survey.largest_id);
+                    next.extend(survey.others.iter().map(|other| other.address.clone()));
+                    surveys.push(survey);
                 }
                 Err(cause) => {
                     warn!(logger, "a store tells nothing"; "address" => &address, "cause" => &cause);
@@ -66,13 +66,13 @@ pub(super) async fn question(
     if surveys.is_empty() { Err(NodeError::NoSurvey { causes: silent.join("; ") }) } else { Ok(surveys) }
 }
 
-/// Asks whoever listens at an address, which may be a store's address or its status address.
+/// Asks the process at an address, which may be a store's address or its status address.
 async fn ask(address: &str, security: &Security) -> Result<StoreSurvey, String> {
-    let refused = match testify(address, PATIENCE, security).await {
+    let refused = match testify(address, SURVEY_TIMEOUT, security).await {
         Ok(answer) => return survey(answer),
         Err(refused) => refused,
     };
-    match earlier::ask(address, PATIENCE, security).await {
+    match earlier::ask(address, SURVEY_TIMEOUT, security).await {
         Some(answer) => answer,
         None => Err(explain(&refused)),
     }

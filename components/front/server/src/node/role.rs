@@ -45,7 +45,7 @@ pub enum RoleError {
         "{data_dir} holds data that neither a store nor a coordinator of this program made: choose another data \
          directory, or restore its {NAME} file"
     )]
-    Nobodys {
+    Unclaimed {
         /// The data directory.
         data_dir: String,
     },
@@ -70,7 +70,7 @@ pub fn claim(data_dir: &Path, wanted: NodeRole, is_made: bool) -> Result<(), Rol
         return Ok(());
     }
     if is_made {
-        return Err(RoleError::Nobodys { data_dir: data_dir.display().to_string() });
+        return Err(RoleError::Unclaimed { data_dir: data_dir.display().to_string() });
     }
     let path = data_dir.join(NAME);
     replace(data_dir, &path, line(wanted).as_bytes()).map_err(|source| RoleError::Io { path, source })
@@ -118,7 +118,7 @@ mod tests {
     fn data_of_nobody_is_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let refused = claim(dir.path(), NodeRole::Coordinator, true).unwrap_err();
-        assert!(matches!(refused, RoleError::Nobodys { .. }), "{refused}");
+        assert!(matches!(refused, RoleError::Unclaimed { .. }), "{refused}");
         assert!(!dir.path().join(NAME).exists());
     }
 }

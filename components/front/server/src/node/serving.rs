@@ -48,7 +48,7 @@ impl Serving {
         self.failed.borrow().clone()
     }
 
-    /// Ends every connection, so that nobody asks any more.
+    /// Ends every connection, so that no more requests come.
     pub(super) fn disconnect(&mut self) {
         self.runtime.end();
     }

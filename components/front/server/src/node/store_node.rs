@@ -30,7 +30,7 @@ use super::peers::PdResolver;
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
-use super::witness::SurveyService;
+use super::survey::SurveyService;
 use super::{check, engines, unix_seconds};
 use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
@@ -39,11 +39,11 @@ use crate::moves::Splits;
 use crate::status::{Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
-/// The version that the store tells the placement driver: real pd-servers gate features by it.
+/// The version that the store tells the coordinator: pd-server enables features by it.
 pub(super) const PROTOCOL_VERSION: &str = "8.5.6";
 
-/// How long a region stays in a joint configuration for a placement driver that orders each step.
-const JOINT_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a region stays in a joint configuration under pd-server, which sends a step to leave it.
+const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store at work. Dropping it ends it as [`kill`](Self::kill) does.
 pub struct StoreNode {
@@ -55,8 +55,8 @@ impl StoreNode {
     /// Starts a store: joins the cluster where it is not a member yet, replays its logs, and serves. Returns when it
     /// listens and its peers run; they may still be replaying ([`store::StoreState::Starting`]).
     ///
-    /// A store's first start waits, without end, for the placement driver and for enough stores to join the cluster. Later ones
-    /// wait for nobody.
+    /// A store's first start waits, without end, for the coordinator and for enough stores to join the cluster. Later starts
+    /// need neither.
     ///
     /// # Errors
     /// See [`NodeError`].
@@ -146,18 +146,18 @@ async fn start(
     claim(&server.data_dir, NodeRole::Store, made.is_some())?;
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
-    let met = Arc::new(AddressCache::open(&server.data_dir, logger));
+    let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
     let cluster = Cluster::new(server.endpoints(), STATUS_TIMEOUT).secured(security.clone());
     let page = page::routes(Arc::new(Watch::new(&cluster, {
-        let met = Arc::clone(&met);
-        move || met.to_ask()
+        let addresses = Arc::clone(&addresses);
+        move || addresses.to_ask()
     })));
     status.show(starting.clone(), page.clone());
-    let witness = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&met));
-    // The placement driver may be waiting for this store's word.
-    let alone = witness.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
+    let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses));
+    // A new coordinator may be waiting for this store's survey.
+    let alone = survey.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
     let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
-    starting.wait_for("the store looks for the placement driver");
+    starting.wait_for("the store looks for the coordinator");
     let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
     let (pd, Membership { ident, unregistered }) =
         join(&server.data_dir, &engines, pd_config, description, &starting, logger).await?;
@@ -167,7 +167,7 @@ async fn start(
     let store_logger = logger.clone();
     let logger = logger.new(o!("store_id" => ident.store.0));
     let local = Arc::new(LocalStore::default());
-    let resolver = through(ident.store, Arc::new(PdResolver { pd: pd.clone(), met: Arc::clone(&met) }));
+    let resolver = through(ident.store, Arc::new(PdResolver { pd: pd.clone(), addresses: Arc::clone(&addresses) }));
     let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let transport = Arc::new(Transport::start(
         TransportConfig { security: security.clone(), ..TransportConfig::default() },
@@ -194,10 +194,10 @@ async fn start(
     };
     starting.wait_for("the store compares its engines");
     let mut store_config = config.store_config(entropy_seed());
-    // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for TiKV's
-    // placement driver.
+    // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for
+    // pd-server.
     if unregistered.is_none() && !pd.is_coordinator().await.unwrap_or(true) {
-        store_config.region.joint_ticks = JOINT_PATIENCE.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
+        store_config.region.joint_ticks = JOINT_TIMEOUT.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
     if store_config.region.lease_reads
         && let Some(sign) = runtime::pauses::hypervisor()
@@ -227,13 +227,13 @@ async fn start(
 
     let kv = TikvService::new(handle.clone(), splits.clone(), kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
-        let met = Arc::clone(&met);
-        move |address| met.is_store(address)
+        let addresses = Arc::clone(&addresses);
+        move |address| addresses.is_store(address)
     });
     let router = grpc::server()
         .add_service(kv.into_server().forwarding(forwarder))
         .add_service(health::service(handle.clone()))
-        .add_service(witness.into_server())
+        .add_service(survey.into_server())
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
@@ -246,7 +246,7 @@ async fn start(
     let operations = StoreOperations::new(handle, splits, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
     status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
-    runtime.spawn(refresh_addresses(met, pd.clone(), logger.clone()));
+    runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(drive(agent, news, pd, clock));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok(Started { running, address: main.advertised, status_address: side.advertised, failed, logger })

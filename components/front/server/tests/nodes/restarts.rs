@@ -85,7 +85,7 @@ fn a_start_tells_what_it_waits_for() {
     // It waits for ever; its thread ends with the test.
     std::thread::spawn(move || StoreNode::start(&config, &Registry::new(), &logger()).map(|_| ()));
     until("the status port", || std::net::TcpStream::connect(&status).is_ok());
-    until("the reason", || http_get(&status, "/readyz").contains("looks for the placement driver"));
+    until("the reason", || http_get(&status, "/readyz").contains("looks for the coordinator"));
     assert!(http_get(&status, "/readyz").starts_with("HTTP/1.1 503"));
     assert!(http_get(&status, "/livez").starts_with("HTTP/1.1 200"));
 }

@@ -1,5 +1,4 @@
-//! What can be learnt at a store's status address. Of a store that does not testify, because it runs an earlier release, that is
-//! all there is.
+//! The survey of a store by its status port. A store of an earlier release has no other way to answer.
 
 use std::time::Duration;
 
@@ -15,9 +14,9 @@ use crate::config::ServerConfig;
 use crate::http::region::read_descriptor;
 
 /// Asks the store whose status is told at `address`. `None` when no status is told there.
-pub(super) async fn ask(address: &str, patience: Duration, security: &Security) -> Option<Result<StoreSurvey, String>> {
+pub(super) async fn ask(address: &str, timeout: Duration, security: &Security) -> Option<Result<StoreSurvey, String>> {
     let get = async |path| {
-        let answer = request(address, Method::Get, path, None, patience, security).await.ok()?;
+        let answer = request(address, Method::Get, path, None, timeout, security).await.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok().filter(|_| answer.status == 200)
     };
     let status = get("/status").await?;
@@ -27,7 +26,7 @@ pub(super) async fn ask(address: &str, patience: Duration, security: &Security) 
         return Some(Err("its configuration does not say where it listens".to_owned()));
     };
     // This release's stores know more than their status says.
-    if let Ok(answer) = testify(server.advertised(), patience, security).await {
+    if let Ok(answer) = testify(server.advertised(), timeout, security).await {
         return Some(survey(answer));
     }
     let read = read(id, address, &server, &status, &regions);

@@ -1,6 +1,6 @@
-//! What a store tells a coordinator that is made anew, because the disk of the last one is lost.
+//! A store's survey for a new coordinator, after the disk of the last one is lost.
 //!
-//! It tells so from the moment at which its engines are open: the coordinator may be made anew before the store serves.
+//! The store answers as soon as its engines are open, because the new coordinator may come before the store serves.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -27,22 +27,21 @@ pub(super) struct SurveyService {
     engines: Engines,
     /// The store as it registers, but for its id.
     description: metapb::Store,
-    met: Arc<AddressCache>,
-    /// One look through the engines at a time.
+    addresses: Arc<AddressCache>,
+    /// One survey of the engines at a time.
     turn: Arc<Semaphore>,
 }
 
 impl SurveyService {
-    pub(super) fn new(engines: Engines, description: metapb::Store, met: Arc<AddressCache>) -> Self {
-        Self { engines, description, met, turn: Arc::new(Semaphore::new(1)) }
+    pub(super) fn new(engines: Engines, description: metapb::Store, addresses: Arc<AddressCache>) -> Self {
+        Self { engines, description, addresses, turn: Arc::new(Semaphore::new(1)) }
     }
 
     pub(super) fn into_server(self) -> WitnessServer<Self> {
         WitnessServer::new(self)
     }
 
-    /// Says so at the store's address until the result is dropped. Whoever wants something else is told to come back, as if
-    /// nobody listened.
+    /// Serves only the survey at the store's address, until the result is dropped. Every other call fails as unavailable.
     ///
     /// # Errors
     /// When the process has no file left for the listener.
@@ -72,7 +71,7 @@ impl SurveyService {
         Ok(end)
     }
 
-    fn testimony(&self, survey: Survey) -> TestifyResponse {
+    fn response(&self, survey: Survey) -> TestifyResponse {
         let Survey { ident, told, largest_id, regions } = survey;
         // The numbers of the states are the same.
         let state = told.unwrap_or_default().state as i32;
@@ -83,7 +82,7 @@ impl SurveyService {
             bounds: told.map(|told| told.bounds.into()),
             largest_id,
             regions: regions.iter().map(metapb::Region::from).collect(),
-            others: self.met.all(),
+            others: self.addresses.all(),
         }
     }
 }
@@ -93,13 +92,13 @@ impl Witness for SurveyService {
     async fn testify(&self, _: Request<TestifyRequest>) -> Result<Response<TestifyResponse>, Status> {
         let turn = Arc::clone(&self.turn).acquire_owned().await;
         let engines = self.engines.clone();
-        let look = move || {
+        let read = move || {
             let _turn = turn;
             store::survey(&engines)
         };
-        let survey = tokio::task::spawn_blocking(look).await.map_err(|error| Status::internal(error.to_string()))?;
+        let survey = tokio::task::spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.ok_or_else(|| Status::failed_precondition("no store was made here yet"))?;
-        Ok(Response::new(self.testimony(survey)))
+        Ok(Response::new(self.response(survey)))
     }
 }
