@@ -5,7 +5,7 @@
 //!   engine, and then send the messages that waited for the write (D1).
 //! - **Apply pollers** execute the committed entries of a batch of regions in one batch of the state engine (D2).
 //! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2).
-//! - **The ticker** sends beats to the other stores, and ticks to the regions that are awake (P1, Q1).
+//! - **The ticker** sends liveness heartbeats to the other stores, and ticks to the regions that are awake (P1, Q1).
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
 //!   space of deleted data and log entries.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
@@ -18,15 +18,31 @@
 //!
 //! This crate must never read a real clock, draw random numbers, or start a thread by itself.
 //!
-//! Invariants:
-//! - While a region's machine runs, only the region's poller writes the region's log. While the machine rests, only the
-//!   lifecycle does.
-//! - Each key is owned or reserved by one claim at a time.
-//! - A peer is in the table of regions only while it is a member that serves.
-//! - One bound holds for the entries and commands that wait for either engine (`unwritten`).
+//! # The parts
 //!
-//! Reading order: [`handle`], [`mod@bootstrap`], `restart`, [`drive`], `pollers` with `peer`, [`reads`], `lifecycle`, `snapshots`,
-//! `upkeep` with `disk`, [`split`], `liveness`.
+//! A module imports only from the modules above it in this table. Each part keeps its state in one type with private fields, and
+//! states its invariants at its top. A worker holds the parts that it uses.
+//!
+//! | module | state | job | effects that it carries out |
+//! |---|---|---|---|
+//! | [`error`], [`config`] | | fatal errors; settings | |
+//! | `env` | `Env` | identity, engines, the store's state, interfaces to the outside | `Send`, `Answer` |
+//! | `regions` | `Regions` | the table of regions, their load, sums | `Members` |
+//! | `peer` | `Router` | mailboxes; a peer between two machines | `Apply` |
+//! | `liveness` | `Liveness` | ticks, liveness heartbeats, threads that hang | `Lease` |
+//! | `disk` | `DiskWatch`, `Watermark`, `Instances` | free space, flush watermark, instance ids | |
+//! | `snapshots` | `Snapshots` | building, sending and receiving snapshots | `Snapshot` |
+//! | [`reads`] | `Reads` | reads of user data and of logs | `ReadLog` |
+//! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
+//! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
+//! | `shared` | `Shared`, `Supervisor` | puts the parts together; stops them after a failure | |
+//! | `pollers` | | rounds of raft and of apply | `Persist` |
+//! | `upkeep` | | forced flushes, deletion of logs | |
+//! | [`handle`] | | all requests from outside | |
+//! | [`split`] | | automatic splits and merges; space of deleted data | |
+//! | [`drive`] | | opens the store, and runs its workers | |
+//!
+//! Reading order, along a write: [`handle`], `peer`, `pollers`. Then [`drive`] with `restart`, [`reads`], and `lifecycle`.
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -50,31 +66,19 @@ mod snapshots;
 pub mod split;
 mod upkeep;
 
-pub use bootstrap::layout;
-pub use drive::threads;
-pub use env::carrier;
-pub use restart::survey;
-
-pub use bootstrap::{bootstrap, bootstrap_holding, bootstrapped};
-pub use config::StoreConfig;
-pub use disk::usage::{DiskStatus, make_room};
-pub use drive::threads::{RunningStore, StopProgress};
+pub use bootstrap::{bootstrap, bootstrap_holding, bootstrapped, layout};
+pub use config::{ReadConfig, SnapshotConfig, SplitConfig, StoreConfig};
+pub use disk::{DiskStatus, make_room};
+pub use drive::threads::{self, RunningStore, StopProgress};
 pub use drive::{Bystanders, Stepper, Store};
-pub use env::carrier::{DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
+pub use env::carrier::{self, DeliveryResponder, NoCarrier, Shipment, SnapshotCarrier};
+pub use env::ids::{SplitIds, SplitIdsAnswer};
+pub use env::{Engines, Outbox, RegionView, StoreObserver, StoreState, Surroundings};
 pub use error::StoreError;
-pub use handle::catch_up::{Backlog, CatchUp};
-pub use handle::vitals::Vitals;
-pub use handle::{Outbox, RegionView, StoreCounts, StoreHandle, StoreObserver, StoreState, WeakStoreHandle};
+pub use handle::{Backlog, CatchUp, StoreCounts, StoreHandle, Vitals, WeakStoreHandle};
 pub use lease::Signal;
-pub use peer::rest::RebuildResponder;
-pub use reads::ReadConfig;
+pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
-pub use regions::served::Served;
-pub use regions::trouble::Trouble;
-pub use restart::survey::{Survey, survey};
-pub use shared::{Engines, Surroundings};
-pub use snapshots::SnapshotConfig;
-pub use split::config::SplitConfig;
-pub use split::flow::RegionFlow;
-pub use split::ids::{SplitIds, SplitIdsAnswer};
-pub use split::size::RegionSize;
+pub use regions::flow::{RegionFlow, RegionSize};
+pub use regions::{Served, Trouble};
+pub use restart::survey::{self, Survey, survey};

@@ -89,7 +89,7 @@ fn a_full_store_refuses_what_grows_and_takes_deletes() {
     cluster.settle();
     assert_eq!(answer.lock().unwrap().take().unwrap(), Ok(CommandOutput::Written));
     assert_eq!(delete_all(&mut cluster), Ok(CommandOutput::Written));
-    // What was deleted gives its room back by itself.
+    // What was deleted gives its space back by itself.
     pass(&mut cluster, 30);
     assert_eq!(put(&mut cluster, 0), Ok(CommandOutput::Written));
     all_run(&cluster);
@@ -130,7 +130,7 @@ fn a_full_follower_holds_nobody_up_and_comes_back() {
     assert!(disk.is_full && cluster.content(2).len() < 500, "{disk:?}");
     cluster.nodes[2].disk.set_capacity(1 << 30);
     pass(&mut cluster, 30);
-    assert!(cluster.content(2) == cluster.content(0), "the store stays behind although it has room");
+    assert!(cluster.content(2) == cluster.content(0), "the store stays behind although it has free space");
 }
 
 #[test]

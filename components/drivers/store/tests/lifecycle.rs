@@ -68,11 +68,11 @@ fn a_member_that_comes_gets_a_snapshot_and_one_that_goes_leaves_nothing() {
     cluster.elect_all();
     cluster.put_all(&pairs(40, "before"));
     let region = cluster.regions[0].id;
-    let newcomer = MemberChange::vote(PeerId(77), StoreId(4));
-    let descriptor = change(&mut cluster, region, &[newcomer]);
+    let new_member = MemberChange::vote(PeerId(77), StoreId(4));
+    let descriptor = change(&mut cluster, region, &[new_member]);
     assert_eq!(descriptor.peers.len(), 4);
     cluster.put_all(&pairs(40, "with four"));
-    cluster.tick_until("the newcomer's data", |cluster| {
+    cluster.tick_until("the new member's data", |cluster| {
         let range = cluster.regions[0].range.clone();
         let of_region = |at| cluster.content(at).into_iter().filter(|(key, _)| range.contains(key)).collect::<Vec<_>>();
         of_region(3) == of_region(0)
@@ -140,8 +140,8 @@ fn an_order_for_a_snapshot_waits_until_there_may_be_one_more() {
     cluster.follow();
     let leader = cluster.leader(RegionId(2)).unwrap();
     for (region, peer) in cluster.regions.clone().iter().zip(70..) {
-        let newcomer = MemberChange::learn(PeerId(peer), StoreId(4));
-        cluster.handle(leader).change_members(region.id, region.epoch, vec![newcomer], Responder::new(|_| {}));
+        let new_member = MemberChange::learn(PeerId(peer), StoreId(4));
+        cluster.handle(leader).change_members(region.id, region.epoch, vec![new_member], Responder::new(|_| {}));
     }
     cluster.tick_until("equal stores", |cluster| cluster.content(3) == cluster.content(leader));
     let metrics = cluster.nodes[leader].metrics.clone().unwrap();
@@ -216,7 +216,7 @@ fn a_peer_that_is_told_to_go_hears_what_comes_in_the_same_round() {
     while stepper.step_raft(0, |_| Some(0)) {}
     let gone = gc(&region);
     stepper.handle().receive(gone);
-    // What apply tells lies behind the word to go, in one inbox.
+    // What apply tells lies behind the message to go, in one inbox.
     assert!(stepper.step_apply(0, |_| Some(0)));
     assert!(answer.lock().unwrap().take().unwrap().is_ok());
     cluster.tick_until("the end of the peer", |cluster| {
@@ -238,14 +238,14 @@ fn a_snapshot_whose_files_are_lost_in_a_crash_comes_again() {
 }
 
 fn crash_in_a_snapshot(loses_files: bool) {
-    let newcomer = MemberChange::vote(PeerId(77), StoreId(4));
+    let new_member = MemberChange::vote(PeerId(77), StoreId(4));
     let mut steps = 0;
     loop {
         let mut cluster = Cluster::with_spare(3, 1, 1, config());
         cluster.elect_all();
         cluster.put_all(&pairs(40, "before"));
         cluster.loses_files = loses_files;
-        let crashed = change_with_a_crash(&mut cluster, steps, &[newcomer]);
+        let crashed = change_with_a_crash(&mut cluster, steps, &[new_member]);
         cluster.put_all(&pairs(40, "after"));
         check_values(&mut cluster, "after");
         cluster.tick_until("equal stores", |cluster| (1..4).all(|at| cluster.content(at) == cluster.content(0)));
@@ -265,8 +265,8 @@ fn marked() -> (Cluster, RegionDescriptor) {
     cluster.elect_all();
     cluster.put_all(&pairs(40, "before"));
     let region = cluster.regions[0].clone();
-    let (leader, newcomer) = (cluster.leader(region.id).unwrap(), MemberChange::learn(PeerId(77), StoreId(4)));
-    cluster.handle(leader).change_members(region.id, region.epoch, vec![newcomer], Responder::new(|_| {}));
+    let (leader, new_member) = (cluster.leader(region.id).unwrap(), MemberChange::learn(PeerId(77), StoreId(4)));
+    cluster.handle(leader).change_members(region.id, region.epoch, vec![new_member], Responder::new(|_| {}));
     cluster.tick_until("a snapshot that waits for its fence", |cluster| {
         cluster.nodes[3].stepper.as_ref().unwrap().lifecycle_due().is_some()
     });
@@ -334,19 +334,19 @@ fn a_fenced_peer_goes_whatever_crash_comes_between() {
 
 #[test]
 fn a_removal_survives_a_crash_after_any_step() {
-    let (newcomer, gone) = (MemberChange::vote(PeerId(77), StoreId(4)), MemberChange::remove(PeerId(77), StoreId(4)));
+    let (new_member, gone) = (MemberChange::vote(PeerId(77), StoreId(4)), MemberChange::remove(PeerId(77), StoreId(4)));
     let mut steps = 0;
     loop {
         let mut cluster = Cluster::with_spare(3, 1, 1, config());
         cluster.elect_all();
         cluster.put_all(&pairs(40, "before"));
         let region = cluster.regions[0].id;
-        change(&mut cluster, region, &[newcomer]);
-        cluster.tick_until("the newcomer's data", |cluster| cluster.content(3) == cluster.content(0));
+        change(&mut cluster, region, &[new_member]);
+        cluster.tick_until("the new member's data", |cluster| cluster.content(3) == cluster.content(0));
         let crashed = change_with_a_crash(&mut cluster, steps, &[gone]);
         cluster.tick_until("the end of the peer", |cluster| {
             let (handle, left) = (cluster.handle(3), !cluster.content(3).is_empty());
-            // Nobody may think that the store is empty while it is not, although it shows the region no more.
+            // The store must not seem empty while it is not, although it shows the region no more.
             assert!(!left || handle.counts().peers == 1, "its data is left, and it counts {:?}", handle.counts());
             let engines = handle.engines().clone();
             let log = engines.log.region(region).unwrap().unwrap();

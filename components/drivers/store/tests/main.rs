@@ -4,11 +4,11 @@
 
 mod bootstrap;
 mod catch_up;
-mod dozing;
 mod entry_size;
 mod faults;
 mod full_disk;
 mod idle_logs;
+mod idle_peers;
 mod lifecycle;
 mod merge_hazards;
 mod merge_races;

@@ -16,7 +16,7 @@ const LEFT: &str = "key0000";
 const RIGHT: &str = "key9999";
 const CHILD: RegionId = RegionId(7);
 
-/// Three stores with beats, regions that the first store leads, and 40 acknowledged keys.
+/// Three stores with liveness heartbeats, regions that the first store leads, and 40 acknowledged keys.
 fn cluster(regions: usize, spare: u64, config: StoreConfig) -> Cluster {
     let mut cluster = Cluster::with_spare(3, spare, regions, config);
     cluster.network.carry_liveness(None);
@@ -256,8 +256,8 @@ fn a_source_thaws_although_the_target_has_left_its_leaders_store() {
     assert!(is_writable(&mut cluster, RIGHT), "the source is frozen ten minutes after the last fault");
 }
 
-/// The third store dies, and the right region ends in the middle one a moment later. The middle region replaces the dead member, and
-/// ends in the left region, which has no member on the third store. The third store returns.
+/// The third store dies, and the right region ends in the middle one a moment later. The middle region replaces the dead
+/// member, and ends in the left region, which has no member on the third store. The third store returns.
 #[test]
 fn a_store_that_was_replaced_forgets_the_regions_that_have_ended() {
     let mut cluster = cluster(3, 1, config());
@@ -300,7 +300,11 @@ fn a_store_catches_up_after_many_merges() {
         disk.set_capacity(1 << 30);
         (0..12).for_each(|_| upkeep(&mut cluster, 100));
         assert!(!cluster.handle(2).disk().is_full);
-        assert_eq!(ids(&cluster, 2), ids(&cluster, 0), "{sources} sources, a minute after the disk had room again");
+        assert_eq!(
+            ids(&cluster, 2),
+            ids(&cluster, 0),
+            "{sources} sources, a minute after the disk had free space again"
+        );
     }
 }
 
@@ -309,7 +313,7 @@ fn wrong_data_are_not_trusted_after_a_split() {
     let mut cluster = cluster(1, 0, config());
     let parent = cluster.regions[0].id;
     let mut batch = StateBatch::default();
-    batch.put(ColumnFamily::Default, LEFT, "nobody wrote this");
+    batch.put(ColumnFamily::Default, LEFT, "no client wrote this");
     cluster.handle(2).engines().state.write(&batch).unwrap();
     cluster.handle(0).check_consistency(parent);
     cluster.tick_until("the verdict", |cluster| inspect(cluster, 2, parent).unwrap().quarantined);
@@ -346,8 +350,8 @@ fn restart(cluster: &mut Cluster, at: usize) {
     cluster.open(at).unwrap();
 }
 
-/// The right region is frozen for the middle one, and has no leader. The middle one has absorbed the left one with its full list, or
-/// has ended in it. All stores have just started.
+/// The right region is frozen for the middle one, and has no leader. The middle one has absorbed the left one with its full
+/// list, or has ended in it. All stores have just started.
 fn loser_after_a_restart(has_target_ended: bool, keeps_records: bool) -> Cluster {
     let mut cluster = cluster(6, 0, short_lists());
     ["key2000", "key4000", "key6000"].into_iter().for_each(|key| merge(&mut cluster, key, LEFT));
@@ -404,7 +408,7 @@ fn a_loser_from_an_earlier_release_thaws_when_all_voters_agree() {
     }
 }
 
-/// The third store misses five merges into the left region, whose list has room for two. The other stores start again.
+/// The third store misses five merges into the left region, whose list holds two. The other stores start again.
 fn with_unlisted_sources(then: impl FnOnce(&mut Cluster)) -> Cluster {
     let mut cluster = cluster(6, 1, short_lists());
     cluster.unheard = Some((cluster.region_of(LEFT).id, StoreId(3)));

@@ -1,4 +1,5 @@
-//! What may come between a merge and its end, each thing at every moment: in the end every key is served once, and no region waits for ever.
+//! What may come between a merge and its end, each thing at every moment: in the end every key is served once, and no region
+//! waits for ever.
 
 use std::collections::BTreeSet;
 

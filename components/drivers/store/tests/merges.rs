@@ -116,7 +116,7 @@ fn wrong_data_are_not_trusted_after_a_merge() {
     let leader = cluster.leader(source).unwrap();
     let wrong = (leader + 1) % 3;
     let mut batch = StateBatch::default();
-    batch.put(ColumnFamily::Default, RIGHT, "nobody wrote this");
+    batch.put(ColumnFamily::Default, RIGHT, "no client wrote this");
     cluster.handle(wrong).engines().state.write(&batch).unwrap();
     cluster.handle(leader).check_consistency(source);
     cluster.tick_until("the verdict", |cluster| inspect(cluster, wrong, source).unwrap().quarantined);
@@ -407,6 +407,6 @@ fn a_removed_peer_goes_although_its_region_has_ended() {
 fn a_forgotten_peer_makes_way_for_a_newcomer() {
     let (mut cluster, target) = with_a_forgotten_peer(u32::MAX);
     change(&mut cluster, target, &[MemberChange::learn(PeerId(100), StoreId(4))]);
-    cluster.tick_until("the newcomer's data", |cluster| cluster.content(3).len() == 40);
+    cluster.tick_until("the new member's data", |cluster| cluster.content(3).len() == 40);
     assert_eq!(cluster.handle(3).counts().peers, 1);
 }

@@ -1,4 +1,4 @@
-//! Large entries take many election timeouts to arrive, and beats and urgent messages overtake them.
+//! Large entries take many election timeouts to arrive, and liveness heartbeats and urgent messages overtake them.
 
 use region::RegionMessage;
 use store::StoreConfig;
@@ -26,7 +26,8 @@ fn deliver(cluster: &Cluster, message: RegionMessage) {
     }
 }
 
-/// Lets ten election timeouts pass in which only beats and urgent messages arrive. Returns the other messages, in order.
+/// Lets ten election timeouts pass in which only liveness heartbeats and urgent messages arrive. Returns the other messages, in
+/// order.
 fn congest(cluster: &mut Cluster) -> Vec<RegionMessage> {
     let mut queued = Vec::new();
     for _ in 0..10 * cluster.config.region.election_ticks {

@@ -73,7 +73,7 @@ fn every_query_finds_what_is_there() {
     let bytes = all.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
     assert_eq!((sum.pairs, sum.bytes), (200, bytes));
     let halves = [KeyRange::new("key5", ""), KeyRange::new("", "key5")];
-    assert_eq!(found(Query::Checksum { ranges: halves.to_vec() }).into_checksum(), sum, "whatever the order");
+    assert_eq!(found(Query::Checksum { ranges: halves.to_vec() }).into_checksum(), sum, "in any order");
     let Found::Snapshot(snapshot) = found(Query::Snapshot) else { panic!("no snapshot") };
     assert_eq!(store::reads::get(&snapshot, ColumnFamily::Default, &all[7].0).unwrap().as_ref(), Some(&all[7].1));
 
@@ -142,7 +142,7 @@ fn a_long_read_goes_on_where_its_region_was_split() {
     let (mut cluster, leader) = held(config());
     let read = ask(&mut cluster, scan(1000), None);
     assert!(cluster.nodes[leader].stepper.as_mut().unwrap().step_reads());
-    assert!(read.lock().unwrap().is_none() && waiting(&cluster, leader) == 1, "it was not over in a blink");
+    assert!(read.lock().unwrap().is_none() && waiting(&cluster, leader) == 1, "it was not over in one slice");
     split(&mut cluster, "key0000", &[("key3", 2)]);
     cluster.put_all(&pairs(200, "after"));
     release(&mut cluster);
@@ -210,7 +210,7 @@ fn a_full_queue_is_busy_and_room_returns() {
 
     cluster.holds_reads = true;
     let long = [(); 2].map(|()| ask(&mut cluster, scan(1000), None));
-    // Each has its first blink; then one finds room to wait for more, and the other does not.
+    // Each has its first slice; then one finds a place in the queue of long reads, and the other does not.
     let stepper = cluster.nodes[leader].stepper.as_mut().unwrap();
     assert!(stepper.step_reads() && stepper.step_reads());
     assert!(matches!(taken(&long[1]), Err(RequestError::ServerIsBusy { .. })));
@@ -242,7 +242,7 @@ fn a_read_ends_with_the_patience_of_whoever_asked() {
 /// However many scans stand still, or wait for their turn.
 #[test]
 fn a_get_waits_for_no_long_read() {
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
     let disk = MemDisk::default();
     // Nothing else looks at the state engine.
     let (tick, never) = (Duration::from_millis(2), Duration::from_secs(3600));
@@ -254,7 +254,7 @@ fn a_get_waits_for_no_long_read() {
     let handle = running.handle();
     testkit::wait::until("a leader", || handle.region(header.region_id).unwrap().role == Role::Leader);
     let puts = (0..200).map(|number| apply::build::put(ColumnFamily::Default, format!("{number:03}"), "value"));
-    write(&handle, header, puts.collect()).recv_timeout(PATIENCE).unwrap();
+    write(&handle, header, puts.collect()).recv_timeout(TIMEOUT).unwrap();
 
     let (mut scans, mut stalls) = (Vec::new(), Vec::new());
     for _ in 0..long_threads {
@@ -267,18 +267,18 @@ fn a_get_waits_for_no_long_read() {
         // A scan reads for the second time when a long worker has taken it over.
         disk.inject(FaultPoint::StateRead, 2, Fault::Stall(Box::new(stall)));
         scans.push(read(&handle, header, scan(1000)));
-        stands.recv_timeout(PATIENCE).unwrap();
+        stands.recv_timeout(TIMEOUT).unwrap();
         stalls.push(release);
     }
     scans.extend((0..20).map(|_| read(&handle, header, scan(1000))));
     for _ in 0..20 {
-        let value = read(&handle, header, get("007")).recv_timeout(PATIENCE).unwrap().unwrap().found;
+        let value = read(&handle, header, get("007")).recv_timeout(TIMEOUT).unwrap().unwrap().found;
         assert_eq!(value.into_value().unwrap(), "value");
     }
     assert!(scans.iter().all(|scan| scan.try_recv().is_err()));
     drop(stalls);
     for scan in scans {
-        assert_eq!(scan.recv_timeout(PATIENCE).unwrap().unwrap().found.into_pairs().0.len(), 200);
+        assert_eq!(scan.recv_timeout(TIMEOUT).unwrap().unwrap().found.into_pairs().0.len(), 200);
     }
     running.stop(&mut |_| {}).unwrap();
 }

@@ -90,7 +90,7 @@ fn it_waits_for_the_log_and_answers_every_request_once() {
     assert!(matches!(taken(&proposed), Err(RequestError::Undetermined { .. })), "it may still be committed");
     assert!(matches!(taken(&gathered), Err(RequestError::NotLeader { .. })), "it was never proposed");
     let elsewhere = RequestError::NotLeader { region, leader: None };
-    assert_eq!(taken(&late).unwrap_err(), elsewhere, "a client would take a busy store's word for final");
+    assert_eq!(taken(&late).unwrap_err(), elsewhere, "a client would take a busy store's answer for final");
     assert_eq!(taken(&read).map(drop).unwrap_err(), elsewhere);
 
     let again = rebuild(&cluster, 0, region);

@@ -51,7 +51,7 @@ fn with_slow_apply(spare: u64) -> Cluster {
     cluster
 }
 
-/// Writes to the parent until its log is compacted behind whoever is away.
+/// Writes to the parent until its log is compacted behind the member that is away.
 fn compact(cluster: &mut Cluster) {
     for round in ["one", "two", "three", "four"] {
         let mut served = pairs(40, round);
@@ -141,7 +141,7 @@ fn a_peer_that_never_heard_of_the_commit_applies_the_split_all_the_same() {
     assert!(is_safe(&copies), "acknowledged keys on the disks: {copies:?}");
 }
 
-/// A crash anywhere in the installation of a snapshot: whoever leads from that disk later knows what the others must apply.
+/// A crash anywhere in the installation of a snapshot: a later leader on that disk knows what the others must apply.
 #[test]
 fn the_last_changes_of_range_come_with_a_snapshot() {
     for steps in 0.. {

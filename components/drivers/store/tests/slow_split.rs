@@ -47,7 +47,7 @@ fn a_question_for_a_vote_waits_for_the_split() {
     check_values(&mut cluster, "before");
 }
 
-/// Messages of the child reach a store where the parent still owns the range. They make no peer there, so nobody believes
+/// Messages of the child reach a store where the parent still owns the range. They make no peer there, so no peer believes
 /// that it needs a snapshot.
 #[test]
 fn a_slow_split_causes_no_snapshot() {
@@ -113,13 +113,13 @@ fn a_split_goes_on_behind_a_restart_and_a_change_of_members() {
     split(&mut cluster, "key0000", &[("key2", 3)]);
     cluster.put_all(&pairs(40, "after"));
     check_values(&mut cluster, "after");
-    cluster.tick_until("the newcomer's data", |cluster| {
+    cluster.tick_until("the new member's data", |cluster| {
         let ids: Vec<u64> = cluster.handle(3).regions().iter().map(|view| view.descriptor.id.0).collect();
         ids == [3, 2] && cluster.content(3).len() == 20
     });
 }
 
-/// A split that was asked for under another epoch is answered, whatever the store does meanwhile.
+/// A split that was asked for under another epoch is answered, also if the store does other work meanwhile.
 #[test]
 fn a_split_is_answered_when_its_store_stops() {
     let mut cluster = cluster(0);

@@ -145,7 +145,7 @@ fn a_region_that_grows_is_cut_into_parts_of_the_wanted_size() {
     for at in 0..50 {
         put(&mut cluster, &format!("key{at:03}"), 1_000);
     }
-    assert_eq!(count(&mut cluster), 1, "nobody looks by itself");
+    assert_eq!(count(&mut cluster), 1, "no check runs by itself");
     check(&mut cluster);
     whole(&mut cluster, 5);
     for range in ranges(&cluster, 0) {
@@ -274,7 +274,7 @@ fn without_ids_a_region_waits_and_is_split_later() {
         put(&mut cluster, &format!("key{at:03}"), 1_000);
     }
     check(&mut cluster);
-    assert_eq!(count(&mut cluster), 1, "nobody hands out ids");
+    assert_eq!(count(&mut cluster), 1, "there is no source of ids");
     let none = Arc::new(NoIds::default());
     attach(&cluster, none.clone());
     put(&mut cluster, "key030", 1_000);

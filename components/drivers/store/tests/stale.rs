@@ -1,4 +1,4 @@
-//! Peers that were removed while nobody could tell them, and data that is left of nobody.
+//! Peers that were removed while no member could tell them, and data without an owner.
 
 use bytes::Bytes;
 use engine::memory::CrashPoint;
@@ -43,14 +43,14 @@ fn a_peer_that_was_removed_while_it_was_away_leaves_nothing() {
     for _ in 0..30 {
         cluster.tick();
     }
-    assert!(!cluster.content(away).is_empty(), "nobody can have told it");
+    assert!(!cluster.content(away).is_empty(), "no member can have told it");
 
     cluster.heal();
     await_end(&mut cluster, away, region, peer);
     assert!(cluster.content(away).is_empty() && cluster.handle(away).regions().is_empty());
-    // There is room for later peers of both parts.
-    for (id, newcomer) in [(region, 2001), (RegionId(2), 2002)] {
-        change(&mut cluster, id, &[MemberChange::vote(PeerId(newcomer), StoreId(away as u64 + 1))]);
+    // The keys are free for later peers of both parts.
+    for (id, new_member) in [(region, 2001), (RegionId(2), 2002)] {
+        change(&mut cluster, id, &[MemberChange::vote(PeerId(new_member), StoreId(away as u64 + 1))]);
     }
     cluster.tick_until("equal stores", |cluster| (1..3).all(|at| cluster.content(at) == cluster.content(0)));
     check_values(&mut cluster, "without it");
@@ -83,7 +83,7 @@ fn a_peer_finds_members_that_it_never_knew() {
     assert!(cluster.content(away).is_empty());
 }
 
-/// Its number says that nobody could come after it, or that it is nobody's.
+/// Its number says that no peer could come after it, or is no valid id.
 #[test]
 fn a_peer_that_cannot_be_is_not_made() {
     let (mut cluster, ..) = cluster(1);
@@ -110,7 +110,7 @@ fn a_peer_that_cannot_be_is_not_made() {
     }
 }
 
-/// A crash between a removal and its clean-up, whatever it was that took the record of it.
+/// A crash between a removal and its clean-up, after which the record of the removal is gone.
 #[test]
 fn a_start_clears_what_no_region_owns() {
     let (mut cluster, region, _) = cluster(1);

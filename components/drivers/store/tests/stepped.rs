@@ -124,7 +124,7 @@ fn a_full_queue_of_the_log_writer_holds_the_pollers_up() {
         })
         .collect();
     let stepper = cluster.nodes[0].stepper.as_mut().unwrap();
-    assert!(stepper.has_log_work() && !stepper.has_raft_work(), "there is room for more rounds than are allowed");
+    assert!(stepper.has_log_work() && !stepper.has_raft_work(), "the queue takes more rounds than are allowed");
     stepper.run_until_idle();
     assert!(answers.iter().all(|answer| matches!(*answer.lock().unwrap(), Some(Ok(_)))));
 }

@@ -1,8 +1,8 @@
 //! Leases and sleep as readable logs. Each file of `transcripts/` holds commands (`> …`), comments (`# …`), and all that the
 //! commands cause. `UPDATE_TRANSCRIPTS=1` writes the files anew.
 //!
-//! There are three stores and one region. Numbers are stores. Messages take no time, and beats are not
-//! shown. "Word" marks an answer with which a member promises to help no other candidate.
+//! There are three stores and one region. Numbers are stores. Messages take no time, and liveness heartbeats
+//! are not shown. "Fortifies" marks an answer with which a member promises to help no other candidate.
 //!
 //! | command | effect |
 //! |---|---|
@@ -11,12 +11,12 @@
 //! | `put S VALUE`, `get S`, `get S here` | a client at store S; `here` lets a follower serve |
 //! | `transfer S TO`, `split S`, `remove S MEMBER`, `rebuild S` | an order to store S |
 //! | `cut S T`, `heal` | the wire between two stores |
-//! | `lose S`, `lose none` | the messages of regions to store S get lost, and its beats do not |
+//! | `lose S`, `lose none` | the messages of regions to store S get lost, and its liveness heartbeats do not |
 //! | `kill S`, `restart S`, `suspend MS` | processes; a suspension moves the clock without ticks |
 //! | `damage S` | store S gets a wrong value, and store 1 has the replicas compared |
 //! | `refuse S TO TERM` | store TO gets a late refusal of an old pre-vote from store S |
 //! | `slow S`, `slow none` | store S applies nothing |
-//! | `old S`, `old none` | store S takes no beats, like an earlier release |
+//! | `old S`, `old none` | store S takes no liveness heartbeats, like an earlier release |
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -75,7 +75,7 @@ fn describe(message: &RegionMessage) -> String {
         (None, MessageType::MsgTimeoutNow) => "TimeoutNow".to_owned(),
         other => format!("{other:?}"),
     };
-    let word = if message.fortification.is_some() { ", word" } else { "" };
+    let word = if message.fortification.is_some() { ", fortifies" } else { "" };
     format!("{}{} -> {}: {text}{word}", prefix(message.region), message.from.store_id, message.to.store_id)
 }
 

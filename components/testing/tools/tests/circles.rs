@@ -22,7 +22,6 @@ const TANGLED: &[&str] = &[
     "server",
     "sim",
     "snapshot",
-    "store",
     "transport",
 ];
 

@@ -13,10 +13,9 @@ use engine::{
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{ColumnFamily, KeyRange, LogIndex, PeerId, RegionDescriptor, Round, StoreId, Term, planted};
 
+use crate::disk::{fence, read_round};
+use crate::env::Engines;
 use crate::error::StoreError;
-use crate::restart::read_round;
-use crate::shared::Engines;
-use crate::upkeep::fence;
 
 /// The store's identity, if it is bootstrapped.
 ///
@@ -70,6 +69,7 @@ fn make(
         fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");
+    // After the fence: with the identity in L the store counts as complete, so S must not lose its regions any more (D14).
     engines.log.write(log_batch(ident, regions, &peers), Durability::Synced)?;
     fail_point!("bootstrap-log-written");
     Ok(())
@@ -138,12 +138,13 @@ fn log_batch(ident: StoreIdent, regions: &[RegionDescriptor], peers: &[PeerId]) 
         batch.ops.push(LogOp::PutLifecycle { region, lifecycle });
         batch.ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: initial_hard_state() });
     }
+    // Last: a log that has the identity has all other records too (D14).
     batch.ops.push(LogOp::PutIdent(ident));
     batch
 }
 
-/// What a region that is born here has applied: nothing, behind a log that begins so that newcomers need a snapshot.
-pub(crate) fn initial_apply_state() -> ApplyState {
+/// What a region that is born here has applied: nothing, behind a log that begins so that new members need a snapshot.
+fn initial_apply_state() -> ApplyState {
     ApplyState {
         applied: LogIndex(INITIAL_LOG_INDEX),
         applied_term: Term(INITIAL_LOG_TERM),

@@ -1,4 +1,8 @@
-//! Settings of a store.
+//! Settings of a store. They do not change while the store is open.
+
+mod reads;
+mod snapshots;
+pub mod split;
 
 use std::time::Duration;
 
@@ -6,9 +10,9 @@ use engine::Reserve;
 use region::RegionConfig;
 use types::limits::MAX_APPEND_BYTES;
 
-use crate::reads::ReadConfig;
-use crate::snapshots::SnapshotConfig;
-use crate::split::config::SplitConfig;
+pub use self::reads::ReadConfig;
+pub use self::snapshots::SnapshotConfig;
+pub use self::split::SplitConfig;
 
 /// Settings of a store.
 #[derive(Clone, Debug)]
@@ -34,7 +38,7 @@ pub struct StoreConfig {
     pub log_writer_thread: bool,
     /// The read workers.
     pub reads: ReadConfig,
-    /// How often the flush watermark is looked at.
+    /// How often upkeep checks the flush watermark.
     pub upkeep_interval: Duration,
     /// Bytes of log behind the flush watermark at which a flush is forced (D5).
     pub max_unflushed_log_bytes: u64,
@@ -86,8 +90,8 @@ impl Default for StoreConfig {
 }
 
 impl StoreConfig {
-    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region. Returns a
-    /// warning if a size was larger. Such a size is not refused, because earlier releases started with it.
+    /// Lowers the sizes of entries and appends to what the transport carries: an entry that cannot be sent stops its region.
+    /// Returns a warning if a size was larger. Such a size is not refused, because earlier releases started with it.
     pub fn fit_to_transport(&mut self) -> Option<String> {
         let (region, most) = (&mut self.region, MAX_APPEND_BYTES as u64);
         let sizes =

@@ -29,13 +29,14 @@ impl Instances {
             return Ok(());
         }
         let _writing = self.writing.lock();
-        // Others may have been written since the first look.
+        // Others may have been written since the first check.
         let new: Vec<_> = met.iter().filter(is_new).copied().collect();
         if new.is_empty() {
             return Ok(());
         }
         let ops = new.iter().map(|(store, instance)| LogOp::PutInstance { store: *store, instance: *instance });
         log.write(LogBatch { ops: ops.collect() }, Durability::Synced)?;
+        // After the sync: no store is accepted on the strength of a record that a crash could undo (D14).
         self.known.write().extend(new);
         Ok(())
     }

@@ -1,4 +1,14 @@
-//! What the store knows of its disk.
+//! What a store knows of its disk: how full it is, how far the state engine is durable, and which disks the other stores have.
+//!
+//! Invariants:
+//! - Each writer of S numbers its batches under its own key, and only the persisted value of the key counts (D3).
+//! - No log entry is released for deletion before the watermark has passed its compaction (D5).
 
-pub(crate) mod instances;
-pub(crate) mod usage;
+mod instances;
+mod usage;
+mod watermark;
+
+pub(crate) use self::instances::Instances;
+pub(crate) use self::usage::DiskWatch;
+pub use self::usage::{DiskStatus, make_room};
+pub(crate) use self::watermark::{Watermark, fence, read_round};

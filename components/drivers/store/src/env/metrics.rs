@@ -7,7 +7,7 @@ use raft::eraftpb::MessageType as RaftType;
 use region::{Answer, Effect, MembersEffect, Note, RegionMessage, Role, RoleChange};
 use types::{Instant, RequestError};
 
-use crate::handle::{RegionView, StoreState};
+use super::{RegionView, StoreState};
 
 /// What a message between peers is counted as.
 pub(crate) fn message_type(message: &RegionMessage) -> MessageType {
@@ -15,7 +15,7 @@ pub(crate) fn message_type(message: &RegionMessage) -> MessageType {
         None => {}
         Some(Note::Gc | Note::Ended { .. }) => return MessageType::Gc,
         Some(Note::AskIndex { .. } | Note::Index { .. }) => return MessageType::ReadIndex,
-        // What raft's part of it says is nothing.
+        // The raft message of a note is empty.
         Some(_) => return MessageType::Other,
     }
     match message.raft.get_msg_type() {
@@ -47,13 +47,24 @@ pub(crate) fn ready_kind(effect: &Effect) -> Option<ReadyKind> {
     }
 }
 
+/// The error of an answer, if the error counts as a refusal.
+pub(super) fn counted_refusal(answer: &Answer) -> Option<&RequestError> {
+    match answer {
+        Answer::Write(_, error)
+        | Answer::Read(_, Err(error))
+        | Answer::Split(_, Err(error))
+        | Answer::Members(_, Err(error)) => Some(error),
+        _ => None,
+    }
+}
+
 /// Counts a request that was refused.
 pub(crate) fn refused(metrics: &StoreMetrics, error: &RequestError) {
     metrics.refusals[Refusal::from(error)].inc();
 }
 
 /// The label of a state.
-pub(crate) fn state_label(state: StoreState) -> StoreStateLabel {
+pub(super) fn state_label(state: StoreState) -> StoreStateLabel {
     match state {
         StoreState::Starting => StoreStateLabel::Starting,
         StoreState::Serving => StoreStateLabel::Serving,

@@ -1,5 +1,90 @@
-//! What all parts of a store use.
+//! The environment of a store: its identity, settings and engines, and the interfaces to the world outside.
+//!
+//! Every other part holds the [`Env`]. It knows no region and no queue, and its open fields never change.
 
 pub mod carrier;
+mod engines;
+pub mod ids;
 pub(crate) mod metrics;
-pub(crate) mod panic;
+mod panic;
+mod status;
+mod surroundings;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::StoreIdent;
+use observe::StoreMetrics;
+use parking_lot::RwLock;
+use region::{Answer, RegionMessage};
+use runtime::clock::Clock;
+use slog::{Logger, o};
+use types::{LogIndex, RegionId};
+
+use self::carrier::SnapshotCarrier;
+use self::ids::SplitIds;
+use self::status::Status;
+use crate::config::StoreConfig;
+
+pub use self::engines::Engines;
+pub(crate) use self::panic::catch;
+pub use self::status::StoreState;
+pub use self::surroundings::{Outbox, RegionView, StoreObserver, Surroundings};
+
+/// What all parts of a store use.
+pub(crate) struct Env {
+    pub(crate) ident: StoreIdent,
+    pub(crate) config: StoreConfig,
+    pub(crate) engines: Engines,
+    pub(crate) outbox: Arc<dyn Outbox>,
+    pub(crate) observer: Arc<dyn StoreObserver>,
+    pub(crate) carrier: Arc<dyn SnapshotCarrier>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<StoreMetrics>,
+    pub(crate) logger: Logger,
+    pub(crate) status: Status,
+    split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
+}
+
+impl Env {
+    /// The environment of a store that serves as soon as each region of `replaying` has applied up to its index.
+    pub(crate) fn new(
+        ident: StoreIdent,
+        config: StoreConfig,
+        engines: Engines,
+        around: Surroundings,
+        replaying: BTreeMap<RegionId, LogIndex>,
+    ) -> Self {
+        let Surroundings { outbox, observer, carrier, clock, metrics, logger } = around;
+        let logger = logger.new(o!("store_id" => ident.store.0));
+        let (status, split_ids) = (Status::new(replaying, Arc::clone(&metrics), logger.clone()), RwLock::new(None));
+        Self { ident, config, engines, outbox, observer, carrier, clock, metrics, logger, status, split_ids }
+    }
+
+    /// Queues a message for another store, and counts the message.
+    pub(crate) fn send(&self, message: RegionMessage) {
+        let kind = metrics::message_type(&message);
+        if self.outbox.send(message) {
+            self.metrics.messages_sent[kind].inc();
+        } else {
+            self.metrics.messages_dropped[kind].inc();
+        }
+    }
+
+    /// Gives a caller the answer of a region, and counts a refusal.
+    pub(crate) fn answer(&self, answer: Answer) {
+        if let Some(error) = metrics::counted_refusal(&answer) {
+            metrics::refused(&self.metrics, error);
+        }
+        answer.deliver();
+    }
+
+    /// The source of ids for new regions and peers, if the store has one.
+    pub(crate) fn split_ids(&self) -> Option<Arc<dyn SplitIds>> {
+        self.split_ids.read().clone()
+    }
+
+    pub(crate) fn attach_split_ids(&self, ids: Arc<dyn SplitIds>) {
+        *self.split_ids.write() = Some(ids);
+    }
+}

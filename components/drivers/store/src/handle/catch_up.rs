@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use region::{Input, Read, ReadGrant, RegionStatus, Request, Role};
+use region::{Read, ReadGrant, RegionStatus, Request, Role};
 use snapshot::Direction;
 use types::{Instant, KeyRange, Peer, RegionId, RequestError, RequestHeader, Responder};
 
-use crate::handle::{RegionView, StoreHandle};
+use super::{RegionView, StoreHandle};
 
-/// Most ranges that one step looks at (Q5).
-const MAX_LOOKS: usize = 512;
+/// Most ranges that one step checks (Q5).
+const MAX_CHECKS: usize = 512;
 
 /// Election timeouts without an incoming snapshot after which no snapshot is expected.
 const CALM_TIMEOUTS: u32 = 4;
@@ -46,7 +46,7 @@ pub struct CatchUp {
 
 struct Part {
     keys: KeyRange,
-    /// The region that had some of the keys at the last look.
+    /// The region that had some of the keys at the last check.
     region: Option<RegionId>,
     /// The last question to that region.
     asked: Option<Arc<Mutex<Question>>>,
@@ -71,8 +71,8 @@ impl CatchUp {
     pub fn new(store: StoreHandle) -> Self {
         let mut open = VecDeque::new();
         // A peer without data does not know its keys. They are among those that no region has.
-        let has_newcomers = has_newcomers(&store);
-        let mut rest = has_newcomers.then(KeyRange::all);
+        let has_uninitialized_peers = has_uninitialized_peers(&store);
+        let mut rest = has_uninitialized_peers.then(KeyRange::all);
         for view in store.regions() {
             let range = &view.descriptor.range;
             let [gap, behind] = rest.map_or([None, None], |rest| without(&rest, range));
@@ -113,9 +113,9 @@ impl CatchUp {
         if self.store.snapshots().iter().any(|snapshot| snapshot.direction == Direction::Incoming) {
             self.last_change = self.store.now();
         }
-        for _ in 0..self.open.len().min(MAX_LOOKS) {
+        for _ in 0..self.open.len().min(MAX_CHECKS) {
             let Some(mut part) = self.open.pop_front() else { break };
-            match self.look(&mut part) {
+            match self.check(&mut part) {
                 Some(done) => {
                     for keys in without(&part.keys, &done).into_iter().flatten() {
                         self.last_change = self.store.now();
@@ -128,8 +128,8 @@ impl CatchUp {
         self.open.shrink_to(2 * self.open.len());
     }
 
-    /// Returns keys that need no further look, if there are any.
-    fn look(&self, part: &mut Part) -> Option<KeyRange> {
+    /// Returns keys that need no further check, if there are any.
+    fn check(&self, part: &mut Part) -> Option<KeyRange> {
         let mut never_grants = false;
         if let Some(asked) = part.asked.clone() {
             let mut question = asked.lock();
@@ -142,13 +142,13 @@ impl CatchUp {
         part.region = view.as_ref().map(|view| view.descriptor.id);
         let Some(view) = view else {
             // The keys have moved to other stores, unless a snapshot brings them. A leader may need long to build one.
-            let config = &self.store.shared.config.region;
-            let ticks = if has_newcomers(&self.store) { config.newcomer_ticks } else { 0 };
+            let config = &self.store.shared.env.config.region;
+            let ticks = if has_uninitialized_peers(&self.store) { config.newcomer_ticks } else { 0 };
             return self.is_calm_for(ticks).then(|| part.keys.clone());
         };
         let cannot_tell = never_grants || self.takes_no_questions(view.leader?);
         // The freeze may be long over elsewhere, and the snapshot that says so may wait in the leader's queue.
-        let ticks = if never_grants { self.store.shared.config.region.newcomer_ticks } else { 0 };
+        let ticks = if never_grants { self.store.shared.env.config.region.newcomer_ticks } else { 0 };
         if view.role == Role::Leader || cannot_tell && self.is_calm_for(ticks) {
             return Some(view.descriptor.range.clone());
         }
@@ -156,15 +156,15 @@ impl CatchUp {
         None
     }
 
-    /// Whether a leader's store runs a release without beats, which also knows no reads at followers.
+    /// Whether a leader's store runs a release without liveness heartbeats, which also knows no reads at followers.
     fn takes_no_questions(&self, leader: Peer) -> bool {
-        let neighbours = &self.store.shared.beats.neighbours;
+        let neighbours = self.store.shared.liveness.neighbours();
         neighbours.promise_to(leader.store_id).is_none() && neighbours.silence(leader.store_id).is_none()
     }
 
     /// Whether no snapshot was on its way here for so many ticks, and for [`CALM_TIMEOUTS`] at least.
     fn is_calm_for(&self, ticks: u32) -> bool {
-        let config = &self.store.shared.config;
+        let config = &self.store.shared.env.config;
         let calm: Duration = config.tick * ticks.max(config.region.election_ticks.saturating_mul(CALM_TIMEOUTS));
         self.store.now().since(self.last_change) >= calm
     }
@@ -181,14 +181,13 @@ impl CatchUp {
             noted.lock().answer = Some(grant.map(|grant| grant.range_guard.descriptor.range.clone()));
         };
         let header = RequestHeader { region_id: region, epoch: view.descriptor.epoch, ..RequestHeader::default() };
-        self.store
-            .ask(region, Input::Request(Request::ReplicaRead(Read { header, responder: Responder::new(granted) })));
+        self.store.request(region, Request::ReplicaRead(Read { header, responder: Responder::new(granted) }));
         question
     }
 }
 
 /// Whether the store has peers that its table of regions does not show, because they have no data.
-fn has_newcomers(store: &StoreHandle) -> bool {
+fn has_uninitialized_peers(store: &StoreHandle) -> bool {
     let counts = store.counts();
     counts.peers > counts.regions
 }

@@ -3,14 +3,14 @@
 use region::MembersResponder;
 use types::{MemberChange, PeerId, PeerRole, RegionEpoch, RegionId, RequestError, Responder, StoreId};
 
-use crate::handle::StoreHandle;
+use super::StoreHandle;
 
 impl StoreHandle {
     /// Has a region live on store `to` instead of store `from`, under a peer id that the store asks for by itself. Only on the
     /// leader's store. A region that does not live on `from` stays as it is.
     ///
-    /// Answers as [`change_members`](Self::change_members) does: when the new member has the data and votes, and the old one is gone.
-    /// `ServerIsBusy` when there are no ids now.
+    /// Answers as [`change_members`](Self::change_members) does: when the new member has the data and votes, and the old one is
+    /// gone. `ServerIsBusy` when there are no ids now.
     pub fn replace_peer(
         &self,
         region: RegionId,
@@ -33,7 +33,7 @@ impl StoreHandle {
             (None, Some(new)) if new.role == PeerRole::Voter => responder.respond(Ok((*descriptor).clone())),
             (old, Some(new)) => self.change_members(region, epoch, changes(old, new.id), responder),
             (old, None) => {
-                let Some(ids) = self.shared.splits.ids() else {
+                let Some(ids) = self.shared.env.split_ids() else {
                     let reason = "this store is given no ids for new peers".to_owned();
                     return responder.respond(Err(RequestError::Invalid { reason }));
                 };

@@ -11,10 +11,10 @@
 //!
 //! | state | raft machine | a message creates the peer | a split creates the child | a snapshot replaces it | it is removed | its region has ended in another |
 //! |---|---|---|---|---|---|---|
-//! | Absent | none | Newcomer | Splitting, anew | | | |
-//! | Newcomer | runs, without a range | | Splitting, taking over | Replacing | Leaving | Merging |
+//! | Absent | none | Uninitialized | Splitting, anew | | | |
+//! | Uninitialized | runs, without a range | | Splitting, taking over | Replacing | Leaving | Merging |
 //! | Dormant | none, waits for its parent's replay | | Splitting, awaking | | | |
-//! | Splitting | none, or the newcomer's | | as before | | | |
+//! | Splitting | none, or the uninitialized peer's | | as before | | | |
 //! | Live | runs | | | Replacing | Leaving | Merging |
 //! | Replacing | ended | | | | | |
 //! | Fenced | runs, silent | | | Replacing | Leaving | Merging |
@@ -25,7 +25,7 @@
 //!
 //! Splitting and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
 //! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
-//! ([`restart`](crate::restart)).
+//! (`restart`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +38,11 @@ use super::ends::Ends;
 
 /// The state of a region's peer on this store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum PeerState {
     /// The store has no peer of the region.
     Absent,
     /// A message created the peer. It has neither range nor members yet.
-    Newcomer,
+    Uninitialized,
     /// A split created the peer, and a crash undid the split in S. The peer waits for its parent's replay (D8).
     Dormant,
     /// A split creates the peer. Apply has executed the split, or is just doing so.
@@ -66,8 +66,8 @@ pub(crate) enum Standing {
 /// How a split creates a child, and the child's parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Making {
-    pub(crate) parent: RegionId,
-    pub(crate) how: How,
+    parent: RegionId,
+    how: How,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,36 +82,46 @@ pub(crate) enum How {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
-    pub(crate) standing: Standing,
+    state: PeerState,
     /// The peer on this store, in any state.
-    pub(crate) peer: Option<PeerId>,
+    peer: Option<PeerId>,
     /// The smallest id that a new peer may have here (D7).
-    pub(crate) next_peer: PeerId,
+    next_peer: PeerId,
     /// The keys that the region owns, or that are reserved for it.
-    pub(crate) ranges: Vec<KeyRange>,
+    ranges: Vec<KeyRange>,
     /// How often the ranges were replaced by anything but a split.
     revision: u32,
     /// The generation of the newest `RawNode`.
-    pub(crate) generation: Generation,
+    generation: Generation,
     /// Whether the data in the ranges were found to differ from most others'.
     is_quarantined: bool,
 }
 
 impl Claim {
-    pub(crate) fn new(standing: Standing, peer: Option<PeerId>, next_peer: PeerId, range: Option<KeyRange>) -> Self {
-        let ranges = range.into_iter().collect();
-        Self { standing, peer, next_peer, ranges, revision: 0, generation: Generation(1), is_quarantined: false }
+    pub(crate) fn new(
+        state: PeerState,
+        peer: Option<PeerId>,
+        next_peer: PeerId,
+        ranges: impl IntoIterator<Item = KeyRange>,
+    ) -> Self {
+        assert_eq!(state == PeerState::Absent, peer.is_none(), "only an absent claim has no peer");
+        let ranges = ranges.into_iter().collect();
+        Self { state, peer, next_peer, ranges, revision: 0, generation: Generation(1), is_quarantined: false }
+    }
+
+    pub(crate) fn peer(&self) -> Option<PeerId> {
+        self.peer
     }
 
     /// The claim of a region that never had a peer here.
     fn absent() -> Self {
-        Self::new(Standing::Absent, None, PeerId(0), None)
+        Self::new(PeerState::Absent, None, PeerId(0), None)
     }
 
     /// Whether there is a peer that may be removed or replaced. False while another operation creates, replaces or
     /// removes it.
     fn is_settled(&self) -> bool {
-        matches!(self.standing, Standing::Newcomer | Standing::Live | Standing::Fenced)
+        matches!(self.state, PeerState::Uninitialized | PeerState::Live | PeerState::Fenced)
     }
 }
 
@@ -130,8 +140,6 @@ struct Inner {
     /// range of the same region is left out. This index makes lookups fast: a store has many regions, and messages for
     /// unknown peers may arrive as often as heartbeats.
     starts: BTreeMap<(Bytes, RegionId), Bytes>,
-    /// The regions that have ended in others, each with the region that got its keys, as far as the peers here have applied that.
-    heirs: BTreeMap<RegionId, (RegionId, EndedRegion)>,
     ends: Ends,
 }
 
@@ -145,7 +153,7 @@ impl Inner {
 
     /// Takes the ranges from a peer whose region has ended in another one. The rest of the peer will be removed.
     fn release(&mut self, region: RegionId) -> Vec<KeyRange> {
-        self.claim(region).standing = Standing::Leaving;
+        self.claim(region).state = PeerState::Leaving;
         let ranges = self.claim(region).ranges.clone();
         self.set_ranges(region, Vec::new());
         ranges
@@ -206,7 +214,7 @@ impl Inner {
     }
 
     fn is_being_made(&self, region: RegionId) -> bool {
-        self.regions.get(&region).is_some_and(|claim| matches!(claim.standing, Standing::Splitting(_)))
+        self.regions.get(&region).is_some_and(|claim| matches!(claim.state, PeerState::Splitting(_)))
     }
 }
 
@@ -234,14 +242,14 @@ impl Claims {
     }
 
     /// The state of a region's peer, and the peer's id.
-    pub(crate) fn look(&self, region: RegionId) -> (Standing, Option<PeerId>) {
+    pub(super) fn state(&self, region: RegionId) -> (PeerState, Option<PeerId>) {
         let inner = self.inner.lock();
-        inner.regions.get(&region).map_or((Standing::Absent, None), |claim| (claim.standing.clone(), claim.peer))
+        inner.regions.get(&region).map_or((PeerState::Absent, None), |claim| (claim.state.clone(), claim.peer))
     }
 
     /// Claims a peer for a message. Returns the reason if the message may not create the peer. Regions that have ended
     /// in this one do not block its keys.
-    pub(crate) fn invite(
+    pub(super) fn invite(
         &self,
         region: RegionId,
         peer: PeerId,
@@ -253,19 +261,20 @@ impl Claims {
             return Some("its range is still another region's here");
         }
         let claim = inner.claim(region);
-        if claim.standing != Standing::Absent {
+        if claim.state != PeerState::Absent {
             return Some("the region has a peer here");
         }
         if peer < claim.next_peer {
             return Some("that peer, or a later one, was here and is gone");
         }
-        claim.standing = Standing::Newcomer;
+        assert_eq!(claim.peer, None, "a store has at most one peer of a region (D7)");
+        claim.state = PeerState::Uninitialized;
         claim.peer = Some(peer);
         None
     }
 
     /// The other regions that have keys on this store which the leader of `region` claims.
-    pub(crate) fn rivals(&self, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) -> BTreeSet<RegionId> {
+    pub(super) fn rivals(&self, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) -> BTreeSet<RegionId> {
         let (inner, own) = (self.inner.lock(), with_ended(region, ended));
         let inside = inner.starts.range((range.start.clone(), RegionId(0))..);
         let inside = inside.take_while(|((start, _), _)| range.is_below_end(start)).map(|((_, owner), _)| *owner);
@@ -274,40 +283,39 @@ impl Claims {
     }
 
     /// How a split creates this child; `None` if the child has no claim.
-    pub(crate) fn making(&self, child: RegionId) -> Option<How> {
-        match self.look(child).0 {
-            Standing::Splitting(Making { how, .. }) => Some(how),
+    pub(super) fn making(&self, child: RegionId) -> Option<How> {
+        match self.state(child).0 {
+            PeerState::Splitting(Making { how, .. }) => Some(how),
             _ => None,
         }
     }
 
     /// Whether a split of this region has a claimed child that has not started yet.
-    pub(crate) fn is_giving_birth(&self, parent: RegionId) -> bool {
-        let of_parent =
-            |claim: &Claim| matches!(claim.standing, Standing::Splitting(making) if making.parent == parent);
+    pub(super) fn has_pending_children(&self, parent: RegionId) -> bool {
+        let of_parent = |claim: &Claim| matches!(claim.state, PeerState::Splitting(making) if making.parent == parent);
         self.inner.lock().regions.values().any(of_parent)
     }
 
     /// Notes that a peer runs with this range, also after its range has changed.
-    pub(crate) fn lives(&self, region: RegionId, peer: PeerId, range: KeyRange) {
+    pub(super) fn lives(&self, region: RegionId, peer: PeerId, range: KeyRange) {
         let mut inner = self.inner.lock();
         let claim = inner.claim(region);
-        claim.standing = Standing::Live;
+        claim.state = PeerState::Live;
         claim.peer = Some(peer);
         claim.next_peer = claim.next_peer.max(PeerId(peer.0 + 1));
         inner.set_ranges(region, vec![range]);
     }
 
     /// The revision of a region's ranges, for [`shrinks`](Self::shrinks).
-    pub(crate) fn revision(&self, region: RegionId) -> u32 {
+    pub(super) fn revision(&self, region: RegionId) -> u32 {
         self.inner.lock().regions.get(&region).map_or(0, |claim| claim.revision)
     }
 
     /// Gives a parent its smaller range after a split, if the parent still has keys. The children own the rest.
     ///
-    /// The parent learnt of the split at `revision`. While the split's round was written, a merge, a snapshot or a new `RawNode` may
-    /// have given the parent newer ranges. These ranges stay.
-    pub(crate) fn shrinks(&self, parent: RegionId, revision: u32, range: KeyRange) {
+    /// The parent learnt of the split at `revision`. While the split's round was written, a merge, a snapshot or a new
+    /// `RawNode` may have given the parent newer ranges. These ranges stay.
+    pub(super) fn shrinks(&self, parent: RegionId, revision: u32, range: KeyRange) {
         let mut inner = self.inner.lock();
         if inner.regions.get(&parent).is_some_and(|claim| claim.revision == revision && !claim.ranges.is_empty()) {
             inner.index_ranges(parent, vec![range]);
@@ -317,7 +325,7 @@ impl Claims {
     /// Reserves ranges and the peer for a snapshot, and takes the ranges of the sources: regions that have ended in
     /// this one. False in four cases: another region owns one of the keys; another operation changes the peer; the
     /// peer has a newer `RawNode` than the one that took the snapshot; or the snapshot's version is below the floor.
-    pub(crate) fn reserve(
+    pub(super) fn reserve(
         &self,
         region: RegionId,
         peer: PeerId,
@@ -337,7 +345,7 @@ impl Claims {
         claim.is_quarantined = false;
         let mut reserved = ranges.to_vec();
         // The ranges of a fenced peer are only partly cleared. The new snapshot must clear them too.
-        if std::mem::replace(&mut claim.standing, Standing::Replacing) == Standing::Fenced {
+        if std::mem::replace(&mut claim.state, PeerState::Replacing) == PeerState::Fenced {
             reserved.extend(claim.ranges.iter().cloned());
         }
         for (source, _) in sources {
@@ -348,62 +356,60 @@ impl Claims {
     }
 
     /// Whether the keys and the peer are free for a snapshot now. `ended` are the regions that have ended in this one.
-    pub(crate) fn has_room(&self, region: RegionId, peer: PeerId, range: &KeyRange, ended: &[EndedRegion]) -> bool {
+    pub(super) fn is_free_for(&self, region: RegionId, peer: PeerId, range: &KeyRange, ended: &[EndedRegion]) -> bool {
         let inner = self.inner.lock();
         let is_replaceable = |claim: &Claim| claim.peer == Some(peer) && claim.is_settled();
         inner.regions.get(&region).is_some_and(is_replaceable) && !inner.overlaps(range, &with_ended(region, ended))
     }
 
     /// Marks the peer as leaving. False if a split needs the peer, which then stays.
-    pub(crate) fn leaves(&self, region: RegionId) -> bool {
+    pub(super) fn leaves(&self, region: RegionId) -> bool {
         let mut inner = self.inner.lock();
         let Some(claim) = inner.regions.get_mut(&region) else { return false };
         if !claim.is_settled() {
             return false;
         }
-        claim.standing = Standing::Leaving;
+        claim.state = PeerState::Leaving;
         true
     }
 
     /// Marks the peer of a merged region. False if another operation changes the peer; that operation comes first.
-    pub(crate) fn yields(&self, region: RegionId) -> bool {
+    pub(super) fn yields(&self, region: RegionId) -> bool {
         let mut inner = self.inner.lock();
         let Some(claim) = inner.regions.get_mut(&region).filter(|claim| claim.is_settled()) else { return false };
-        claim.standing = Standing::Merging { is_drained: false };
+        claim.state = PeerState::Merging { is_drained: false };
         true
     }
 
     /// Notes that S holds everything that the peer of a merged region applied.
-    pub(crate) fn drained(&self, region: RegionId) {
+    pub(super) fn drained(&self, region: RegionId) {
         let mut inner = self.inner.lock();
-        if let Some(Standing::Merging { is_drained }) = inner.regions.get_mut(&region).map(|claim| &mut claim.standing)
-        {
+        if let Some(PeerState::Merging { is_drained }) = inner.regions.get_mut(&region).map(|claim| &mut claim.state) {
             *is_drained = true;
         }
     }
 
     /// Gives a region the keys of another one, which has ended in it.
-    pub(crate) fn absorbs(&self, region: RegionId, range: KeyRange, source: EndedRegion) {
+    pub(super) fn absorbs(&self, region: RegionId, range: KeyRange, source: EndedRegion) {
         let mut inner = self.inner.lock();
-        // Under one lock: between the two changes the keys would look free, and a third region could claim them.
+        // Under one lock: between the two changes the keys would look free, and a third region could claim them (D11).
         let _the_same_keys = inner.release(source.region);
         inner.set_ranges(region, vec![range]);
-        inner.heirs.insert(source.region, (region, source));
-        inner.ends.note(End { ended: source, heir: region, is_direct: true });
+        inner.ends.absorb(source, region);
         let is_quarantined = inner.claim(source.region).is_quarantined;
         inner.claim(region).is_quarantined |= is_quarantined;
     }
 
     /// The peers of merged regions on this store, if all of them have ended and S holds everything that they applied.
     /// Otherwise the regions whose peers must still end.
-    pub(crate) fn drained_peers(&self, ended: &[EndedRegion]) -> Result<Vec<(RegionId, PeerId)>, Vec<EndedRegion>> {
+    pub(super) fn drained_peers(&self, ended: &[EndedRegion]) -> Result<Vec<(RegionId, PeerId)>, Vec<EndedRegion>> {
         let inner = self.inner.lock();
         let (mut drained, mut waiting) = (Vec::new(), Vec::new());
         for ended in ended {
             let Some(claim) = inner.regions.get(&ended.region) else { continue };
-            match (&claim.standing, claim.peer) {
-                (Standing::Absent, _) | (_, None) => {}
-                (Standing::Merging { is_drained: true }, Some(peer)) => drained.push((ended.region, peer)),
+            match (&claim.state, claim.peer) {
+                (PeerState::Absent, _) | (_, None) => {}
+                (PeerState::Merging { is_drained: true }, Some(peer)) => drained.push((ended.region, peer)),
                 _ => waiting.push(*ended),
             }
         }
@@ -412,59 +418,50 @@ impl Claims {
 
     /// Marks the peer of a merged region as leaving, together with the other region's peer. Returns the range that it
     /// still owns.
-    pub(crate) fn goes(&self, region: RegionId) -> Option<KeyRange> {
+    pub(super) fn goes(&self, region: RegionId) -> Option<KeyRange> {
         let mut inner = self.inner.lock();
         let claim = inner.claim(region);
-        claim.standing = Standing::Leaving;
+        claim.state = PeerState::Leaving;
         claim.ranges.first().cloned()
     }
 
     /// The region that has a merged region's keys now, after any number of merges. The region itself if it has not
     /// ended.
-    pub(crate) fn heir(&self, region: RegionId) -> RegionId {
-        let inner = self.inner.lock();
-        let mut heir = region;
-        // The loop has a limit, because other stores sent a part of the map, and it could have a cycle.
-        for _ in 0..inner.heirs.len() {
-            let Some((next, _)) = inner.heirs.get(&heir) else { break };
-            heir = *next;
-        }
-        heir
+    pub(super) fn heir(&self, region: RegionId) -> RegionId {
+        self.inner.lock().ends.heir(region)
     }
 
     /// How a region ended, if this store knows that it did.
-    pub(crate) fn end(&self, region: RegionId) -> Option<End> {
-        let inner = self.inner.lock();
-        let listed = || inner.heirs.get(&region).map(|&(heir, ended)| End { ended, heir, is_direct: false });
-        inner.ends.get(region).or_else(listed)
+    pub(super) fn end(&self, region: RegionId) -> Option<End> {
+        self.inner.lock().ends.get(region)
     }
 
     /// Notes that a region has ended. If the target is known, the target gets no state from before the merge from now on.
-    pub(crate) fn note_end(&self, end: End) {
+    pub(super) fn note_end(&self, end: End) {
         self.inner.lock().note_end(end);
     }
 
     /// The lowest version of a snapshot that the region may take.
-    pub(crate) fn floor(&self, region: RegionId) -> u64 {
+    pub(super) fn floor(&self, region: RegionId) -> u64 {
         self.inner.lock().ends.floor(region)
     }
 
     /// The regions that have ended in this one up to a version: those of its list, and others that still have a peer here.
-    pub(crate) fn sources(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
+    pub(super) fn sources(&self, region: RegionId, version: u64, listed: &[EndedRegion]) -> Vec<EndedRegion> {
         self.inner.lock().ends.complete(region, version, listed)
     }
 
     /// Whether the region had a peer here, and has none now.
-    pub(crate) fn has_left(&self, region: RegionId) -> bool {
-        let has_left = |claim: &Claim| claim.standing == Standing::Absent && claim.next_peer > PeerId(0);
+    pub(super) fn has_left(&self, region: RegionId) -> bool {
+        let has_left = |claim: &Claim| claim.state == PeerState::Absent && claim.next_peer > PeerId(0);
         self.inner.lock().regions.get(&region).is_some_and(has_left)
     }
 
     /// Marks the data of these keys as different from most others'. Returns the regions that have them.
-    pub(crate) fn quarantine(&self, range: &KeyRange) -> Vec<RegionId> {
+    pub(super) fn quarantine(&self, range: &KeyRange) -> Vec<RegionId> {
         let mut marked = Vec::new();
         for (region, claim) in &mut self.inner.lock().regions {
-            if claim.standing != Standing::Replacing && claim.ranges.iter().any(|own| own.overlaps(range)) {
+            if claim.state != PeerState::Replacing && claim.ranges.iter().any(|own| own.overlaps(range)) {
                 claim.is_quarantined = true;
                 marked.push(*region);
             }
@@ -473,22 +470,22 @@ impl Claims {
     }
 
     /// Whether a region has data that differ from most others'.
-    pub(crate) fn is_quarantined(&self, region: RegionId) -> bool {
+    pub(super) fn is_quarantined(&self, region: RegionId) -> bool {
         self.inner.lock().regions.get(&region).is_some_and(|claim| claim.is_quarantined)
     }
 
     /// Notes regions that have ended in another one, from that region's log or snapshot.
-    pub(crate) fn inherits(&self, region: RegionId, ended: &[EndedRegion]) {
+    pub(super) fn inherits(&self, region: RegionId, ended: &[EndedRegion]) {
         if !ended.is_empty() {
-            self.inner.lock().heirs.extend(ended.iter().map(|ended| (ended.region, (region, *ended))));
+            self.inner.lock().ends.inherit(region, ended);
         }
     }
 
     /// Notes that the peer is removed, with all its data.
-    pub(crate) fn left(&self, region: RegionId, next_peer: PeerId) {
+    pub(super) fn left(&self, region: RegionId, next_peer: PeerId) {
         let mut inner = self.inner.lock();
         if let Some(claim) = inner.regions.get_mut(&region) {
-            claim.standing = Standing::Absent;
+            claim.state = PeerState::Absent;
             claim.peer = None;
             claim.is_quarantined = false;
             claim.next_peer = claim.next_peer.max(next_peer);
@@ -498,17 +495,17 @@ impl Claims {
     }
 
     /// The keys that a region owns, or that are reserved for it.
-    pub(crate) fn ranges(&self, region: RegionId) -> Vec<KeyRange> {
+    pub(super) fn ranges(&self, region: RegionId) -> Vec<KeyRange> {
         self.inner.lock().regions.get(&region).map(|claim| claim.ranges.clone()).unwrap_or_default()
     }
 
     /// Whether any region owns or reserves a key of the range.
-    pub(crate) fn is_owned(&self, range: &KeyRange) -> bool {
+    pub(super) fn is_owned(&self, range: &KeyRange) -> bool {
         self.inner.lock().overlaps(range, &[])
     }
 
     /// A new generation, for the region's next `RawNode` (D11).
-    pub(crate) fn next_generation(&self, region: RegionId) -> Generation {
+    pub(super) fn next_generation(&self, region: RegionId) -> Generation {
         let mut inner = self.inner.lock();
         let claim = inner.claim(region);
         claim.generation = Generation(claim.generation.0 + 1);
@@ -524,14 +521,14 @@ impl Arbiter for Claims {
         let is_quarantined = inner.claim(parent).is_quarantined;
         let claim = inner.claim(child.id);
         let same = claim.peer == Some(peer.id);
-        let how = match &claim.standing {
-            Standing::Absent if peer.id >= claim.next_peer && is_new_enough => How::Anew,
-            Standing::Newcomer if same && is_new_enough => How::TakingOver,
-            Standing::Dormant if same => How::Awaking,
-            Standing::Splitting(making) if same => making.how,
+        let how = match &claim.state {
+            PeerState::Absent if peer.id >= claim.next_peer && is_new_enough => How::Anew,
+            PeerState::Uninitialized if same && is_new_enough => How::TakingOver,
+            PeerState::Dormant if same => How::Awaking,
+            PeerState::Splitting(making) if same => making.how,
             _ => return false,
         };
-        claim.standing = Standing::Splitting(Making { parent, how });
+        claim.state = PeerState::Splitting(Making { parent, how });
         claim.peer = Some(peer.id);
         claim.is_quarantined |= is_quarantined;
         inner.set_ranges(child.id, vec![child.range.clone()]);

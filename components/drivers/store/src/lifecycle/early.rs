@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use region::{Input, MessageType, RegionMessage};
 use types::RegionId;
 
-use crate::shared::Shared;
+use super::Lifecycle;
 
 /// Vote requests whose receivers do not exist yet.
 pub(super) struct EarlyVotes {
@@ -39,23 +39,25 @@ impl EarlyVotes {
     }
 }
 
-/// Keeps a message without a receiver, if it is a vote request.
-pub(super) fn keep(shared: &Shared, message: RegionMessage) {
-    if message.raft.get_msg_type() != MessageType::MsgRequestVote {
-        return;
+impl Lifecycle {
+    /// Keeps a message without a receiver, if it is a vote request.
+    pub(super) fn keep_early_vote(&self, message: RegionMessage) {
+        if message.raft.get_msg_type() != MessageType::MsgRequestVote {
+            return;
+        }
+        let region = message.region;
+        self.early.keep(message);
+        // After `keep`: the receiver may have started in between, and may have missed the request.
+        if self.router.raft().mailbox_len(region.0).is_some() {
+            self.deliver_early_votes(region);
+        }
     }
-    let region = message.region;
-    shared.lifecycle.early.keep(message);
-    // After `keep`: the receiver may have started in between, and its `deliver` may have missed the request.
-    if shared.raft.mailbox_len(region.0).is_some() {
-        deliver(shared, region);
-    }
-}
 
-/// Gives a new peer the vote requests that arrived before it.
-pub(super) fn deliver(shared: &Shared, region: RegionId) {
-    for message in shared.lifecycle.early.take(region) {
-        // If the mailbox is full, the request is lost, and the candidate asks again.
-        let _ = shared.raft.send(region.0, Input::Message(Box::new(message)).into());
+    /// Gives a new peer the vote requests that arrived before it.
+    pub(super) fn deliver_early_votes(&self, region: RegionId) {
+        for message in self.early.take(region) {
+            // If the mailbox is full, the request is lost, and the candidate asks again.
+            self.router.send(region, Input::Message(Box::new(message)));
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | step | durable after the step | after a crash before the next step |
 //! |---|---|---|
-//! | S: records deleted, `gone` written | nothing yet | the peer exists as before, and is ordered to go again |
+//! | S: records deleted, `gone` written | nothing yet | the peer exists as before, and is told to go again |
 //! | fence | S has only the note `gone` | the restart continues with L |
 //! | L: log and records deleted | L has only the smallest id for a future peer | the restart clears the data |
 //! | S: data cleared | nothing more | the restart clears the data again |
@@ -15,11 +15,10 @@ use region::Destroy;
 use slog::info;
 use types::{EndedRegion, KeyRange, PeerId, RegionId, planted};
 
-use super::clear;
 use super::sources::{Sources, record_end};
-use super::worker::{Step, Tools};
+use super::worker::{Context, Step};
+use super::{Lifecycle, clear};
 use crate::error::StoreError;
-use crate::shared::Shared;
 
 /// Deletes a peer from L, after the fence. A fenced peer also has a snapshot marker.
 pub(crate) fn forget(region: RegionId, next_peer: PeerId) -> [LogOp; 2] {
@@ -33,12 +32,11 @@ pub(crate) fn clear_gone(batch: &mut StateBatch, region: RegionId, peer: PeerId,
 }
 
 /// Closes the mailboxes of a removed peer, and releases its claim.
-pub(crate) fn close(shared: &Shared, region: RegionId, next_peer: PeerId) {
-    shared.raft.close(region.0);
-    shared.apply.close(region.0);
-    shared.snapshots.incoming.forget(region);
+pub(super) fn close(lifecycle: &Lifecycle, region: RegionId, next_peer: PeerId) {
+    lifecycle.router.close(region);
+    lifecycle.snapshots.forget(region);
     // Last (D9): from here on a new peer of the region may be created, with new mailboxes under the same id.
-    shared.lifecycle.claims.left(region, next_peer);
+    lifecycle.claims.left(region, next_peer);
 }
 
 /// What S has of a peer that is being removed.
@@ -83,7 +81,7 @@ enum Stage {
 
 /// The removal of a peer, together with the peers of regions that have ended in its region. Their machines have ended,
 /// and both engines have completed all their writes.
-pub(crate) struct Removal {
+pub(super) struct Removal {
     region: RegionId,
     leavers: Vec<Leaver>,
     sources: Sources,
@@ -91,14 +89,14 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    pub(crate) fn new(destroy: &Destroy, shared: &Shared) -> Self {
+    pub(super) fn new(destroy: &Destroy, lifecycle: &Lifecycle) -> Self {
         let Destroy { descriptor, peer, ended, .. } = destroy;
         let had = if descriptor.peers.is_empty() { Had::Nothing } else { Had::Range(descriptor.range.clone()) };
-        Self::of(descriptor.id, *peer, had, shared.lifecycle.claims.sources(descriptor.id, u64::MAX, ended))
+        Self::of(descriptor.id, *peer, had, lifecycle.claims.sources(descriptor.id, u64::MAX, ended))
     }
 
     /// The removal of a peer whose keys belong to its neighbour now.
-    pub(crate) fn merged(region: RegionId, peer: PeerId) -> Self {
+    pub(super) fn merged(region: RegionId, peer: PeerId) -> Self {
         Self::of(region, peer, Had::Note, Vec::new())
     }
 
@@ -107,85 +105,85 @@ impl Removal {
         Self { region, leavers, sources: Sources::new(ended), stage: Stage::Begin }
     }
 
-    pub(crate) fn step(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    pub(super) fn step(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         match self.stage {
-            Stage::Begin => self.begin(tools),
-            Stage::Forget => self.forget(tools),
-            Stage::Clear => self.clear(tools),
+            Stage::Begin => self.begin(context),
+            Stage::Forget => self.forget(context),
+            Stage::Clear => self.clear(context),
         }
     }
 
-    fn begin(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
-        let shared = tools.shared;
-        let Some(sources) = self.sources.gather(shared, self.region) else { return Ok(Step::Blocked) };
+    fn begin(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
+        let lifecycle = context.lifecycle;
+        let Some(sources) = self.sources.gather(lifecycle, self.region) else { return Ok(Step::Blocked) };
         // The children of these peers' splits must exist first (D9): without the parent's log, no replay could create
         // them.
         let mut regions = sources.iter().map(|(source, _)| *source).chain([self.region]);
-        if regions.any(|region| shared.lifecycle.claims.is_giving_birth(region)) {
+        if regions.any(|region| lifecycle.claims.has_pending_children(region)) {
             return Ok(Step::Blocked);
         }
         for (region, peer) in sources {
-            shared.hide(region);
-            let range = shared.lifecycle.claims.goes(region);
+            lifecycle.regions.hide(region);
+            let range = lifecycle.claims.goes(region);
             self.leavers.push(Leaver { region, peer, had: range.map_or(Had::Nothing, Had::Range) });
         }
         let mut batch = StateBatch::default();
         // The snapshot of a fenced peer was also to replace peers of merged regions. Their records are still in S.
-        for marker in shared.engines.log.markers()?.iter().filter(|marker| marker.region() == self.region) {
+        for marker in lifecycle.env.engines.log.markers()?.iter().filter(|marker| marker.region() == self.region) {
             marker.absorbed.iter().for_each(|(region, _)| meta::delete_region(&mut batch, *region));
         }
         for leaver in &self.leavers {
-            leaver.note(&mut batch, &*shared.engines.state)?;
+            leaver.note(&mut batch, &*lifecycle.env.engines.state)?;
             // Apply has recorded the end with its note.
             if !matches!(leaver.had, Had::Note) {
-                record_end(shared, &mut batch, leaver.region);
+                record_end(lifecycle, &mut batch, leaver.region);
             }
         }
         self.stage = Stage::Forget;
         if !batch.is_empty() {
-            tools.write(batch)?;
+            context.write(batch)?;
         }
         let has_records = self.leavers.iter().any(|leaver| !matches!(leaver.had, Had::Nothing));
         let early = planted!("removal-unfenced");
         Ok(if has_records && !early { Step::Fence } else { Step::Done })
     }
 
-    fn forget(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    fn forget(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let forgets = planted!("next-peer-forgotten");
         // After the fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
         // a log, and the store would not start (D8).
         let mut batch = LogBatch::default();
         for leaver in &self.leavers {
-            tools.shared.clean_up.forget(leaver.region);
+            context.lifecycle.watermark.forget(leaver.region);
             batch.ops.extend(forget(leaver.region, if forgets { PeerId(0) } else { leaver.next_peer() }));
         }
-        tools.shared.engines.log.write(batch, Durability::Synced)?;
+        context.lifecycle.env.engines.log.write(batch, Durability::Synced)?;
         self.stage = Stage::Clear;
         Ok(Step::Done)
     }
 
-    fn clear(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
-        let shared = tools.shared;
+    fn clear(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
+        let lifecycle = context.lifecycle;
         let mut batch = StateBatch::default();
         for Leaver { region, peer, had } in &self.leavers {
             if !matches!(had, Had::Nothing) {
                 // Empty if a neighbour has the keys.
-                let mut ranges = shared.lifecycle.claims.ranges(*region);
+                let mut ranges = lifecycle.claims.ranges(*region);
                 if matches!(had, Had::Note) && planted!("merged-keys-cleared") {
-                    let gone = meta::read_gone(&*shared.engines.state)?.into_iter();
+                    let gone = meta::read_gone(&*lifecycle.env.engines.state)?.into_iter();
                     ranges.extend(gone.filter(|gone| gone.region == *region).map(|gone| gone.range));
                 }
                 clear_gone(&mut batch, *region, *peer, &ranges);
             }
         }
         if !batch.is_empty() {
-            tools.write(batch)?;
+            context.write(batch)?;
         }
         // After the clearing is written: `close` releases the keys, and a tombstone after that would delete the data of
-        // their next owner.
+        // their next owner (D9).
         for leaver in &self.leavers {
-            close(shared, leaver.region, leaver.next_peer());
-            info!(shared.around.logger, "peer removed"; "region_id" => leaver.region.0, "peer_id" => leaver.peer.0);
+            close(lifecycle, leaver.region, leaver.next_peer());
+            info!(lifecycle.env.logger, "peer removed"; "region_id" => leaver.region.0, "peer_id" => leaver.peer.0);
         }
         Ok(Step::Ended)
     }

@@ -8,7 +8,7 @@
 //! | second fence | S has the region | the same |
 //! | unmark | nothing more | |
 
-use engine::{Birth, Durability, Lifecycle, LogBatch, LogOp, SnapshotMarker, StateBatch};
+use engine::{Birth, Durability, LogBatch, LogOp, SnapshotMarker, StateBatch};
 use observe::metrics::SnapshotOutcome;
 use region::ApplySnapshot;
 use slog::{info, warn};
@@ -16,11 +16,10 @@ use snapshot::{Received, Transfer};
 use types::{KeyRange, PeerId, RegionId, planted};
 
 use super::sources::{self, Sources, record_end};
-use super::worker::{Step, Tools};
-use super::{install, removal};
+use super::worker::{Context, Step};
+use super::{Lifecycle, PeerState, install, removal};
 use crate::error::StoreError;
-use crate::pollers::raft::RaftMessage;
-use crate::shared::Shared;
+use crate::peer::RaftMessage;
 
 enum Stage {
     Reserve,
@@ -31,7 +30,7 @@ enum Stage {
 
 /// The replacement of a peer's log and state. The peer's machine has ended, and both engines have completed all its
 /// writes.
-pub(crate) struct Replacement {
+pub(super) struct Replacement {
     apply: ApplySnapshot,
     stage: Stage,
     /// The received files; there from the reservation on.
@@ -43,20 +42,20 @@ pub(crate) struct Replacement {
 }
 
 impl Replacement {
-    pub(crate) fn new(apply: ApplySnapshot, shared: &Shared) -> Self {
+    pub(super) fn new(apply: ApplySnapshot, lifecycle: &Lifecycle) -> Self {
         let (region, listed) = (&apply.descriptor, apply.range_changes.ended());
-        let sources = Sources::new(sources::of_snapshot(shared, region.id, region.epoch.version, listed));
+        let sources = Sources::new(sources::of_snapshot(lifecycle, region.id, region.epoch.version, listed));
         Self { apply, stage: Stage::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
     }
 
-    pub(crate) fn step(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    pub(super) fn step(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         match self.stage {
             // S has too many small files, and each snapshot brings more. Nothing has changed yet, so the peer can wait.
-            Stage::Reserve if tools.shared.engines.state.is_crowded() => Ok(Step::Blocked),
-            Stage::Reserve => self.reserve(tools),
-            Stage::Mark => self.mark(tools),
-            Stage::Install => self.install(tools),
-            Stage::Unmark => self.unmark(tools),
+            Stage::Reserve if context.lifecycle.env.engines.state.is_crowded() => Ok(Step::Blocked),
+            Stage::Reserve => self.reserve(context),
+            Stage::Mark => self.mark(context),
+            Stage::Install => self.install(context),
+            Stage::Unmark => self.unmark(context),
         }
     }
 
@@ -70,22 +69,22 @@ impl Replacement {
         vec![new.clone(), old.range.clone()]
     }
 
-    fn reserve(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
-        let (shared, region) = (tools.shared, self.apply.descriptor.id);
+    fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
+        let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
         let apart = planted!("merged-end-apart");
-        let sources = if apart { Some(Vec::new()) } else { self.sources.gather(shared, region) };
+        let sources = if apart { Some(Vec::new()) } else { self.sources.gather(lifecycle, region) };
         let Some(sources) = sources else { return Ok(Step::Blocked) };
         // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
         // whole claim, and clear it.
         let mut regions = sources.iter().map(|(source, _)| *source).chain([region]);
         let hurries = planted!("snapshot-before-births");
-        if !hurries && regions.any(|region| shared.lifecycle.claims.is_giving_birth(region)) {
+        if !hurries && regions.any(|region| lifecycle.claims.has_pending_children(region)) {
             return Ok(Step::Blocked);
         }
         let (from, index) = (self.apply.from.id, self.apply.apply_state.applied);
-        self.arrived = shared.snapshots.incoming.take(region, from, index);
+        self.arrived = lifecycle.snapshots.take(region, from, index);
         let reserved = self.arrived.is_some()
-            && shared.lifecycle.claims.reserve(
+            && lifecycle.claims.reserve(
                 region,
                 self.apply.peer.id,
                 (self.apply.generation, self.apply.descriptor.epoch.version),
@@ -93,20 +92,20 @@ impl Replacement {
                 &sources,
             );
         if !reserved {
-            warn!(shared.around.logger, "snapshot given up: its keys are not free, or its data is gone";
+            warn!(lifecycle.env.logger, "snapshot given up: its keys are not free, or its data is gone";
                 "region_id" => region.0, "index" => index.0);
             // Dropping the operation deletes the received files. The send fails if the region is gone, which then needs
             // no new machine.
-            let _ = shared.raft.force_send(region.0, RaftMessage::Renew(self.apply.generation));
+            lifecycle.router.force_send(region, RaftMessage::Renew(self.apply.generation));
             return Ok(Step::Ended);
         }
         let mut ends = StateBatch::default();
         for (source, _) in &sources {
-            shared.hide(*source);
-            record_end(shared, &mut ends, *source);
+            lifecycle.regions.hide(*source);
+            record_end(lifecycle, &mut ends, *source);
         }
         if !ends.is_empty() {
-            tools.write(ends)?;
+            context.write(ends)?;
         }
         self.absorbed = sources;
         self.stage = Stage::Mark;
@@ -116,16 +115,16 @@ impl Replacement {
         Ok(if planted!("snapshot-unfenced") { Step::Done } else { Step::Fence })
     }
 
-    fn mark(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    fn mark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let (received, _) = self.arrived.as_mut().expect("it was taken when the keys were reserved");
-        // Before the marker is written: once L has the marker, a restart needs the files.
+        // Before the marker is written: once L has the marker, a restart needs the files (D10).
         received.keep();
         let ApplySnapshot { peer, descriptor, apply_state, hard_state, range_changes, .. } = &self.apply;
-        let (region, log) = (descriptor.id, &tools.shared.engines.log);
+        let (region, log) = (descriptor.id, &context.lifecycle.env.engines.log);
         let known = log.region(region)?.and_then(|log| log.lifecycle);
         let next_peer = PeerId(peer.id.0 + 1).max(known.map_or(PeerId(0), |known| known.next_peer));
         let birth = known.map_or(Birth::Message, |known| known.birth);
-        let lifecycle = Lifecycle { peer: Some(peer.id), next_peer, birth };
+        let lifecycle = engine::Lifecycle { peer: Some(peer.id), next_peer, birth };
         // If the peer was fenced, its earlier snapshot may also have replaced peers of merged regions. The new marker
         // must name them too.
         let earlier = log.markers()?.into_iter().find(|marker| marker.region() == region);
@@ -136,10 +135,11 @@ impl Replacement {
             index: apply_state.applied,
             term: apply_state.applied_term,
             number: received.key().number,
-            clear: tools.shared.lifecycle.claims.ranges(region),
+            clear: context.lifecycle.claims.ranges(region),
             absorbed: earlier.chain(self.absorbed.iter().copied()).collect(),
             range_changes: range_changes.clone(),
         };
+        assert!(marker.clear.contains(&descriptor.range), "files are ingested only into reserved keys (D6)");
         // One batch: L must never have an empty log without a marker, or a peer without the vote and term that it has
         // promised (D10).
         let mut ops = vec![
@@ -149,46 +149,49 @@ impl Replacement {
             LogOp::Append { region, peer: peer.id, entries: Vec::new(), hard_state: *hard_state },
         ];
         for (source, peer) in &self.absorbed {
-            tools.shared.clean_up.forget(*source);
+            context.lifecycle.watermark.forget(*source);
             ops.extend(removal::forget(*source, PeerId(peer.0 + 1)));
         }
-        tools.shared.clean_up.forget(region);
+        context.lifecycle.watermark.forget(region);
         log.write(LogBatch { ops }, Durability::Synced)?;
         self.marker = Some(marker);
         self.stage = Stage::Install;
         Ok(Step::Done)
     }
 
-    fn install(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    fn install(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let marker = self.marker.as_ref().expect("it was written");
         let (received, _) = self.arrived.as_mut().expect("it was taken when the keys were reserved");
-        install(tools.writer, marker, received)?;
-        tools.note();
+        let claim = context.lifecycle.claims.state(marker.region());
+        assert_eq!(claim, (PeerState::Replacing, Some(marker.peer)), "no machine runs while files are ingested (D6)");
+        install(context.writer, marker, received)?;
+        // Before the fence: the fence waits only for rounds that the watermark knows (D4).
+        context.note();
         self.stage = Stage::Unmark;
         let early = planted!("marker-dropped-early");
         Ok(if early { Step::Done } else { Step::Fence })
     }
 
-    fn unmark(&mut self, tools: &mut Tools<'_>) -> Result<Step, StoreError> {
+    fn unmark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let ApplySnapshot { peer, descriptor, apply_state, .. } = &self.apply;
-        let (shared, region) = (tools.shared, descriptor.id);
+        let (lifecycle, region) = (context.lifecycle, descriptor.id);
         // After the second fence: without the marker, nothing would repeat an installation that a crash has undone in S
         // (D10).
         let batch = LogBatch { ops: vec![LogOp::DropMarker { region }] };
-        shared.engines.log.write(batch, Durability::Synced)?;
+        lifecycle.env.engines.log.write(batch, Durability::Synced)?;
         if let Some((received, transfer)) = self.arrived.take() {
-            // After the marker is deleted: a restart that finds a marker without its files must fence the peer.
+            // After the marker is deleted: a restart that finds a marker without its files must fence the peer (D10).
             received.remove()?;
-            transfer.finish(SnapshotOutcome::Received, shared.around.clock.now());
+            transfer.finish(SnapshotOutcome::Received, lifecycle.env.clock.now());
         }
         for (source, peer) in &self.absorbed {
-            removal::close(shared, *source, PeerId(peer.0 + 1));
+            removal::close(lifecycle, *source, PeerId(peer.0 + 1));
         }
-        shared.lifecycle.claims.lives(region, peer.id, descriptor.range.clone());
-        info!(shared.around.logger, "snapshot applied"; "region_id" => region.0, "index" => apply_state.applied.0);
+        lifecycle.claims.lives(region, peer.id, descriptor.range.clone());
+        info!(lifecycle.env.logger, "snapshot applied"; "region_id" => region.0, "index" => apply_state.applied.0);
         // Last: the next `RawNode` starts from what both engines hold now. The send fails only if the store is
         // stopping.
-        let _ = shared.raft.force_send(region.0, RaftMessage::Renew(self.apply.generation));
+        lifecycle.router.force_send(region, RaftMessage::Renew(self.apply.generation));
         Ok(Step::Ended)
     }
 }

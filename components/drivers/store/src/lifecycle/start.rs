@@ -3,75 +3,103 @@
 use std::sync::Arc;
 
 use apply::RegionApplier;
+use engine::{Durability, HardState, LogBatch, LogOp};
 use region::{Fortification, Input, RangeInput, Region, Restored, Role};
-use types::{RegionId, Responder};
+use slog::info;
+use types::{RegionId, Responder, planted};
 
+use super::{Lifecycle, restore};
+use crate::env::RegionView;
 use crate::error::StoreError;
-use crate::handle::RegionView;
-use crate::pollers::apply::ApplyActor;
-use crate::pollers::raft::RaftActor;
-use crate::shared::Shared;
+use crate::peer::{ApplyActor, Handover, RaftActor, TakeOver};
 
 /// A peer that is made and does not work yet.
-pub(crate) struct NewPeer {
-    /// What the table shows of it; nothing, as long as it knows no members, is none, or is fenced.
-    pub(crate) view: Option<RegionView>,
-    raft: RaftActor,
+pub(super) struct NewPeer {
+    /// What the table shows of the peer. `None` if the peer is uninitialized, removed or fenced.
+    pub(super) view: Option<RegionView>,
+    pub(super) region: Region,
     apply: ApplyActor,
 }
 
-impl NewPeer {
-    pub(crate) fn new(shared: &Shared, restored: Restored) -> Result<Self, StoreError> {
-        let parts = PeerParts::new(shared, restored, None)?;
-        Ok(Self { view: parts.view, raft: RaftActor::new(parts.id, parts.region), apply: parts.apply })
-    }
-
-    pub(crate) fn region(&self) -> RegionId {
-        self.raft.id
-    }
-
-    /// Lets it work. What the table shows of it must be there by now: its first change of role is told from there.
-    pub(crate) fn begin(self, shared: &Shared) {
-        let id = self.raft.id;
-        shared.apply.register(id.0, self.apply);
-        shared.raft.register(id.0, self.raft);
-        // After `register`: a verdict that came while the peer was made has found no mailbox.
-        if shared.lifecycle.claims.is_quarantined(id) {
-            let _ = shared.raft.force_send(id.0, Input::Range(RangeInput::Quarantine).into());
+impl Lifecycle {
+    /// Starts a peer that a restart has found.
+    pub(crate) fn start_restored(&self, restored: Restored) -> Result<(), StoreError> {
+        let peer = self.new_peer(restored, None)?;
+        if let Some(view) = peer.view.clone() {
+            self.regions.restore(view);
         }
-        // The first round makes what was committed before a restart be replayed without waiting for a message.
-        let _ = shared.raft.force_send(id.0, Input::Inspect(Responder::new(|_| {})).into());
+        self.start(peer);
+        Ok(())
     }
-}
 
-/// What a peer consists of.
-pub(crate) struct PeerParts {
-    pub(crate) id: RegionId,
-    pub(crate) view: Option<RegionView>,
-    pub(crate) region: Region,
-    pub(crate) apply: ApplyActor,
-}
+    /// Gives a resting peer its next machine, built from the contents of both engines. Returns whether the peer shall campaign.
+    pub(crate) fn renew(&self, actor: &mut RaftActor) -> Result<bool, StoreError> {
+        let id = actor.id();
+        let generation = self.claims.next_generation(id);
+        let Handover { fortification, take_over, waiting } =
+            actor.resting().expect("only a resting peer is renewed").hand_over();
+        // Before the next `RawNode` starts: the record of a split's child must be in L before the child's first write (D7).
+        if let Some(take_over) = &take_over {
+            self.record_take_over(id, take_over)?;
+        }
+        let NewPeer { view, region, apply } =
+            self.new_peer(restore::from_engines(&self.env, id, generation)?, fortification)?;
+        self.router.open_apply(id, apply);
+        if let Some(view) = view {
+            // The claims before the table: the table shows only keys that the region owns (D11).
+            self.claims.lives(id, view.peer.id, view.descriptor.range.clone());
+            self.regions.show(&view);
+        }
+        info!(self.env.logger, "peer begins anew"; "region_id" => id.0, "generation" => generation.0);
+        actor.run(region);
+        waiting.into_iter().for_each(|responder| responder.respond(Some(generation)));
+        Ok(take_over.is_some_and(|take_over| take_over.campaign))
+    }
 
-impl PeerParts {
-    pub(crate) fn new(
-        shared: &Shared,
+    /// Writes the lifecycle record of a split's child. The parent's commit floor was raised before. The region's machine rests,
+    /// so nothing else writes for the region now.
+    fn record_take_over(&self, region: RegionId, take_over: &TakeOver) -> Result<(), StoreError> {
+        let mut ops = vec![LogOp::PutLifecycle { region, lifecycle: take_over.lifecycle }];
+        if let Some(peer) = take_over.lifecycle.peer
+            && planted!("takeover-forgets-vote")
+        {
+            ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN });
+        }
+        Ok(self.env.engines.log.write(LogBatch { ops }, Durability::Synced)?)
+    }
+
+    /// Builds both machines of a peer. `fortification` comes from the peer's last machine (P6).
+    pub(super) fn new_peer(
+        &self,
         restored: Restored,
         fortification: Option<Fortification>,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<NewPeer, StoreError> {
         let id = restored.descriptor.id;
         let (peer, apply_state, term) = (restored.peer, restored.apply_state, restored.hard_state.term);
         let (fenced, freeze) = (restored.fenced, restored.freeze);
-        shared.lifecycle.claims.inherits(id, restored.range_changes.ended());
-        let log = Arc::clone(&shared.engines.log);
-        let mut region = Region::new(Arc::clone(&shared.region_config), restored, log, &shared.around.logger)?;
-        if shared.lifecycle.claims.is_quarantined(id) {
+        self.claims.inherits(id, restored.range_changes.ended());
+        let log = Arc::clone(&self.env.engines.log);
+        let mut region = Region::new(Arc::clone(&self.region_config), restored, log, &self.env.logger)?;
+        if self.claims.is_quarantined(id) {
             region.begin_in_quarantine();
         }
-        region.join(Arc::clone(&shared.beats.neighbours), fortification);
+        region.join(Arc::clone(self.liveness.neighbours()), fortification);
         let descriptor = Arc::clone(region.descriptor());
         let applier = RegionApplier::new(Arc::clone(&descriptor), peer.id, apply_state).with_freeze(freeze);
         let peer = descriptor.peer(peer.id).copied().filter(|_| !fenced);
         let view = peer.map(|peer| RegionView { descriptor, peer, role: Role::Follower, term, leader: None });
-        Ok(Self { id, view, region, apply: ApplyActor { applier } })
+        Ok(NewPeer { view, region, apply: ApplyActor { applier } })
+    }
+
+    /// Lets a peer work. The table must have its view by now, because the first change of role updates the view.
+    pub(super) fn start(&self, peer: NewPeer) {
+        let id = peer.region.descriptor().id;
+        self.router.open(RaftActor::new(peer.region), peer.apply);
+        // After the mailbox exists: a quarantine that came while the peer was made has found no mailbox.
+        if self.claims.is_quarantined(id) {
+            self.tell(id, RangeInput::Quarantine);
+        }
+        // The first round replays what was committed before a restart, without waiting for a message.
+        self.router.force_send(id, Input::Inspect(Responder::new(|_| {})));
     }
 }

@@ -6,9 +6,8 @@ use engine::{Family, IterRange, SnapshotMarker, StateBatch, StateEngine, WriterI
 use snapshot::Received;
 use types::{ColumnFamily, KeyRange, Round};
 
+use crate::disk::{fence, read_round};
 use crate::error::StoreError;
-use crate::restart::read_round;
-use crate::upkeep::fence;
 
 /// Writes to S with the lifecycle's own numbers (D3).
 pub(crate) struct StateWriter {
@@ -33,7 +32,7 @@ impl StateWriter {
     }
 
     /// The newest round.
-    pub(crate) fn written(&self) -> Round {
+    pub(super) fn written(&self) -> Round {
         self.written
     }
 
@@ -51,7 +50,7 @@ pub(crate) fn clear(batch: &mut StateBatch, range: &KeyRange) {
 }
 
 /// Adds range tombstones only where the range has keys. The caller has reserved the range, so no key is added
-/// meanwhile. A newcomer's range is usually empty: an unnecessary tombstone would need a flush, and RocksDB would then
+/// meanwhile. An uninitialized peer's range is usually empty: an unnecessary tombstone would need a flush, and RocksDB would then
 /// put the ingested files into its first level.
 fn clear_keys(state: &dyn StateEngine, batch: &mut StateBatch, range: &KeyRange) -> Result<(), StoreError> {
     for family in ColumnFamily::ALL {
@@ -73,8 +72,8 @@ pub(crate) fn holds_keys(state: &dyn StateEngine, range: &KeyRange) -> Result<bo
 }
 
 fn holds_keys_of(state: &dyn StateEngine, family: ColumnFamily, range: &KeyRange) -> Result<bool, StoreError> {
-    let look = IterRange { key_only: true, ..IterRange::new(range.clone()) };
-    Ok(state.iter(Family::User(family), look)?.seek_to_first()?)
+    let keys = IterRange { key_only: true, ..IterRange::new(range.clone()) };
+    Ok(state.iter(Family::User(family), keys)?.seek_to_first()?)
 }
 
 /// Installs a snapshot (D10): clears the ranges of the marker, ingests the files, then writes the region's records and
@@ -84,7 +83,7 @@ pub(crate) fn install(
     marker: &SnapshotMarker,
     received: &mut Received,
 ) -> Result<(), StoreError> {
-    // Before the files: a tombstone that is written after an ingest would delete the ingested keys.
+    // Before the files: a tombstone that is written after an ingest would delete the ingested keys (D10).
     let mut batch = StateBatch::default();
     marker.absorbed.iter().for_each(|(region, _)| meta::delete_region(&mut batch, *region));
     for range in &marker.clear {
@@ -97,7 +96,7 @@ pub(crate) fn install(
     if !files.is_empty() {
         writer.state.ingest(&files)?;
     }
-    // After the files: S must not say that the region is at this index before it has the region's data.
+    // After the files: S must not say that the region is at this index before it has the region's data (D10).
     let mut batch = StateBatch::default();
     let apply_state = engine::ApplyState {
         applied: marker.index,

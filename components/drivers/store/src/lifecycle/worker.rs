@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crossbeam_channel::Receiver;
 use engine::{StateBatch, WriterId};
 use slog::debug;
 use types::{Instant, Round};
 
 use super::removal::Removal;
 use super::replacement::Replacement;
-use super::{StateWriter, Task, clear, newcomers};
+use super::{Lifecycle, StateWriter, Task, clear};
+use crate::disk::fence;
 use crate::error::StoreError;
-use crate::shared::Shared;
-use crate::upkeep::fence;
 
 /// The result of an operation's step.
-pub(crate) enum Step {
+pub(super) enum Step {
     /// The step is done, and the next one may follow.
     Done,
     /// The step is done, and the next one must wait for a fence (D4).
@@ -26,24 +26,24 @@ pub(crate) enum Step {
     Ended,
 }
 
-/// The store, and the writer to S, for an operation's step.
-pub(crate) struct Tools<'a> {
-    pub(crate) shared: &'a Arc<Shared>,
-    pub(crate) writer: &'a mut StateWriter,
+/// The lifecycle, and the writer to S, for an operation's step.
+pub(super) struct Context<'a> {
+    pub(super) lifecycle: &'a Lifecycle,
+    pub(super) writer: &'a mut StateWriter,
 }
 
-impl Tools<'_> {
+impl Context<'_> {
     /// Writes to S, and reports the round to the watermark.
-    pub(crate) fn write(&mut self, batch: StateBatch) -> Result<Round, StoreError> {
+    pub(super) fn write(&mut self, batch: StateBatch) -> Result<Round, StoreError> {
         let round = self.writer.write(batch)?;
         self.note();
         Ok(round)
     }
 
     /// Reports the newest written round to the watermark.
-    pub(crate) fn note(&self) {
-        let now = self.shared.around.clock.now();
-        self.shared.clean_up.wrote(WriterId::Lifecycle, self.writer.written(), now);
+    pub(super) fn note(&self) {
+        let now = self.lifecycle.env.clock.now();
+        self.lifecycle.watermark.wrote(WriterId::Lifecycle, self.writer.written(), now);
     }
 }
 
@@ -59,7 +59,7 @@ struct Operation {
 
 /// Works on the lifecycle's queue.
 pub(crate) struct LifecycleWorker {
-    shared: Arc<Shared>,
+    lifecycle: Arc<Lifecycle>,
     writer: StateWriter,
     /// In the order of their arrival.
     operations: VecDeque<Operation>,
@@ -69,18 +69,19 @@ pub(crate) struct LifecycleWorker {
 }
 
 impl LifecycleWorker {
-    pub(crate) fn new(shared: Arc<Shared>) -> Result<Self, StoreError> {
-        let writer = StateWriter::open(Arc::clone(&shared.engines.state))?;
-        Ok(Self { shared, writer, operations: VecDeque::new(), fence_at: None })
+    pub(crate) fn new(lifecycle: &Arc<Lifecycle>) -> Result<Self, StoreError> {
+        let writer = StateWriter::open(Arc::clone(&lifecycle.env.engines.state))?;
+        Ok(Self { lifecycle: Arc::clone(lifecycle), writer, operations: VecDeque::new(), fence_at: None })
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
-        &self.shared
+    /// The queue of tasks, for a thread that waits for the next one.
+    pub(crate) fn queue(&self) -> Receiver<Task> {
+        self.lifecycle.queue.clone()
     }
 
     /// Whether an operation is under way or a task waits.
     pub(crate) fn has_work(&self) -> bool {
-        !self.operations.is_empty() || self.shared.lifecycle.waiting() > 0
+        !self.operations.is_empty() || self.lifecycle.waiting() > 0
     }
 
     /// When the next fence is due. The worker must step then, even without a new task.
@@ -90,7 +91,7 @@ impl LifecycleWorker {
 
     /// Takes a task, does one step of an operation, or makes a fence. False when there is nothing to do now.
     pub(crate) fn step(&mut self) -> Result<bool, StoreError> {
-        if let Ok(task) = self.shared.lifecycle.queue().try_recv() {
+        if let Ok(task) = self.lifecycle.queue.try_recv() {
             self.take(task)?;
             return Ok(true);
         }
@@ -105,20 +106,20 @@ impl LifecycleWorker {
     /// Takes a task. Short tasks are done at once.
     pub(crate) fn take(&mut self, task: Task) -> Result<(), StoreError> {
         let kind = match task {
-            Task::Stranger(message) => return newcomers::receive(&self.shared, *message),
+            Task::Create(message) => return self.lifecycle.create_peer(*message),
             Task::Clear(range) => {
-                let mut tools = Tools { shared: &self.shared, writer: &mut self.writer };
-                if !tools.shared.lifecycle.claims.is_owned(&range) {
-                    debug!(tools.shared.around.logger, "range that nobody owns cleared"; "range" => %range);
+                let mut context = Context { lifecycle: &self.lifecycle, writer: &mut self.writer };
+                if !context.lifecycle.claims.is_owned(&range) {
+                    debug!(context.lifecycle.env.logger, "range without an owner cleared"; "range" => %range);
                     let mut batch = StateBatch::default();
                     clear(&mut batch, &range);
-                    tools.write(batch)?;
+                    context.write(batch)?;
                 }
                 return Ok(());
             }
-            Task::Replace(apply) => Kind::Replacement(Replacement::new(*apply, &self.shared)),
-            Task::Remove(destroy) => Kind::Removal(Removal::new(&destroy, &self.shared)),
-            Task::Bury { region, peer } => Kind::Removal(Removal::merged(region, peer)),
+            Task::Replace(apply) => Kind::Replacement(Replacement::new(*apply, &self.lifecycle)),
+            Task::Remove(destroy) => Kind::Removal(Removal::new(&destroy, &self.lifecycle)),
+            Task::RemoveMerged { region, peer } => Kind::Removal(Removal::merged(region, peer)),
         };
         self.operations.push_back(Operation { kind, waits: false });
         Ok(())
@@ -126,18 +127,18 @@ impl LifecycleWorker {
 
     /// Does one step of an operation. False when the operation is blocked.
     fn advance(&mut self, at: usize) -> Result<bool, StoreError> {
-        let mut tools = Tools { shared: &self.shared, writer: &mut self.writer };
+        let mut context = Context { lifecycle: &self.lifecycle, writer: &mut self.writer };
         let step = match &mut self.operations[at].kind {
-            Kind::Removal(removal) => removal.step(&mut tools)?,
-            Kind::Replacement(replacement) => replacement.step(&mut tools)?,
+            Kind::Removal(removal) => removal.step(&mut context)?,
+            Kind::Replacement(replacement) => replacement.step(&mut context)?,
         };
         match step {
             Step::Done => {}
             Step::Blocked => return Ok(false),
             Step::Fence => {
                 self.operations[at].waits = true;
-                let wait = self.shared.config.fence_wait;
-                self.fence_at.get_or_insert(self.shared.around.clock.now() + wait);
+                let wait = self.lifecycle.env.config.fence_wait;
+                self.fence_at.get_or_insert(self.lifecycle.env.clock.now() + wait);
             }
             Step::Ended => {
                 self.operations.remove(at);
@@ -148,14 +149,20 @@ impl LifecycleWorker {
 
     /// Makes all earlier writes to S durable, for all operations that wait.
     fn fence(&mut self) -> Result<bool, StoreError> {
+        let is_awaited = self.operations.iter().any(|operation| operation.waits);
+        assert_eq!(
+            is_awaited,
+            self.fence_at.is_some(),
+            "a fence is planned exactly while an operation waits for it (D4)"
+        );
         let Some(at) = self.fence_at else { return Ok(false) };
-        if self.shared.around.clock.now() < at {
+        if self.lifecycle.env.clock.now() < at {
             return Ok(false);
         }
         self.fence_at = None;
         // The newest rounds of all writers, read now: this thread has written the steps of all waiting operations
         // before (D4).
-        fence(&*self.shared.engines.state, &self.shared.clean_up.written())?;
+        fence(&*self.lifecycle.env.engines.state, &self.lifecycle.watermark.written())?;
         self.operations.iter_mut().for_each(|operation| operation.waits = false);
         Ok(true)
     }

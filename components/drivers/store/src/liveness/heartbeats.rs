@@ -1,143 +1,112 @@
-//! Sends and answers the beats between stores, and wakes the regions that a neighbour's change concerns (P8, Q3, Q4).
+//! Sends and answers the liveness heartbeats between stores, and wakes the regions that a neighbour's change concerns (P8, Q3,
+//! Q4).
 //!
 //! All of this runs on the ticker and on the receiving threads, never on a poller. Questions are answered from the table of
 //! regions, so a sleeping leader stays asleep.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use engine::StoreIdent;
-use lease::{Denial, Life, Neighbours, Question, Signal, SignalKind, Timing};
-use parking_lot::Mutex;
+use lease::{Denial, Question, Signal, SignalKind};
 use region::{Input, LeaseInput, Role};
 use slog::info;
-use types::{Instant, RegionId, planted};
+use types::planted;
 
-use crate::config::StoreConfig;
-use crate::handle::StoreHandle;
-use crate::liveness::watchdog::Watchdog;
-use crate::shared::Shared;
+use super::Liveness;
 
-/// The patrol comes to each region at least once in this time.
-const PATROL: Duration = Duration::from_secs(300);
-
-/// A store's state for beats.
-pub(crate) struct Liveness {
-    pub(crate) neighbours: Arc<Neighbours>,
-    pub(crate) watchdog: Watchdog,
-    /// The region at which the patrol has stopped.
-    patrolled: Mutex<RegionId>,
-    /// For a planted bug alone.
-    ticked_at: Mutex<Instant>,
-}
+/// The sweep comes to each region at least once in this time.
+const SWEEP_PERIOD: Duration = Duration::from_secs(300);
 
 impl Liveness {
-    pub(crate) fn new(config: &StoreConfig, ident: StoreIdent, now: Instant) -> Self {
-        // The time is for drivers that give each start the same seed.
-        let life = Life(config.region.seed.hash(&[ident.instance.0, now.0]));
-        let timing = Timing { tick: config.tick, election_ticks: config.region.election_ticks };
-        let neighbours = Neighbours::new(life, timing);
-        let neighbours = Arc::new(neighbours.asking_at_most(config.region.capacities.beat_questions));
-        Self { neighbours, watchdog: Watchdog::default(), patrolled: Mutex::default(), ticked_at: Mutex::new(now) }
+    /// Counts a tick for the promises, and sends the heartbeats that are due. False if the store is stuck (P8).
+    pub(super) fn tick_neighbours(&self) -> bool {
+        let (env, neighbours) = (&self.env, &self.neighbours);
+        if planted!("support-by-clock") {
+            let now = env.clock.uptime();
+            let passed = now.since(std::mem::replace(&mut self.ticked_at.lock(), now));
+            (1..passed.as_nanos() / env.config.tick.as_nanos()).for_each(|_| _ = neighbours.tick());
+        }
+        let round_ticks = self.delays.tick();
+        let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted!("stuck-store-beats");
+        // A stuck store counts the tick too: its promises must end on time (P1).
+        if neighbours.tick() && !is_stuck {
+            // The sweep first: its questions leave with these heartbeats (Q4).
+            self.sweep();
+            self.send_heartbeats();
+        }
+        for (store, presence) in neighbours.take_changed() {
+            let regions = self.regions.table().with_member_on(store);
+            info!(env.logger, "the support between two stores has changed";
+                "other_store" => store.0, "presence" => ?presence, "regions" => regions.len());
+            self.ticks.wake(regions);
+        }
+        !is_stuck
     }
-}
 
-/// One tick passed. Returns whether the store works.
-pub(crate) fn tick(shared: &Shared) -> bool {
-    let Liveness { neighbours, watchdog, ticked_at, .. } = &shared.beats;
-    if planted!("support-by-clock") {
-        let now = shared.around.clock.uptime();
-        let passed = now.since(std::mem::replace(&mut ticked_at.lock(), now));
-        (1..passed.as_nanos() / shared.config.tick.as_nanos()).for_each(|_| _ = neighbours.tick());
-    }
-    let round_ticks = watchdog.tick();
-    shared.delays.tick(round_ticks);
-    let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted!("stuck-store-beats");
-    if neighbours.tick() && !is_stuck {
-        patrol(shared);
-        send_beats(shared);
-    }
-    for (store, presence) in neighbours.take_changed() {
-        let regions = shared.table.with_member_on(store);
-        info!(shared.around.logger, "the support between two stores has changed";
-            "other_store" => store.0, "presence" => ?presence, "regions" => regions.len());
-        shared.ticks.wake(regions);
-    }
-    !is_stuck
-}
-
-fn send_beats(shared: &Shared) {
-    let (neighbours, from) = (&shared.beats.neighbours, shared.ident.store);
-    let mut needed = shared.table.hosts();
-    needed.remove(&from);
-    // The clock is read before any beat leaves (P3).
-    for (to, beat) in neighbours.heartbeats(&needed, shared.around.clock.uptime()) {
-        let knows_liveness = shared.around.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(beat) });
-        neighbours.set_knows_liveness(to, knows_liveness);
-    }
-}
-
-/// Looks at the next few regions. A sleeping follower may have been removed, with all messages about that lost. A sleeping
-/// leader may keep a log for an absent member while the disk gets fuller.
-fn patrol(shared: &Shared) {
-    let neighbours = &shared.beats.neighbours;
-    let beat = shared.config.tick * neighbours.timing().heartbeat_ticks();
-    let count = (shared.table.len() as u128 * beat.as_nanos()).div_ceil(PATROL.as_nanos());
-    for view in shared.table.next(&mut shared.beats.patrolled.lock(), count as usize) {
-        let region = view.descriptor.id;
-        if view.role == Role::Leader {
-            let is_short = view.descriptor.peers.iter().any(|peer| neighbours.silence(peer.store_id).is_some());
-            shared.ticks.wake(is_short.then_some(region));
-        } else if let Some(leader) = view.leader {
-            let question = Question { region, term: view.term, asker: view.peer.id, wants_heartbeat: false };
-            neighbours.ask(leader.store_id, question);
+    fn send_heartbeats(&self) {
+        let from = self.env.ident.store;
+        let mut needed = self.regions.table().hosts();
+        needed.remove(&from);
+        // The clock is read before any heartbeat leaves (P3).
+        for (to, heartbeat) in self.neighbours.heartbeats(&needed, self.env.clock.uptime()) {
+            let knows_liveness = self.env.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(heartbeat) });
+            self.neighbours.set_knows_liveness(to, knows_liveness);
         }
     }
-}
 
-/// Answers a follower's question. The table shows a leadership before its first message leaves, and until its permit has
-/// ended. So a leadership that the follower knows and the table does not show is over.
-fn answer(shared: &Shared, question: &Question) -> Option<Denial> {
-    let Question { region, term, asker, wants_heartbeat } = *question;
-    let led = shared.table.get(region).filter(|view| view.role == Role::Leader && view.term == term);
-    if led.as_ref().is_none_or(|view| view.descriptor.peer(asker).is_none()) {
-        return Some(Denial { region, term, still_leads: led.is_some() });
+    /// Checks the next few regions. A sleeping follower may have been removed, with all messages about that lost. A sleeping
+    /// leader may keep a log for an absent member while the disk gets fuller.
+    fn sweep(&self) {
+        let (neighbours, table) = (&self.neighbours, self.regions.table());
+        let interval = self.env.config.tick * neighbours.timing().heartbeat_ticks();
+        let count = (table.len() as u128 * interval.as_nanos()).div_ceil(SWEEP_PERIOD.as_nanos());
+        for view in table.next(&mut self.swept.lock(), count as usize) {
+            let region = view.descriptor.id;
+            if view.role == Role::Leader {
+                let is_short = view.descriptor.peers.iter().any(|peer| neighbours.silence(peer.store_id).is_some());
+                self.ticks.wake(is_short.then_some(region));
+            } else if let Some(leader) = view.leader {
+                let question = Question { region, term: view.term, asker: view.peer.id, wants_heartbeat: false };
+                neighbours.ask(leader.store_id, question);
+            }
+        }
     }
-    if wants_heartbeat {
-        // If the mailbox is full, the follower asks again.
-        let _ = shared.raft.send(region.0, Input::Lease(LeaseInput::HeartbeatWanted).into());
-    }
-    None
-}
 
-impl StoreHandle {
-    /// Takes a beat or an echo from another store. The answer to a beat leaves within this call.
-    pub fn receive_signal(&self, signal: Signal) {
-        let (shared, Signal { from, to, kind }) = (&*self.shared, signal);
-        if to != shared.ident.store || !shared.is_running() {
+    /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this call.
+    pub(crate) fn receive(&self, signal: Signal) {
+        let Signal { from, to, kind } = signal;
+        if to != self.env.ident.store || !self.env.status.is_running() {
             return;
         }
         match kind {
-            SignalKind::Heartbeat(beat) => {
-                if let Some(mut echo) = shared.beats.neighbours.on_heartbeat(from, &beat) {
-                    echo.denials = beat.questions.iter().filter_map(|question| answer(shared, question)).collect();
-                    shared.around.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Response(echo) });
+            SignalKind::Heartbeat(heartbeat) => {
+                if let Some(mut response) = self.neighbours.on_heartbeat(from, &heartbeat) {
+                    response.denials =
+                        heartbeat.questions.iter().filter_map(|question| self.answer(question)).collect();
+                    self.env.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Response(response) });
                 }
             }
-            SignalKind::Response(echo) => {
-                shared.beats.neighbours.on_response(from, &echo, shared.around.clock.uptime());
-                for denial in echo.denials {
+            SignalKind::Response(response) => {
+                self.neighbours.on_response(from, &response, self.env.clock.uptime());
+                for denial in response.denials {
                     // If the mailbox is full, the follower asks again.
-                    let _ = shared.raft.send(denial.region.0, Input::Lease(LeaseInput::Denied(from, denial)).into());
+                    self.router.send(denial.region, Input::Lease(LeaseInput::Denied(from, denial)));
                 }
             }
         }
     }
 
-    /// Tells a region's peer that a client did not find the leader. The peer asks whether its leader still leads, and an
-    /// election of this region comes before those of unused regions (Q5).
-    pub fn miss_leader(&self, region: RegionId) {
-        // The client tries again, and then says so again.
-        let _ = self.shared.raft.send(region.0, Input::Lease(LeaseInput::LeaderMissed).into());
+    /// Answers a follower's question. The table shows a leadership before its first message leaves, and until its read lease has
+    /// ended. So a leadership that the follower knows and the table does not show is over.
+    fn answer(&self, question: &Question) -> Option<Denial> {
+        let Question { region, term, asker, wants_heartbeat } = *question;
+        let led = self.regions.table().get(region).filter(|view| view.role == Role::Leader && view.term == term);
+        if led.as_ref().is_none_or(|view| view.descriptor.peer(asker).is_none()) {
+            return Some(Denial { region, term, still_leads: led.is_some() });
+        }
+        if wants_heartbeat {
+            // If the mailbox is full, the follower asks again.
+            self.router.send(region, Input::Lease(LeaseInput::HeartbeatWanted));
+        }
+        None
     }
 }

@@ -1,5 +1,112 @@
-//! Ticks, and the liveness heartbeats between stores.
+//! Time in a store: the ticks of regions, the liveness heartbeats between stores, and the watch for threads that hang.
+//!
+//! Invariants:
+//! - A missed tick is never made up (P1).
+//! - A store with a stuck raft poller or log writer sends neither liveness heartbeats nor ticks (P8).
+//! - Nothing here waits for a poller or for the disk.
 
-pub(crate) mod heartbeats;
-pub(crate) mod ticks;
-pub(crate) mod watchdog;
+mod delays;
+mod heartbeats;
+mod ticks;
+mod watchdog;
+
+use std::sync::Arc;
+
+use lease::{Life, Neighbours, Timing};
+use parking_lot::Mutex;
+use region::{Input, LeaseEffect, Pace};
+use types::{Instant, RegionId};
+
+use self::delays::Delays;
+use self::ticks::Ticks;
+use crate::env::Env;
+use crate::peer::Router;
+use crate::regions::Regions;
+
+pub(crate) use self::watchdog::Watched;
+
+/// The ticker's state, and what the store knows of its neighbours.
+pub(crate) struct Liveness {
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
+    neighbours: Arc<Neighbours>,
+    ticks: Ticks,
+    delays: Delays,
+    /// The region at which the sweep over all regions has stopped (Q4).
+    swept: Mutex<RegionId>,
+    /// For a planted bug alone.
+    ticked_at: Mutex<Instant>,
+}
+
+impl Liveness {
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
+        let (config, now) = (&env.config.region, env.clock.uptime());
+        // The time is for drivers that give each start the same seed.
+        let life = Life(config.seed.hash(&[env.ident.instance.0, now.0]));
+        let timing = Timing { tick: env.config.tick, election_ticks: config.election_ticks };
+        Self {
+            env: Arc::clone(env),
+            regions: Arc::clone(regions),
+            router: Arc::clone(router),
+            neighbours: Arc::new(Neighbours::new(life, timing).asking_at_most(config.capacities.beat_questions)),
+            ticks: Ticks::new(&config.capacities),
+            delays: Delays::default(),
+            swept: Mutex::default(),
+            ticked_at: Mutex::new(now),
+        }
+    }
+
+    /// The promises between this store and the others.
+    pub(crate) fn neighbours(&self) -> &Arc<Neighbours> {
+        &self.neighbours
+    }
+
+    /// Carries out an effect of a region's lease.
+    pub(crate) fn carry_out(&self, effect: LeaseEffect) {
+        match effect {
+            LeaseEffect::Publish(read_lease) => self.regions.publish(read_lease),
+            LeaseEffect::Ask(store, question) => self.neighbours.ask(store, question),
+        }
+    }
+
+    /// One tick of the store. Two ticks must be at least `StoreConfig::tick` apart (P1).
+    pub(crate) fn tick(&self) {
+        if !self.env.status.is_running() {
+            return;
+        }
+        // First: the regions that an ended promise wakes get this tick already (Q3).
+        if !self.tick_neighbours() {
+            // Raft heartbeats of a stuck store would keep the other stores from taking over (P8).
+            return;
+        }
+        // The peers of a young store can only wait (P6). They count the missed ticks later.
+        let (config, raft) = (&self.env.config.region, self.router.raft());
+        let most_spare = config.capacities.spare_ticks;
+        let capacity = if self.neighbours.is_young() { 0 } else { most_spare.saturating_sub(raft.queued()) };
+        let due = self.ticks.take(capacity);
+        let slow = self.ticks.take_idle(config.election_ticks);
+        raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
+        raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
+    }
+
+    /// Orders one tick for a region (Q1).
+    pub(crate) fn order_tick(&self, region: RegionId, pace: Pace) {
+        self.ticks.order(region, pace);
+    }
+
+    /// Orders a spare tick for every region. Walks over all regions, so it is for rare events.
+    pub(crate) fn wake_all(&self) {
+        self.ticks.wake(self.regions.table().with_member_on(self.env.ident.store));
+    }
+
+    /// The regions that wait for the next tick.
+    pub(crate) fn awake(&self) -> Vec<RegionId> {
+        self.ticks.awake()
+    }
+
+    /// The store has applied writes of clients, so idle peers get fewer slow ticks (Q5).
+    pub(crate) fn note_writes(&self) {
+        self.ticks.note_writes();
+    }
+}

@@ -6,11 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use parking_lot::Mutex;
-use region::{Input, Pace};
+use region::Pace;
 use types::{Capacities, RegionId};
-
-use crate::liveness::heartbeats;
-use crate::shared::Shared;
 
 /// A spare tick may leave its region awake for a second or more. This bound keeps the ticks of these regions affordable.
 const MOST_AWAKE: usize = 16 << 10;
@@ -20,7 +17,7 @@ const LEAST_SPARE_SHARE: usize = 16;
 const MOST_SLOW: usize = 2048;
 
 /// The regions that wait for a tick.
-pub(crate) struct Ticks {
+pub(super) struct Ticks {
     orders: Mutex<Orders>,
     least_spare: usize,
     most_slow_under_load: usize,
@@ -31,7 +28,7 @@ struct Orders {
     awake: Vec<RegionId>,
     spare: BTreeSet<RegionId>,
     /// The regions that wait for a slow tick, each with the value of `now` at its order.
-    dozing: VecDeque<(u64, RegionId)>,
+    idle: VecDeque<(u64, RegionId)>,
     /// The store's ticks so far.
     now: u64,
     /// Whether clients have written since the last tick.
@@ -41,18 +38,18 @@ struct Orders {
 }
 
 impl Ticks {
-    pub(crate) fn new(capacities: &Capacities) -> Self {
+    pub(super) fn new(capacities: &Capacities) -> Self {
         let least_spare = capacities.spare_ticks.div_ceil(LEAST_SPARE_SHARE);
         Self { orders: Mutex::default(), least_spare, most_slow_under_load: capacities.slow_ticks }
     }
 
     /// Orders one tick for a region.
-    pub(crate) fn order(&self, region: RegionId, pace: Pace) {
+    pub(super) fn order(&self, region: RegionId, pace: Pace) {
         match pace {
             Pace::Asleep => {}
             Pace::Idle => {
                 let orders = &mut *self.orders.lock();
-                orders.dozing.push_back((orders.now, region));
+                orders.idle.push_back((orders.now, region));
             }
             Pace::Spare => self.wake([region]),
             Pace::Awake => self.orders.lock().awake.push(region),
@@ -60,35 +57,35 @@ impl Ticks {
     }
 
     /// Orders a spare tick for regions that may sleep. Each region then sees for itself what has changed.
-    pub(crate) fn wake(&self, regions: impl IntoIterator<Item = RegionId>) {
+    pub(super) fn wake(&self, regions: impl IntoIterator<Item = RegionId>) {
         self.orders.lock().spare.extend(regions);
     }
 
     /// The regions that wait for the next tick.
-    pub(crate) fn awake(&self) -> Vec<RegionId> {
+    pub(super) fn awake(&self) -> Vec<RegionId> {
         self.orders.lock().awake.clone()
     }
 
     /// The store has applied writes of clients.
-    pub(crate) fn note_writes(&self) {
+    pub(super) fn note_writes(&self) {
         self.orders.lock().has_writes = true;
     }
 
-    /// Counts a tick, and takes the regions that have dozed for `ticks`.
-    fn take_idle(&self, ticks: u32) -> Vec<RegionId> {
+    /// Counts a tick, and takes the regions that have been idle for `ticks`.
+    pub(super) fn take_idle(&self, ticks: u32) -> Vec<RegionId> {
         let orders = &mut *self.orders.lock();
         orders.now += 1;
         let most = if std::mem::take(&mut orders.has_writes) { self.most_slow_under_load } else { MOST_SLOW };
-        let count = orders.dozing.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
-        orders.dozing.drain(..count).map(|(_, region)| region).collect()
+        let count = orders.idle.partition_point(|(since, _)| orders.now - since >= u64::from(ticks)).min(most);
+        orders.idle.drain(..count).map(|(_, region)| region).collect()
     }
 
-    /// Takes the regions that get this tick, each once. The pollers have `room` for so many spare ticks.
-    fn take(&self, room: usize) -> Vec<RegionId> {
+    /// Takes the regions that get this tick, each once. The pollers have `capacity` for so many spare ticks.
+    pub(super) fn take(&self, capacity: usize) -> Vec<RegionId> {
         let mut orders = self.orders.lock();
         let mut due = std::mem::take(&mut orders.awake);
-        let room = room.min(MOST_AWAKE.saturating_sub(due.len()));
-        for _ in 0..room.max(self.least_spare) {
+        let capacity = capacity.min(MOST_AWAKE.saturating_sub(due.len()));
+        for _ in 0..capacity.max(self.least_spare) {
             let later = orders.spare.range(RegionId(orders.cursor.0.saturating_add(1))..).next();
             let Some(next) = later.or(orders.spare.first()).copied() else { break };
             orders.spare.remove(&next);
@@ -100,25 +97,6 @@ impl Ticks {
         due.dedup();
         due
     }
-}
-
-/// One tick of the store. Two ticks must be at least `StoreConfig::tick` apart, and a missed tick is never made up (P1).
-pub(crate) fn tick(shared: &Shared) {
-    if !shared.is_running() {
-        return;
-    }
-    // First: the regions that an ended promise wakes get this tick already.
-    if !heartbeats::tick(shared) {
-        // Heartbeats of a stuck store would keep the other stores from taking over (P8).
-        return;
-    }
-    // The peers of a young store can only wait (P6). They count the missed ticks later.
-    let most_spare = shared.config.region.capacities.spare_ticks;
-    let room = if shared.beats.neighbours.is_young() { 0 } else { most_spare.saturating_sub(shared.raft.queued()) };
-    let due = shared.ticks.take(room);
-    let slow = shared.ticks.take_idle(shared.config.region.election_ticks);
-    shared.raft.send_to_each(slow.into_iter().map(|region| region.0), || Input::SlowTick.into());
-    shared.raft.send_to_each(due.into_iter().map(|region| region.0), || Input::Tick.into());
 }
 
 #[cfg(test)]

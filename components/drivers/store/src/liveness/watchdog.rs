@@ -1,5 +1,4 @@
-//! Finds raft pollers and log writers that hang. A store with such a thread sends no beats (P8), so other stores take its
-//! leaderships over.
+//! Measures in ticks how long the rounds of threads last.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,7 +7,7 @@ use parking_lot::Mutex;
 
 /// Watches the rounds of several threads.
 #[derive(Default)]
-pub(crate) struct Watchdog(Mutex<Vec<Watched>>);
+pub(super) struct Watchdog(Mutex<Vec<Watched>>);
 
 /// One thread: zero between two rounds, otherwise one more than the ticks that the round has lasted.
 #[derive(Clone, Default)]
@@ -16,14 +15,14 @@ pub(crate) struct Watched(Arc<AtomicU32>);
 
 impl Watchdog {
     /// Watches one more thread.
-    pub(crate) fn watch(&self) -> Watched {
+    pub(super) fn watch(&self) -> Watched {
         let watched = Watched::default();
         self.0.lock().push(watched.clone());
         watched
     }
 
     /// Counts a tick. Returns the ticks of the longest unfinished round.
-    pub(crate) fn tick(&self) -> u32 {
+    pub(super) fn tick(&self) -> u32 {
         let count = |ticks: u32| (ticks > 0).then(|| ticks.saturating_add(1));
         let age = |thread: &Watched| thread.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).unwrap_or(0);
         self.0.lock().iter().map(age).max().unwrap_or(0)

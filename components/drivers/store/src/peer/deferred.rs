@@ -11,7 +11,7 @@ const FULL_BYTES: usize = 64 << 10;
 
 /// The entries that a region has handed out, and that apply does not have yet.
 #[derive(Default)]
-pub(crate) struct Deferred {
+pub(super) struct Deferred {
     batch: Option<Apply>,
     bytes: usize,
     /// Whether anything but plain writes has come in this step.
@@ -20,20 +20,19 @@ pub(crate) struct Deferred {
 
 impl Deferred {
     /// The region gets an input. A tick, a heartbeat or a request ends the wait.
-    pub(crate) fn note(&mut self, input: &Input) {
+    pub(super) fn note(&mut self, input: &Input) {
         self.is_due |= match input {
             Input::Message(message) => {
                 message.raft.get_msg_type() != MessageType::MsgAppend || message.raft.entries.is_empty()
             }
-            Input::Completed(_, Completion::Persisted { .. })
-            | Input::Completed(_, Completion::Applied { .. })
+            Input::Completed(_, Completion::Persisted { .. } | Completion::Applied { .. })
             | Input::Store(StoreInput::FreeDisk { .. }) => false,
             _ => true,
         };
     }
 
     /// Adds the region's next entries.
-    pub(crate) fn add(&mut self, apply: Apply) {
+    pub(super) fn add(&mut self, apply: Apply) {
         self.is_due |= !apply.waiting.is_empty() || !apply.entries.iter().all(apply::holds_commands);
         self.bytes += apply.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
         match &mut self.batch {
@@ -47,9 +46,9 @@ impl Deferred {
     }
 
     /// Ends a step. Returns the batch, unless the batch and the region can both wait.
-    pub(crate) fn take(&mut self, most_entries: usize, region_can_wait: impl FnOnce() -> bool) -> Option<Apply> {
-        let has_room =
+    pub(super) fn take(&mut self, most_entries: usize, region_can_wait: impl FnOnce() -> bool) -> Option<Apply> {
+        let may_grow =
             self.bytes < FULL_BYTES && self.batch.as_ref().is_some_and(|batch| batch.entries.len() < most_entries);
-        if has_room && !self.is_due && region_can_wait() { None } else { std::mem::take(self).batch }
+        if may_grow && !self.is_due && region_can_wait() { None } else { std::mem::take(self).batch }
     }
 }

@@ -14,7 +14,7 @@ use prometheus::{IntCounter, IntGauge};
 use slog::{Logger, warn};
 
 /// The count of one store.
-pub(crate) struct Unwritten {
+pub(super) struct Unwritten {
     bytes: AtomicU64,
     bound: u64,
     gauge: IntGauge,
@@ -27,14 +27,14 @@ pub(crate) struct Unwritten {
 pub(crate) struct Charge(Option<(Arc<Unwritten>, u64)>);
 
 impl Unwritten {
-    pub(crate) fn new(bound: u64, metrics: &StoreMetrics, logger: Logger) -> Arc<Self> {
+    pub(super) fn new(bound: u64, metrics: &StoreMetrics, logger: Logger) -> Arc<Self> {
         let (gauge, refused) = (metrics.unwritten_bytes.clone(), metrics.unwritten_refused.clone());
         Arc::new(Self { bytes: AtomicU64::new(0), bound: bound.max(1), gauge, refused, logger })
     }
 
     /// Counts new bytes, unless the bound is reached. The last ones may go beyond the bound. So the largest entry always fits, and
     /// small entries cannot keep a large one out.
-    pub(crate) fn admit(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
+    pub(super) fn admit(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
         let add = |held: u64| (held < self.bound).then(|| held + bytes);
         if let Err(held) = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) {
             self.refused.inc();
@@ -48,7 +48,7 @@ impl Unwritten {
     }
 
     /// Counts bytes that cannot be refused.
-    pub(crate) fn force(self: &Arc<Self>, bytes: u64) -> Charge {
+    pub(super) fn force(self: &Arc<Self>, bytes: u64) -> Charge {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.charge(bytes)
     }
@@ -70,7 +70,8 @@ impl Charge {
     /// Ends the charge.
     pub(crate) fn release(&mut self) {
         if let Some((unwritten, bytes)) = self.0.take() {
-            unwritten.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            let held = unwritten.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            assert!(held >= bytes, "a charge of {bytes} bytes ends, and only {held} are counted");
             unwritten.gauge.sub(bytes.cast_signed());
         }
     }

@@ -2,66 +2,63 @@
 
 use std::sync::Arc;
 
-use apply::{ApplyError, ApplyRound, ApplyTask, RegionApplier, RoundOutcome};
+use apply::{ApplyError, ApplyRound, RoundOutcome};
 use engine::WriterId;
-use region::{Completion, Input};
-use runtime::system::{Actor, Handler, System};
-use types::{Instant, RegionId, Round};
+use region::Completion;
+use runtime::system::Handler;
+use types::{Instant, RegionId, planted};
 
-use crate::env::panic::catch;
+use crate::disk::{Watermark, read_round};
+use crate::env::{Env, catch};
 use crate::error::StoreError;
-use crate::liveness::watchdog::Watched;
-use crate::peer::unwritten::Charge;
-use crate::pollers::raft::RaftMessage;
-use crate::shared::Shared;
+use crate::liveness::{Liveness, Watched};
+use crate::peer::{ApplyActor, ApplyMessage, Charge, RaftMessage, Router};
+use crate::regions::Regions;
+use crate::shared::{Shared, Supervisor};
 
-/// A region's apply state, in its mailbox.
-pub(crate) struct ApplyActor {
-    pub(crate) applier: RegionApplier,
-}
-
-/// Entries on their way to be applied.
-pub(crate) struct ApplyMessage {
-    /// When they were handed out.
-    pub(crate) since: Instant,
-    pub(crate) charge: Charge,
-    pub(crate) task: ApplyTask,
-}
-
-impl Actor for ApplyActor {
-    type Message = ApplyMessage;
-
-    /// Apply does not know when its region falls asleep.
-    fn is_asleep(&self) -> bool {
-        true
-    }
-}
-
-/// What one apply poller needs for its rounds.
-pub(crate) struct ApplyHandler {
-    shared: Arc<Shared>,
+/// One apply poller.
+pub(crate) struct ApplyPoller {
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
+    liveness: Arc<Liveness>,
+    watermark: Arc<Watermark>,
+    supervisor: Arc<Supervisor>,
     writer: WriterId,
     round: ApplyRound,
     /// For the entries of the round.
     charge: Charge,
     started: Instant,
     watched: Watched,
+    /// The region of the present step, for the message after a panic.
     current: RegionId,
-    /// Whether a round ends right after its write. For a driver that lets other things happen before the report.
-    pub(crate) stops_halfway: bool,
+    stops_halfway: bool,
     /// A round that is written and not reported.
-    pub(crate) unreported: Option<RoundOutcome>,
+    unreported: Option<RoundOutcome>,
 }
 
-impl ApplyHandler {
-    /// A poller that counts its batches under `writer`, from the newest one that the state engine holds on (D3).
-    pub(crate) fn new(shared: Arc<Shared>, writer: WriterId, written: Round) -> Self {
-        let round = ApplyRound::new(Arc::clone(&shared.engines.state), writer, written)
-            .with_arbiter(shared.lifecycle.claims.clone())
-            .with_capacities(shared.config.region.capacities);
-        Self {
-            watched: shared.delays.apply.watch(),
-            shared,
+impl ApplyPoller {
+    /// All apply pollers of a store.
+    pub(crate) fn all(shared: &Shared) -> Result<Vec<Self>, StoreError> {
+        (0..shared.env.config.apply_pollers.max(1)).map(|number| Self::new(shared, number as u16)).collect()
+    }
+
+    /// A poller that numbers its batches under its own key, from the newest batch that the state engine holds on (D3).
+    fn new(shared: &Shared, number: u16) -> Result<Self, StoreError> {
+        let Shared { env, regions, router, liveness, watermark, lifecycle, supervisor, .. } = shared.clone();
+        let shares = planted!("round-key-shared");
+        let writer = WriterId::Apply(if shares { 0 } else { number });
+        let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
+            .with_arbiter(lifecycle.arbiter())
+            .with_capacities(env.config.region.capacities);
+        Ok(Self {
+            watched: liveness.watch_apply(),
+            env,
+            regions,
+            router,
+            liveness,
+            watermark,
+            supervisor,
             writer,
             round,
             charge: Charge::default(),
@@ -69,14 +66,29 @@ impl ApplyHandler {
             current: RegionId(0),
             stops_halfway: false,
             unreported: None,
-        }
+        })
+    }
+
+    /// Lets each round end right after its write. For a driver that lets other things happen before the report.
+    pub(crate) fn stop_halfway(&mut self) {
+        self.stops_halfway = true;
+    }
+
+    /// Whether a round is written and not reported.
+    pub(crate) fn is_halfway(&self) -> bool {
+        self.unreported.is_some()
+    }
+
+    /// Reports a round that has stopped halfway. False if there is none.
+    pub(crate) fn report_rest(&mut self) -> bool {
+        self.unreported.take().map(|outcome| self.report(outcome)).is_some()
     }
 
     fn execute(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) -> Result<(), ApplyError> {
         for ApplyMessage { since, charge, task } in inbox.drain(..) {
             self.charge.join(charge);
             let wait = self.started.since(since).as_secs_f64();
-            self.shared.around.metrics.apply_wait_duration.observe(wait);
+            self.env.metrics.apply_wait_duration.observe(wait);
             self.round.apply(&mut actor.applier, task)?;
         }
         Ok(())
@@ -84,6 +96,7 @@ impl ApplyHandler {
 
     /// Writes the round, then sends the answers, then tells the regions. So a client with an answer can read its write.
     fn write(&mut self) -> Result<(), ApplyError> {
+        assert!(self.unreported.is_none(), "a round is reported before the next one is written");
         let outcome = self.round.finish()?;
         self.charge.release();
         if self.stops_halfway {
@@ -94,53 +107,46 @@ impl ApplyHandler {
         Ok(())
     }
 
-    pub(crate) fn report(&self, outcome: RoundOutcome) {
-        let clock = &self.shared.around.clock;
+    fn report(&self, outcome: RoundOutcome) {
+        let clock = &self.env.clock;
         let RoundOutcome { answers, applied, truncations, round, commands, written, .. } = outcome;
-        let metrics = &self.shared.around.metrics;
+        let metrics = &self.env.metrics;
         metrics.apply_commands.inc_by(commands);
         metrics.apply_duration.observe(clock.now().since(self.started).as_secs_f64());
         if commands > 0 {
-            self.shared.ticks.note_writes();
+            self.liveness.note_writes();
         }
-        self.shared.splits.flows.wrote(written);
-        self.shared.clean_up.wrote(self.writer, round, clock.now());
+        self.regions.flows().wrote(written);
+        // Before the completions: a removal or a snapshot may follow them, and its fence must cover this round (D4).
+        self.watermark.wrote(self.writer, round, clock.now());
         for (responder, result) in answers {
             responder.respond(result);
         }
         for apply::Applied { region, generation, apply_state, changes } in applied {
-            self.shared.status.applied(region, apply_state.applied, &self.shared.around.logger);
-            let send = if changes.is_empty() { System::send_lazily } else { System::force_send };
-            // A region that is gone needs no completion.
-            let _ = send(
-                &self.shared.raft,
-                region.0,
-                Input::Completed(generation, Completion::Applied { apply_state, changes }).into(),
-            );
+            self.env.status.applied(region, apply_state.applied);
+            let complete = if changes.is_empty() { Router::complete_lazily } else { Router::complete };
+            complete(&self.router, region, generation, Completion::Applied { apply_state, changes });
         }
         for truncation in truncations {
-            // After `Completion::Applied`: until the region knows its new first index, it may still read the old part of its
-            // log.
-            let _ = self.shared.raft.force_send(truncation.region.0, RaftMessage::Compacted(truncation));
+            // After the completion: until the region knows its new first index, it may still read the old part of its
+            // log (D5).
+            self.router.force_send(truncation.region, RaftMessage::Compacted(truncation));
         }
     }
 
     fn guard(&mut self, work: impl FnOnce(&mut Self) -> Result<(), ApplyError>) {
-        if !self.shared.is_running() {
+        if !self.env.status.is_running() {
             return;
         }
-        match catch(|| work(self)) {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => self.shared.fail(error.into()),
-            Err(cause) => self.shared.fail(StoreError::Panic { region: self.current, cause }),
-        }
+        let outcome = catch(|| Ok(work(self)?));
+        self.supervisor.check(outcome, self.current);
     }
 }
 
-impl Handler<ApplyActor> for ApplyHandler {
+impl Handler<ApplyActor> for ApplyPoller {
     fn begin(&mut self) {
         self.watched.set_busy(true);
-        self.started = self.shared.around.clock.now();
+        self.started = self.env.clock.now();
     }
 
     fn handle(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) {

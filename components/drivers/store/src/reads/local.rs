@@ -6,21 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::polling::is_poller;
-use region::ReadLease;
 use types::reserved::is_reserved;
 use types::{ColumnFamily, Instant, KeyRange, RegionId, RequestHeader, Term, successor};
 
 use super::query::Query;
-use super::read_leases;
-use crate::handle::StoreHandle;
-use crate::regions::served::RequestKind;
-use crate::split::flow::Counters;
-
-/// All that a reader needs of a region, behind one look into the table.
-pub(crate) struct Leased {
-    pub(crate) read_lease: Arc<ReadLease>,
-    pub(crate) counters: Arc<Counters>,
-}
+use super::{Reads, read_leases};
+use crate::regions::{Leased, RequestKind};
 
 /// A read that takes longer has probably waited for the disk.
 const SLOW_READ: Duration = Duration::from_micros(200);
@@ -44,26 +35,25 @@ impl Detour {
     }
 }
 
-impl StoreHandle {
+impl Reads {
     /// The term in which this store holds the lease of a region at this moment.
-    pub fn lease(&self, region: RegionId) -> Option<Term> {
-        self.shared.table.leased(region).filter(|leased| self.holds(leased)).map(|leased| leased.read_lease.term)
+    pub(crate) fn lease(&self, region: RegionId) -> Option<Term> {
+        self.regions.table().leased(region).filter(|leased| self.holds(leased)).map(|leased| leased.read_lease.term)
     }
 
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use
     /// [`query`](Self::query), which also names all errors.
-    pub fn get_leased(&self, family: ColumnFamily, key: &Bytes) -> Option<Option<Bytes>> {
-        let shared = &self.shared;
+    pub(crate) fn get_leased(&self, family: ColumnFamily, key: &Bytes) -> Option<Option<Bytes>> {
         if !self.may_read_here(1) || is_reserved(family, key) {
             return None;
         }
-        let leased = read_leases::of_key(shared, key).filter(|leased| self.holds(leased))?;
-        let value = shared.engines.state.get(family.into(), key).ok()?;
+        let leased = read_leases::of_key(&self.regions, key).filter(|leased| self.holds(leased))?;
+        let value = self.env.engines.state.get(family.into(), key).ok()?;
         // After the read (V1): meanwhile the keys may have gone to another region, or may have been cleared.
         if leased.read_lease.range_guard.has_ended() {
             return None;
         }
-        shared.around.metrics.lease_reads.inc();
+        self.env.metrics.lease_reads.inc();
         let bytes = value.as_ref().map_or(0, |value| (key.len() + value.len()) as u64);
         let range = || KeyRange { start: key.clone(), end: successor(key) };
         leased.counters.note_read(Some(RequestKind::Get), range, value.is_some().into(), bytes);
@@ -72,7 +62,7 @@ impl StoreHandle {
 
     /// The permit for a read, if the lease holds now. The data may be read later: they only get newer while the extent lasts.
     pub(super) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
-        read_leases::of_region(&self.shared, header.region_id)
+        read_leases::of_region(&self.regions, header.region_id)
             .filter(|leased| leased.read_lease.admits(header) && self.holds(leased))
     }
 
@@ -88,11 +78,11 @@ impl StoreHandle {
 
     /// The caller may be a responder or an observer on a raft poller (V5).
     fn may_read_here(&self, keys: usize) -> bool {
-        keys <= self.shared.config.reads.max_inline_keys && !is_poller()
+        keys <= self.env.config.reads.max_inline_keys && !is_poller()
     }
 
     fn holds(&self, leased: &Leased) -> bool {
-        self.refusal().is_none() && leased.read_lease.holds(self.shared.around.clock.uptime())
+        self.env.status.refusal().is_none() && leased.read_lease.holds(self.env.clock.uptime())
     }
 }
 

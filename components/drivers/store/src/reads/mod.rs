@@ -19,7 +19,7 @@
 
 mod checksum;
 mod error;
-pub(crate) mod local;
+mod local;
 mod look;
 mod pairs;
 pub mod query;
@@ -31,44 +31,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::RegionSnapshot;
+use observe::QueueMetrics;
 use observe::metrics::store::Queue;
-use observe::{QueueMetrics, StoreMetrics};
-use region::{Completion, Input, ReadLog};
+use region::{Completion, ReadLog};
 use runtime::jobs::{Jobs, PushError};
-use types::{ColumnFamily, RequestError, RequestHeader, Responder};
+use types::{ColumnFamily, RegionId, RequestError};
 
 use self::local::Detour;
 use self::look::Look;
 use self::pairs::AnswerBudget;
-use self::query::{AnswerResponder, Pair, Query, ReadRequest, ReadResponder, Scan};
+use self::query::{AnswerResponder, Pair, ReadRequest, Scan};
 use self::walk::Slice;
 use self::worker::{Asked, Granted, Unfinished};
-use crate::drive::guarded;
-use crate::handle::StoreHandle;
-use crate::shared::Shared;
+use crate::env::{Env, catch};
+use crate::error::StoreError;
+use crate::peer::Router;
+use crate::regions::Regions;
 
 pub use self::checksum::Checksum;
-
-/// The number of read workers, and the limits of their queues.
-#[derive(Clone, Copy, Debug)]
-pub struct ReadConfig {
-    /// Threads for the first blink of each read. While one waits for the disk, the others go on.
-    pub quick_threads: usize,
-    /// Threads for what takes longer, each with one read at a time.
-    pub long_threads: usize,
-    /// Most confirmed reads that wait for their first blink.
-    pub max_quick: usize,
-    /// Most reads that wait for a thread on which they go on. Each holds a snapshot of the state engine.
-    pub max_long: usize,
-    /// Most keys that the calling thread reads by itself under a lease. With 0 all reads go to the workers.
-    pub max_inline_keys: usize,
-}
-
-impl Default for ReadConfig {
-    fn default() -> Self {
-        Self { quick_threads: 2, long_threads: 4, max_quick: 16 << 10, max_long: 1 << 10, max_inline_keys: 64 }
-    }
-}
+pub use crate::config::ReadConfig;
 
 /// What is over in a blink, or begins with one.
 enum Quick {
@@ -78,123 +59,113 @@ enum Quick {
     Log(ReadLog),
 }
 
-/// Reads a piece of a log, unless no worker has time for it, and tells the region.
-fn answer_log_read(shared: &Shared, read: ReadLog, has_time: bool) {
-    let ReadLog { region, peer, generation, term, low, high, max_bytes } = read;
-    let read = || shared.engines.log.entries(region, peer, low, high, max_bytes);
-    let entries = if has_time { read() } else { Ok(Vec::new()) };
-    // A region that is gone needs no answer.
-    let _ = shared
-        .raft
-        .force_send(region.0, Input::Completed(generation, Completion::LogRead { term, low, entries }).into());
-}
-
 /// The reads that wait for a worker.
-pub(crate) struct Reads {
+struct Queues {
     quick: Jobs<Quick>,
     long: Jobs<Unfinished>,
+}
+
+/// The reads of a store.
+pub(crate) struct Reads {
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
+    /// A read in a mailbox holds the queues alone, so it does not keep the store open.
+    queues: Arc<Queues>,
     detour: Detour,
 }
 
 impl Reads {
-    pub(crate) fn new(config: &ReadConfig, metrics: &StoreMetrics) -> Self {
-        let queue = |queue| QueueMetrics {
-            length: metrics.queue_length[queue].clone(),
-            full: metrics.channel_full[queue].clone(),
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
+        let metrics = |queue| QueueMetrics {
+            length: env.metrics.queue_length[queue].clone(),
+            full: env.metrics.channel_full[queue].clone(),
         };
-        let quick = Jobs::new(config.max_quick, queue(Queue::QuickRead));
-        Self { detour: Detour::default(), quick, long: Jobs::new(config.max_long, queue(Queue::LongRead)) }
+        let quick = Jobs::new(env.config.reads.max_quick, metrics(Queue::QuickRead));
+        let long = Jobs::new(env.config.reads.max_long, metrics(Queue::LongRead));
+        let (env, regions, router) = (Arc::clone(env), Arc::clone(regions), Arc::clone(router));
+        Self { env, regions, router, queues: Arc::new(Queues { quick, long }), detour: Detour::default() }
+    }
+
+    /// See [`StoreHandle::query`](crate::StoreHandle::query).
+    pub(crate) fn query(&self, request: ReadRequest, responder: AnswerResponder) {
+        let ReadRequest { header, query, deadline, room, replica_read } = request;
+        if let Some(error) = self.env.status.refusal() {
+            return responder.respond(Err(error));
+        }
+        let mut asked = Asked::new(self, header, deadline, room, replica_read, responder);
+        let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(asked, query) };
+        let grant = leased.read_lease.grant();
+        asked.counters = Some(Arc::clone(&leased.counters));
+        self.env.metrics.lease_reads.inc();
+        let (detour, began) = (&self.detour, asked.since);
+        if self.is_short(&query) && detour.is_over(began) {
+            Granted { asked, query, grant }.begin(self);
+            detour.note_read(began, self.env.clock.now());
+        } else {
+            Granted { asked, query, grant }.queue(&self.queues);
+        }
+    }
+
+    /// Has a worker read a piece of a region's log.
+    pub(crate) fn read_log(&self, read: ReadLog) {
+        if let Err(PushError::Full(Quick::Log(read))) = self.queues.quick.push(Quick::Log(read)) {
+            self.answer_log_read(read, false);
+        }
     }
 
     /// How many reads wait.
     pub(crate) fn waiting(&self) -> usize {
-        self.quick.len() + self.long.len()
+        self.queues.quick.len() + self.queues.long.len()
     }
 
-    /// Does what waits first, the quick ones before the others. False when nothing does.
-    pub(crate) fn step(shared: &Arc<Shared>) -> bool {
-        let reads = &shared.reads;
-        if let Some(read) = reads.quick.take() {
-            Self::begin(shared, read);
-        } else if let Some(read) = reads.long.take() {
-            Self::finish(shared, read);
+    /// Does what waits first, the quick ones before the others. False when nothing does. A panic goes to `fail`.
+    pub(crate) fn step(&self, fail: impl Fn(StoreError)) -> bool {
+        if let Some(read) = self.queues.quick.take() {
+            guarded(&fail, || self.begin(read));
+        } else if let Some(read) = self.queues.long.take() {
+            guarded(&fail, || read.finish(self));
         } else {
             return false;
         }
         true
     }
 
-    fn begin(shared: &Arc<Shared>, read: Quick) {
-        guarded(shared, || {
-            match read {
-                Quick::Data(read) => read.begin(shared),
-                Quick::Log(read) => answer_log_read(shared, read, true),
-            }
-            Ok(true)
-        });
+    /// Serves quick reads on this thread until the queues are stopped. A panic goes to `fail`.
+    pub(crate) fn run_quick(&self, fail: impl Fn(StoreError)) {
+        self.queues.quick.run(|read| guarded(&fail, || self.begin(read)));
     }
 
-    /// Has a worker read a piece of a region's log.
-    pub(crate) fn read_log(shared: &Shared, read: ReadLog) {
-        if let Err(PushError::Full(Quick::Log(read))) = shared.reads.quick.push(Quick::Log(read)) {
-            answer_log_read(shared, read, false);
-        }
-    }
-
-    fn finish(shared: &Shared, read: Unfinished) {
-        guarded(shared, || {
-            read.finish(shared);
-            Ok(true)
-        });
-    }
-
-    /// Serves quick reads on this thread until the queues are stopped.
-    pub(crate) fn run_quick(shared: &Arc<Shared>) {
-        shared.reads.quick.run(|read| Self::begin(shared, read));
-    }
-
-    /// Serves long reads on this thread until the queues are stopped.
-    pub(crate) fn run_long(shared: &Arc<Shared>) {
-        shared.reads.long.run(|read| Self::finish(shared, read));
+    /// Serves long reads on this thread until the queues are stopped. A panic goes to `fail`.
+    pub(crate) fn run_long(&self, fail: impl Fn(StoreError)) {
+        self.queues.long.run(|read| guarded(&fail, || read.finish(self)));
     }
 
     /// Lets the workers go. Waiting clients hear that no answer comes.
     pub(crate) fn stop(&self) {
-        self.quick.stop();
-        self.long.stop();
+        self.queues.quick.stop();
+        self.queues.long.stop();
+    }
+
+    fn begin(&self, read: Quick) {
+        match read {
+            Quick::Data(read) => read.begin(self),
+            Quick::Log(read) => self.answer_log_read(read, true),
+        }
+    }
+
+    /// Reads a piece of a log, unless no worker has time for it, and tells the region.
+    fn answer_log_read(&self, read: ReadLog, has_time: bool) {
+        let ReadLog { region, peer, generation, term, low, high, max_bytes } = read;
+        let read = || self.env.engines.log.entries(region, peer, low, high, max_bytes);
+        let entries = if has_time { read() } else { Ok(Vec::new()) };
+        self.router.complete(region, generation, Completion::LogRead { term, low, entries });
     }
 }
 
-impl StoreHandle {
-    /// Reads a region as it is at some moment between the call and its answer.
-    ///
-    /// The answer is `RegionNotFound` when the region is not here, `ServerIsBusy` when a queue is full, the deadline has passed or
-    /// the store stops, `Invalid` when the answer would be too large or the data cannot be read; otherwise the region's.
-    pub fn query(&self, request: ReadRequest, responder: AnswerResponder) {
-        let ReadRequest { header, query, deadline, room, replica_read } = request;
-        if let Some(error) = self.refusal() {
-            return responder.respond(Err(error));
-        }
-        let mut asked = Asked::new(&self.shared, header, deadline, room, replica_read, responder);
-        let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(asked, query) };
-        let grant = leased.read_lease.grant();
-        asked.counters = Some(Arc::clone(&leased.counters));
-        self.shared.around.metrics.lease_reads.inc();
-        let (detour, began) = (&self.shared.reads.detour, asked.since);
-        if self.is_short(&query) && detour.is_over(began) {
-            Granted { asked, query, grant }.begin(&self.shared);
-            detour.note_read(began, self.now());
-        } else {
-            Granted { asked, query, grant }.queue(&self.shared.reads);
-        }
-    }
-
-    /// Gives a linearizable snapshot of a region. Answers like [`query`](Self::query).
-    pub fn read(&self, header: RequestHeader, responder: ReadResponder) {
-        let give = |answer: Result<query::ReadAnswer, RequestError>| {
-            responder.respond(answer.map(|answer| answer.found.into_snapshot()));
-        };
-        self.query(ReadRequest::new(header, Query::Snapshot), Responder::new(give));
+fn guarded(fail: &impl Fn(StoreError), read: impl FnOnce()) {
+    if let Err(cause) = catch(read) {
+        fail(StoreError::Panic { region: RegionId(0), cause });
     }
 }
 

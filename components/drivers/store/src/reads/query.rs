@@ -7,6 +7,7 @@ use engine::RegionSnapshot;
 use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder};
 
 use super::checksum::Checksum;
+use crate::regions::RequestKind;
 
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
@@ -68,6 +69,17 @@ pub enum Query {
     },
     /// Everything, to be read by the caller.
     Snapshot,
+}
+
+impl Query {
+    /// The kind under which the query is counted. `None` for a snapshot, because the caller reads it, and not the store.
+    pub(super) fn kind(&self) -> Option<RequestKind> {
+        match self {
+            Self::Get { .. } | Self::MultiGet { .. } => Some(RequestKind::Get),
+            Self::Scan(_) | Self::Checksum { .. } => Some(RequestKind::Scan),
+            Self::Snapshot => None,
+        }
+    }
 }
 
 /// Which pairs a scan wants.

@@ -11,8 +11,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use types::RegionId;
 
-use super::local::Leased;
-use crate::shared::Shared;
+use crate::regions::{Leased, Regions};
 
 /// A thread that remembers so many permits of one store forgets them all.
 const MOST_REMEMBERED: usize = 16 << 10;
@@ -21,7 +20,7 @@ const MOST_REMEMBERED: usize = 16 << 10;
 #[derive(Default)]
 struct Remembered {
     /// Keeps the store's address from being used for another store.
-    store: Weak<Shared>,
+    store: Weak<Regions>,
     by_id: BTreeMap<RegionId, Arc<Leased>>,
     by_start: BTreeMap<Bytes, Arc<Leased>>,
 }
@@ -29,20 +28,20 @@ struct Remembered {
 thread_local!(static STORES: RefCell<Vec<Remembered>> = const { RefCell::new(Vec::new()) });
 
 /// The permit of a region, if the permit has not ended.
-pub(super) fn of_region(shared: &Arc<Shared>, id: RegionId) -> Option<Arc<Leased>> {
-    find(shared, |Remembered { by_id, .. }| {
+pub(super) fn of_region(regions: &Arc<Regions>, id: RegionId) -> Option<Arc<Leased>> {
+    find(regions, |Remembered { by_id, .. }| {
         if let Some(leased) = by_id.get(&id).filter(|leased| lasts(leased)) {
             return Some(Arc::clone(leased));
         }
-        let leased = shared.table.leased(id).filter(lasts)?;
+        let leased = regions.table().leased(id).filter(lasts)?;
         by_id.insert(id, Arc::clone(&leased));
         Some(leased)
     })
 }
 
 /// The permit for a key, if the permit has not ended.
-pub(super) fn of_key(shared: &Arc<Shared>, key: &[u8]) -> Option<Arc<Leased>> {
-    find(shared, |Remembered { by_start, .. }| {
+pub(super) fn of_key(regions: &Arc<Regions>, key: &[u8]) -> Option<Arc<Leased>> {
+    find(regions, |Remembered { by_start, .. }| {
         match by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back() {
             // After a merge, the ended permit would hide the permit of the merged region.
             Some((start, leased)) if !lasts(leased) => drop(by_start.remove(&start.clone())),
@@ -51,7 +50,7 @@ pub(super) fn of_key(shared: &Arc<Shared>, key: &[u8]) -> Option<Arc<Leased>> {
             }
             _ => {}
         }
-        let leased = shared.table.leased_at(key).filter(lasts)?;
+        let leased = regions.table().leased_at(key).filter(lasts)?;
         by_start.insert(leased.read_lease.range_guard.descriptor.range.start.clone(), Arc::clone(&leased));
         Some(leased)
     })
@@ -61,12 +60,12 @@ fn lasts(leased: &Arc<Leased>) -> bool {
     !leased.read_lease.has_ended()
 }
 
-fn find(shared: &Arc<Shared>, look: impl FnOnce(&mut Remembered) -> Option<Arc<Leased>>) -> Option<Arc<Leased>> {
+fn find(regions: &Arc<Regions>, look: impl FnOnce(&mut Remembered) -> Option<Arc<Leased>>) -> Option<Arc<Leased>> {
     let found = STORES.try_with(|stores| {
         let mut stores = stores.borrow_mut();
-        let place = stores.iter().position(|known| known.store.as_ptr() == Arc::as_ptr(shared)).unwrap_or_else(|| {
+        let place = stores.iter().position(|known| known.store.as_ptr() == Arc::as_ptr(regions)).unwrap_or_else(|| {
             stores.retain(|known| known.store.strong_count() > 0);
-            stores.push(Remembered { store: Arc::downgrade(shared), ..Remembered::default() });
+            stores.push(Remembered { store: Arc::downgrade(regions), ..Remembered::default() });
             stores.len() - 1
         });
         let known = &mut stores[place];

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::{RegionSnapshot, StateRead};
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
-use region::{GrantResponder, Input, Read, ReadGrant};
+use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
@@ -17,12 +17,10 @@ use super::look::{Look, Seen, seen_key, value};
 use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::walk::Slice;
-use super::{Quick, Reads};
+use super::{Queues, Quick, Reads};
 use crate::env::metrics;
-use crate::handle::StoreHandle;
-use crate::regions::served::RequestKind;
-use crate::shared::Shared;
-use crate::split::flow::Counters;
+use crate::regions::RequestKind;
+use crate::regions::flow::Counters;
 
 /// Who asked for a read, and what the metrics count.
 pub(super) struct Asked {
@@ -44,14 +42,14 @@ pub(super) struct Asked {
 
 impl Asked {
     pub(super) fn new(
-        shared: &Shared,
+        reads: &Reads,
         header: RequestHeader,
         deadline: Option<Instant>,
         room: Option<Arc<dyn MemoryBudget>>,
         replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
-        let (metrics, clock) = (Arc::clone(&shared.around.metrics), Arc::clone(&shared.around.clock));
+        let (metrics, clock) = (Arc::clone(&reads.env.metrics), Arc::clone(&reads.env.clock));
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
         let room = room.map_or(AnswerBudget::Own, AnswerBudget::Shared);
@@ -93,26 +91,26 @@ impl Asked {
         self.refuse(error);
     }
 
-    fn answer(mut self, shared: &Shared, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
-        let counters = self.counters.take().unwrap_or_else(|| shared.splits.flows.open(region.id));
+    fn answer(mut self, reads: &Reads, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
+        let counters = self.counters.take().unwrap_or_else(|| reads.regions.flows().open(region.id));
         counters.note_read(self.kind, || seen.range.clone(), seen.keys, seen.bytes);
         self.respond(Ok(ReadAnswer { region, found }));
     }
 
-    fn fail(self, shared: &Shared, error: ReadError) {
+    fn fail(self, reads: &Reads, error: ReadError) {
         if let ReadError::Engine(error) = &error {
-            error!(shared.around.logger, "the state engine cannot be read";
+            error!(reads.env.logger, "the state engine cannot be read";
                 "region_id" => self.header.region_id.0, "code" => error.code().0, "error" => %error);
         }
         self.refuse(error.into());
     }
 
     /// The region has changed under the read: its machine knows what it is now, or soon will.
-    fn ask_again(mut self, shared: &Arc<Shared>, query: Query) {
+    fn ask_again(mut self, reads: &Reads, query: Query) {
         if std::mem::replace(&mut self.is_repeated, true) {
             return self.turn_away("the region changes faster than it can be read");
         }
-        StoreHandle::new(Arc::clone(shared)).ask_for_grant(self, query);
+        reads.ask_for_grant(self, query);
     }
 }
 
@@ -125,8 +123,8 @@ pub(super) struct Granted {
 
 impl Granted {
     /// Hands the read to the quick workers.
-    pub(super) fn queue(self, reads: &Reads) {
-        let (reason, refused) = match reads.quick.push(Quick::Data(self)) {
+    pub(super) fn queue(self, queues: &Queues) {
+        let (reason, refused) = match queues.quick.push(Quick::Data(self)) {
             Ok(()) => return,
             Err(PushError::Full(read)) => ("too many reads wait", read),
             Err(PushError::Stopped(read)) => (STOPPED, read),
@@ -137,13 +135,13 @@ impl Granted {
     }
 
     /// Reads for a blink. Most reads are over then.
-    pub(super) fn begin(self, shared: &Arc<Shared>) {
+    pub(super) fn begin(self, reads: &Reads) {
         let Self { mut asked, query, grant: ReadGrant { range_guard, applied } } = self;
-        asked.kind = RequestKind::of_read(&query);
+        asked.kind = query.kind();
         if asked.is_late() {
             return asked.turn_away(LATE);
         }
-        let (state, descriptor) = (&shared.engines.state, Arc::clone(&range_guard.descriptor));
+        let (state, descriptor) = (&reads.env.engines.state, Arc::clone(&range_guard.descriptor));
         if let Query::Get { family, key } = query {
             // Without a snapshot, which would take a lock that all of the engine's readers and writers share.
             let data: Arc<dyn StateRead> = state.clone();
@@ -153,20 +151,20 @@ impl Granted {
                 Ok(value)
             });
             if range_guard.has_ended() && !planted!("clock-before-read") {
-                return asked.ask_again(shared, Query::Get { family, key });
+                return asked.ask_again(reads, Query::Get { family, key });
             }
             return match read {
                 Ok(value) => {
                     let seen = seen_key(&key, value.as_ref());
-                    asked.answer(shared, region.descriptor, Found::Value(value), &seen);
+                    asked.answer(reads, region.descriptor, Found::Value(value), &seen);
                 }
-                Err(error) => asked.fail(shared, error),
+                Err(error) => asked.fail(reads, error),
             };
         }
         let region = RegionSnapshot { descriptor, applied, data: state.snapshot() };
         // Behind the snapshot (V1): later changes of the region are not in the snapshot.
         if range_guard.has_ended() {
-            return asked.ask_again(shared, query);
+            return asked.ask_again(reads, query);
         }
         let look = match query {
             Query::Get { .. } => unreachable!("it was answered"),
@@ -174,14 +172,14 @@ impl Granted {
                 let descriptor = Arc::clone(&region.descriptor);
                 // What the caller reads is unknown. But the region is in use, and must not count as quiet.
                 let seen = Seen { range: descriptor.range.clone(), keys: 0, bytes: 0 };
-                return asked.answer(shared, descriptor, Found::Snapshot(region), &seen);
+                return asked.answer(reads, descriptor, Found::Snapshot(region), &seen);
             }
             Query::MultiGet { family, keys } => Look::at_keys(family, keys, asked.room.clone()),
             Query::Scan(scan) => Look::at_pairs(scan, asked.room.clone()),
             Query::Checksum { ranges } => Look::at_everything(ranges),
         };
-        let Some(unfinished) = (Unfinished { asked, region, look }).go_on(shared, Slice::QUICK) else { return };
-        match shared.reads.long.push(unfinished) {
+        let Some(unfinished) = (Unfinished { asked, region, look }).go_on(reads, Slice::QUICK) else { return };
+        match reads.queues.long.push(unfinished) {
             Ok(()) => {}
             Err(PushError::Full(read)) => read.asked.turn_away("too many long reads wait"),
             Err(PushError::Stopped(read)) => read.asked.turn_away(STOPPED),
@@ -198,28 +196,28 @@ pub(super) struct Unfinished {
 
 impl Unfinished {
     /// Reads for a slice, and answers if that was the last one.
-    fn go_on(mut self, shared: &Shared, slice: Slice) -> Option<Self> {
+    fn go_on(mut self, reads: &Reads, slice: Slice) -> Option<Self> {
         match self.look.go_on(&self.region, slice) {
             Ok(false) => return Some(self),
             Ok(true) => {
                 let (found, seen) = self.look.end();
-                self.asked.answer(shared, self.region.descriptor, found, &seen);
+                self.asked.answer(reads, self.region.descriptor, found, &seen);
             }
-            Err(error) => self.asked.fail(shared, error),
+            Err(error) => self.asked.fail(reads, error),
         }
         None
     }
 
     /// Reads to the end, unless the client waits no more or the store stops.
-    pub(super) fn finish(mut self, shared: &Shared) {
+    pub(super) fn finish(mut self, reads: &Reads) {
         loop {
             if self.asked.is_late() {
                 return self.asked.turn_away(LATE);
             }
-            if shared.reads.long.is_stopped() {
+            if reads.queues.long.is_stopped() {
                 return self.asked.turn_away(STOPPED);
             }
-            match self.go_on(shared, Slice::LONG) {
+            match self.go_on(reads, Slice::LONG) {
                 Some(unfinished) => self = unfinished,
                 None => return,
             }
@@ -230,21 +228,21 @@ impl Unfinished {
 const LATE: &str = "the deadline of the read has passed";
 const STOPPED: &str = "the store is stopping";
 
-impl StoreHandle {
+impl Reads {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
     pub(super) fn ask_for_grant(&self, asked: Asked, query: Query) {
         let (header, metrics) = (asked.header, Arc::clone(&asked.metrics));
-        let request = if asked.replica_read { region::Request::ReplicaRead } else { region::Request::Read };
+        let request = if asked.replica_read { Request::ReplicaRead } else { Request::Read };
         metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.
-        let reads = Arc::clone(&self.shared.reads);
+        let queues = Arc::clone(&self.queues);
         let responder = GrantResponder::new(move |granted| {
             metrics.read_index_pending.dec();
             match granted {
-                Ok(grant) => Granted { asked, query, grant }.queue(&reads),
+                Ok(grant) => Granted { asked, query, grant }.queue(&queues),
                 Err(error) => asked.refuse(error),
             }
         });
-        self.ask(header.region_id, Input::Request(request(Read { header, responder })));
+        self.router.ask(header.region_id, Input::Request(request(Read { header, responder })));
     }
 }

@@ -1,10 +1,8 @@
-//! Counts the requests of each kind for each region. A placement driver compares regions by these numbers.
+//! Counts the requests of each kind for each region. A coordinator compares regions by these numbers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use proto::log::{Command, command, operation};
-
-use crate::reads::query::Query;
 
 /// Requests that a store took for a region since its peer came there, by kind. One for many keys counts once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,7 +11,7 @@ pub struct Served {
     pub gets: u64,
     /// Reads of ranges.
     pub scans: u64,
-    /// Writes that set keys, whatever else they do; compare-and-swap is one.
+    /// Writes that set keys, even if they also delete; compare-and-swap is one.
     pub puts: u64,
     /// Writes that remove keys.
     pub deletes: u64,
@@ -45,15 +43,6 @@ pub(crate) enum RequestKind {
 }
 
 impl RequestKind {
-    /// `None` for a snapshot, because the caller reads it, and not the store.
-    pub(crate) fn of_read(query: &Query) -> Option<Self> {
-        match query {
-            Query::Get { .. } | Query::MultiGet { .. } => Some(Self::Get),
-            Query::Scan(_) | Query::Checksum { .. } => Some(Self::Scan),
-            Query::Snapshot => None,
-        }
-    }
-
     pub(crate) fn of_write(command: &Command) -> Option<Self> {
         let operations = match command.kind.as_ref()? {
             command::Kind::CompareAndSwap(_) => return Some(Self::Put),
@@ -70,14 +59,14 @@ impl RequestKind {
 
 /// The counters of one region.
 #[derive(Default)]
-pub(crate) struct ServedRequests([AtomicU64; 5]);
+pub(super) struct ServedRequests([AtomicU64; 5]);
 
 impl ServedRequests {
-    pub(crate) fn note(&self, kind: RequestKind) {
+    pub(super) fn note(&self, kind: RequestKind) {
         self.0[kind as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn get(&self) -> Served {
+    pub(super) fn get(&self) -> Served {
         let read = |kind: RequestKind| self.0[kind as usize].load(Ordering::Relaxed);
         Served {
             gets: read(RequestKind::Get),

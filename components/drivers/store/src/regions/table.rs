@@ -1,4 +1,4 @@
-//! The table of the store's regions. The pollers update it; routing and status read it.
+//! The table of the store's regions. Only [`Regions`](super::Regions) changes it; routing and status read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -6,11 +6,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use region::Role;
+use region::{ReadLease, Role};
 use types::{RegionDescriptor, RegionId, StoreId};
 
-use crate::handle::RegionView;
-use crate::reads::local::Leased;
+use super::flow::Counters;
+use crate::env::RegionView;
+
+/// All that a reader needs of a region, so that one lookup in the table is enough.
+pub(crate) struct Leased {
+    pub(crate) read_lease: Arc<ReadLease>,
+    pub(crate) counters: Arc<Counters>,
+}
 
 /// Regions by id and by start key. Ranges of one store's regions never overlap.
 #[derive(Default)]
@@ -22,7 +28,7 @@ pub(crate) struct RegionTable {
 struct Inner {
     by_id: BTreeMap<RegionId, RegionView>,
     by_start: BTreeMap<Bytes, RegionId>,
-    /// The newest permit of each region that is led here.
+    /// The newest read lease of each region that is led here.
     leased: BTreeMap<RegionId, Arc<Leased>>,
     /// How many members the regions have on each store.
     hosts: BTreeMap<StoreId, usize>,
@@ -42,6 +48,8 @@ impl Inner {
         }
         self.by_start.insert(view.descriptor.range.start.clone(), view.descriptor.id);
         self.by_id.insert(view.descriptor.id, view);
+        assert!(self.by_start.len() <= self.by_id.len(), "the index has a start key of a region that is gone");
+        assert!(self.leaders <= self.by_id.len(), "the table counts more leaders than regions");
     }
 
     /// The last region that starts within a bound.
@@ -49,7 +57,7 @@ impl Inner {
         self.by_start.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|(_, id)| id)
     }
 
-    /// Takes a view out. The permit stays, because a changed view may follow.
+    /// Takes a view out. The read lease stays, because a changed view may follow.
     fn remove(&mut self, id: RegionId) -> Option<RegionView> {
         let view = self.by_id.remove(&id)?;
         self.leaders -= usize::from(view.role == Role::Leader);
@@ -66,22 +74,23 @@ impl Inner {
 
 impl RegionTable {
     /// Adds a region, in place of what was there of it.
-    pub(crate) fn insert(&self, view: RegionView) {
+    pub(super) fn insert(&self, view: RegionView) {
         self.inner.write().insert(view);
     }
 
     /// Changes a region's view; returns the new one. `None` when the region is not here.
-    pub(crate) fn update(&self, id: RegionId, change: impl FnOnce(&mut RegionView)) -> Option<RegionView> {
+    pub(super) fn update(&self, id: RegionId, change: impl FnOnce(&mut RegionView)) -> Option<RegionView> {
         let mut inner = self.inner.write();
         let mut view = inner.remove(id)?;
         change(&mut view);
+        assert_eq!(view.descriptor.id, id, "a change keeps the id of a region");
         inner.insert(view.clone());
         Some(view)
     }
 
     /// Swaps a region for what is left of it and what was cut off, in one step. Returns the views that are new. A parent
     /// that is not shown stays hidden, and one that later entries have changed meanwhile stays as they made it.
-    pub(crate) fn split(
+    pub(super) fn split(
         &self,
         derived: &Arc<RegionDescriptor>,
         children: impl Iterator<Item = RegionView>,
@@ -98,9 +107,9 @@ impl RegionTable {
         views
     }
 
-    /// Takes a region out and gives its keys to a neighbour, in one step. Returns the last view of the one and the new view of the other,
-    /// where they were shown.
-    pub(crate) fn merge(
+    /// Takes a region out and gives its keys to a neighbour, in one step. Returns the last view of the one and the new view of
+    /// the other, where they were shown.
+    pub(super) fn merge(
         &self,
         source: RegionId,
         merged: &Arc<RegionDescriptor>,
@@ -114,30 +123,30 @@ impl RegionTable {
     }
 
     /// Removes a region; returns its last view.
-    pub(crate) fn remove(&self, id: RegionId) -> Option<RegionView> {
+    pub(super) fn remove(&self, id: RegionId) -> Option<RegionView> {
         let mut inner = self.inner.write();
         inner.leased.remove(&id);
         inner.remove(id)
     }
 
-    /// Shows readers a region's newest permit.
-    pub(crate) fn set_leased(&self, id: RegionId, leased: Leased) {
+    /// Shows readers a region's newest read lease.
+    pub(super) fn set_leased(&self, id: RegionId, leased: Leased) {
         let mut inner = self.inner.write();
         if inner.by_id.contains_key(&id) {
             inner.leased.insert(id, Arc::new(leased));
         }
     }
 
-    /// A region's newest permit, which may have ended.
+    /// A region's newest read lease, which may have ended.
     pub(crate) fn leased(&self, id: RegionId) -> Option<Arc<Leased>> {
         self.inner.read().leased.get(&id).cloned()
     }
 
-    /// The newest permit for a key.
+    /// The newest read lease for a key.
     pub(crate) fn leased_at(&self, key: &[u8]) -> Option<Arc<Leased>> {
         let inner = self.inner.read();
         let leased = inner.leased.get(inner.last_within(Bound::Included(key))?)?;
-        // The permit's own range counts: after a split the permit is newer than the view for a moment.
+        // The read lease's own range counts: after a split the read lease is newer than the view for a moment.
         leased.read_lease.range_guard.descriptor.range.contains(key).then(|| Arc::clone(leased))
     }
 

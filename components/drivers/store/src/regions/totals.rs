@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use region::Condition;
 use types::RegionId;
 
-use crate::regions::trouble::Trouble;
+use super::trouble::Trouble;
 
 /// What a region adds to the sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

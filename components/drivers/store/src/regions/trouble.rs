@@ -37,7 +37,8 @@ enum Halt {
     At(LogIndex),
 }
 
-/// Since when a peer has waited. A change of the leader does not reset a halt: a region can elect again and again, and apply nothing.
+/// Since when a peer has waited. A change of the leader does not reset a halt: a region can elect again and again, and apply
+/// nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Stopwatch {
     halt: Option<(Halt, Instant)>,
@@ -46,7 +47,7 @@ pub(crate) struct Stopwatch {
 
 impl Stopwatch {
     /// Takes the waits at the end of a round. A peer that waits is awake, so it has a round at each tick.
-    pub(crate) fn look(&mut self, waits: Waits, now: Instant) -> Option<Trouble> {
+    pub(crate) fn observe(&mut self, waits: Waits, now: Instant) -> Option<Trouble> {
         let halt = if waits.is_frozen { Some(Halt::Frozen) } else { waits.applied_so_far.map(Halt::At) };
         self.halt = halt.map(|halt| self.halt.filter(|(known, _)| *known == halt).unwrap_or((halt, now)));
         self.lag = waits.has_lagging_voter.then(|| self.lag.unwrap_or(now));
@@ -68,9 +69,9 @@ mod tests {
     use super::*;
 
     /// The troubles of one peer at these seconds.
-    fn troubles<const N: usize>(looks: [(u64, Waits); N]) -> [Option<Trouble>; N] {
+    fn troubles<const N: usize>(rounds: [(u64, Waits); N]) -> [Option<Trouble>; N] {
         let mut stopwatch = Stopwatch::default();
-        looks.map(|(second, waits)| stopwatch.look(waits, Instant::ORIGIN + Duration::from_secs(second)))
+        rounds.map(|(second, waits)| stopwatch.observe(waits, Instant::ORIGIN + Duration::from_secs(second)))
     }
 
     fn waiting(leads: bool, applied: u64) -> Waits {
@@ -84,14 +85,14 @@ mod tests {
 
     #[test]
     fn elections_do_not_hide_a_halt() {
-        let looks = [(0, waiting(true, 7)), (2, waiting(true, 7)), (5, waiting(false, 7)), (6, waiting(true, 7))];
-        assert_eq!(troubles(looks), [None, Some(Trouble::Unproven), Some(Trouble::Behind), Some(Trouble::Stalled)]);
+        let rounds = [(0, waiting(true, 7)), (2, waiting(true, 7)), (5, waiting(false, 7)), (6, waiting(true, 7))];
+        assert_eq!(troubles(rounds), [None, Some(Trouble::Unproven), Some(Trouble::Behind), Some(Trouble::Stalled)]);
     }
 
     #[test]
     fn a_voter_lags_when_it_never_catches_up() {
         let lag = |second: u64, has_lagging_voter| (second, Waits { has_lagging_voter, ..waiting(true, second) });
-        let looks = [lag(0, true), lag(29, false), lag(30, true), lag(59, true), lag(60, true)];
-        assert_eq!(troubles(looks), [None, None, None, None, Some(Trouble::Lagging)]);
+        let rounds = [lag(0, true), lag(29, false), lag(30, true), lag(59, true), lag(60, true)];
+        assert_eq!(troubles(rounds), [None, None, None, None, Some(Trouble::Lagging)]);
     }
 }

@@ -9,11 +9,11 @@ use slog::{Logger, error, info};
 use snapshot::{Direction, ReceiveStep, Received, Recovery, SnapshotKey, sweep};
 use types::{KeyRange, PeerId};
 
+use crate::env::Engines;
 use crate::error::StoreError;
 use crate::lifecycle::{StateWriter, clear, holds_keys, install, removal};
-use crate::shared::Engines;
 
-/// Bytes that are checked between two looks, about.
+/// About how many bytes one step verifies.
 const STEP_BYTES: usize = 8 << 20;
 
 /// What finishing left.
@@ -29,6 +29,7 @@ pub(crate) struct Finished {
 pub(crate) fn finish(engines: &Engines, logger: &Logger) -> Result<Finished, StoreError> {
     let mut writer = StateWriter::open(Arc::clone(&engines.state))?;
     let gone = meta::read_gone(&*engines.state)?;
+    // Snapshots, then removals, then keys without an owner: only the first two steps settle which keys have an owner (D8).
     let mut finished = finish_snapshots(engines, &gone, &mut writer, logger)?;
     finish_removals(engines, &gone, &mut writer, &mut finished.fenced, logger)?;
     clear_unowned(&*engines.state, &mut writer, &finished.fenced, logger)?;
@@ -67,8 +68,10 @@ fn finish_snapshots(
     }
     if !done.is_empty() {
         writer.fence()?;
+        // After the fence: without its marker, nothing would repeat an installation that a crash has undone in S (D10).
         let drops = done.iter().map(|(region, _)| LogOp::DropMarker { region: *region });
         engines.log.write(LogBatch { ops: drops.collect() }, Durability::Synced)?;
+        // After the markers are gone: a restart that finds a marker without its files must fence the peer (D10).
         for (_, received) in done {
             received.remove()?;
         }
@@ -81,13 +84,13 @@ fn key(marker: &SnapshotMarker) -> SnapshotKey {
     SnapshotKey { direction: Direction::Incoming, region, index, number }
 }
 
-/// The files of a marker, checked. What is wrong with them, if so, in words.
+/// The files of a marker, checked. What is wrong with them, if so, as text.
 fn reopen(engines: &Engines, marker: &SnapshotMarker) -> Result<Received, String> {
-    let words = |error: snapshot::ReceiveError| error.to_string();
+    let to_text = |error: snapshot::ReceiveError| error.to_string();
     let (state, files) = (Arc::clone(&engines.state), Arc::clone(&engines.files));
-    let mut restart = Recovery::open(state, files, key(marker)).map_err(words)?;
+    let mut restart = Recovery::open(state, files, key(marker)).map_err(to_text)?;
     loop {
-        if let ReceiveStep::Received(received) = restart.step(STEP_BYTES).map_err(words)? {
+        if let ReceiveStep::Received(received) = restart.step(STEP_BYTES).map_err(to_text)? {
             return Ok(received);
         }
     }
@@ -120,6 +123,7 @@ fn finish_removals(
     if !forgotten.is_empty() {
         engines.log.write(forgotten, Durability::Synced)?;
     }
+    // After L has forgotten the peers: this batch deletes the notes from which a restart continues (D9).
     writer.write(cleared)?;
     Ok(())
 }
@@ -138,7 +142,7 @@ fn clear_unowned(
     let mut batch = StateBatch::default();
     for gap in gaps(owned) {
         if holds_keys(state, &gap)? {
-            info!(logger, "range that nobody owns cleared"; "range" => %gap);
+            info!(logger, "range without an owner cleared"; "range" => %gap);
             clear(&mut batch, &gap);
         }
     }

@@ -3,8 +3,8 @@
 use engine::{RegionLog, StoreIdent, Told, meta};
 use types::RegionDescriptor;
 
+use crate::env::Engines;
 use crate::error::StoreError;
-use crate::shared::Engines;
 
 /// What a store knows of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Survey {
     pub regions: Vec<RegionDescriptor>,
 }
 
-/// Looks through both engines, whether the store runs or not. `None` where no store was made yet.
+/// Reads both engines, whether the store runs or not. `None` where no store was made yet.
 ///
 /// # Errors
 /// The engines'.

@@ -4,10 +4,10 @@ use std::sync::{Arc, OnceLock};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-/// What is dropped elsewhere. Its files go with it, and large ones take their time: no poller waits for that, with
-/// all of its regions behind it. Clones are the same. Bounded by the permits that snapshots hold.
+/// Values that another thread drops. Dropping a snapshot deletes its files, which may take long, and all regions of a poller
+/// would wait. Clones share the queue. Bounded by the limit of snapshots in flight.
 #[derive(Clone, Default)]
-pub(crate) struct Discards {
+pub(super) struct Discards {
     elsewhere: Arc<OnceLock<Sender<Box<dyn Send>>>>,
 }
 
@@ -17,14 +17,14 @@ impl Discards {
     ///
     /// # Panics
     /// When called twice.
-    pub(crate) fn take_over(&self) -> Receiver<Box<dyn Send>> {
+    pub(super) fn take_over(&self) -> Receiver<Box<dyn Send>> {
         let (sender, discarded) = unbounded();
         assert!(self.elsewhere.set(sender).is_ok(), "one thread drops what is discarded");
         discarded
     }
 
     /// Drops something, elsewhere if there is such a place.
-    pub(crate) fn discard(&self, what: impl Send + 'static) {
+    pub(super) fn discard(&self, what: impl Send + 'static) {
         if let Some(elsewhere) = self.elsewhere.get() {
             drop(elsewhere.send(Box::new(what)));
         }
@@ -49,7 +49,7 @@ mod tests {
         let discards = Discards::default();
         let discard = || discards.clone().discard(Files(sender.clone()));
         discard();
-        assert_eq!(removed.len(), 1, "nobody takes it");
+        assert_eq!(removed.len(), 1, "no thread takes it");
         let discarded = discards.take_over();
         discard();
         assert_eq!((removed.len(), discarded.len()), (1, 1), "not where it was discarded");
@@ -57,6 +57,6 @@ mod tests {
         assert_eq!(removed.len(), 2);
         drop(discarded);
         discard();
-        assert_eq!(removed.len(), 3, "nobody takes it any more");
+        assert_eq!(removed.len(), 3, "no thread takes it any more");
     }
 }

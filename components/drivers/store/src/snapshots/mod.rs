@@ -1,70 +1,93 @@
-//! The store's outgoing and incoming snapshots. This module connects the machines of the `snapshot` crate with the
-//! regions that need them.
+//! The store's outgoing and incoming snapshots, and the hashes of regions. This module connects the machines of the `snapshot`
+//! crate with the regions that need them. The lifecycle decides about an offered snapshot, and installs it.
+//!
+//! Invariants:
+//! - A member has at most one outgoing snapshot at a time.
+//! - In a store with threads, no poller deletes the files of a snapshot (`discards`).
 
 mod discards;
-pub(crate) mod hashes;
-pub(crate) mod incoming;
-pub(crate) mod outgoing;
+mod incoming;
+mod outgoing;
 mod worker;
 
 use std::sync::Arc;
 
-use observe::SnapshotMetrics;
-use snapshot::{
-    BuildConfig, RateLimiter, ReceptionConfig, Receptions, SendConfig, SnapshotNumbers, TransferLimits, Transfers,
-};
+use crossbeam_channel::{Receiver, Sender, unbounded};
+use engine::HashTask;
+use region::{ApplySnapshot, DeclineSnapshot, SnapshotEffect};
+use snapshot::{RateLimiter, Receptions, SnapshotNumbers, TransferStatus, Transfers};
+use types::Generation;
 
-pub(crate) use discards::Discards;
-pub(crate) use incoming::Incoming;
-pub(crate) use outgoing::Outgoing;
-pub(crate) use worker::SnapshotWorker;
+use self::discards::Discards;
+use self::incoming::Incoming;
+use self::outgoing::Outgoing;
+use crate::disk::DiskWatch;
+use crate::env::Env;
+use crate::peer::Router;
 
-use crate::shared::Engines;
+pub(crate) use self::worker::SnapshotWorker;
 
-/// Settings of a store's snapshots.
-#[derive(Clone, Copy, Debug)]
-pub struct SnapshotConfig {
-    /// How many may be in flight.
-    pub limits: TransferLimits,
-    /// How they are built.
-    pub build: BuildConfig,
-    /// How they are sent.
-    pub send: SendConfig,
-    /// How they are received.
-    pub receive: ReceptionConfig,
-    /// Bytes a second that may go out, and as many that may come in; 0 for no bound.
-    pub bytes_per_second: u64,
-}
-
-impl Default for SnapshotConfig {
-    fn default() -> Self {
-        Self {
-            limits: TransferLimits::default(),
-            build: BuildConfig::default(),
-            send: SendConfig::default(),
-            receive: ReceptionConfig::default(),
-            bytes_per_second: 100 << 20,
-        }
-    }
+/// A region to hash, and the `RawNode` that asks.
+pub(crate) struct HashJob {
+    generation: Generation,
+    task: HashTask,
 }
 
 /// All snapshots of a store.
 pub(crate) struct Snapshots {
-    pub(crate) transfers: Transfers,
-    pub(crate) outgoing: Outgoing,
-    pub(crate) incoming: Incoming,
-    pub(crate) discards: Discards,
+    env: Arc<Env>,
+    router: Arc<Router>,
+    disk: Arc<DiskWatch>,
+    transfers: Transfers,
+    numbers: SnapshotNumbers,
+    outgoing: Outgoing,
+    incoming: Incoming,
+    discards: Discards,
+    /// Bounded by the number of regions, because each `RawNode` asks for one hash at a time.
+    hashes: (Sender<HashJob>, Receiver<HashJob>),
 }
 
 impl Snapshots {
-    pub(crate) fn new(config: SnapshotConfig, engines: &Engines, next: u64, metrics: &SnapshotMetrics) -> Self {
-        let transfers = Transfers::new(config.limits, metrics.clone());
+    /// The numbers of new snapshots begin at `next`.
+    pub(crate) fn new(env: &Arc<Env>, router: &Arc<Router>, disk: &Arc<DiskWatch>, next: u64) -> Self {
+        let config = env.config.snapshots;
+        let transfers = Transfers::new(config.limits, env.metrics.snapshots.clone());
         let numbers = SnapshotNumbers::new(next);
         let limiter = || RateLimiter::new(config.bytes_per_second);
-        let (state, files) = (Arc::clone(&engines.state), Arc::clone(&engines.files));
+        let (state, files) = (Arc::clone(&env.engines.state), Arc::clone(&env.engines.files));
         let receptions = Receptions::new(state, files, numbers.clone(), transfers.clone(), limiter(), config.receive);
-        let discards = Discards::default();
-        let outgoing = Outgoing::new(config, numbers, limiter(), discards.clone());
-        Self { outgoing, incoming: Incoming::new(receptions, discards.clone()), transfers, discards }
+        Self {
+            env: Arc::clone(env),
+            router: Arc::clone(router),
+            disk: Arc::clone(disk),
+            transfers,
+            numbers,
+            outgoing: Outgoing::new(limiter()),
+            incoming: Incoming::new(receptions),
+            discards: Discards::default(),
+            hashes: unbounded(),
+        }
+    }
+
+    /// Carries out an effect on snapshots. Returns the snapshot to install, if the peer's machine has ended for one.
+    pub(crate) fn carry_out(self: &Arc<Self>, effect: SnapshotEffect) -> Option<Box<ApplySnapshot>> {
+        match effect {
+            SnapshotEffect::Build(build) => self.request_build(build),
+            SnapshotEffect::Send(send) => self.send(send),
+            SnapshotEffect::Cancel(cancel) => self.cancel(cancel),
+            SnapshotEffect::Decline(DeclineSnapshot { region, from, index }) => self.decline(region, from.id, index),
+            SnapshotEffect::Apply(apply) => return Some(apply),
+        }
+        None
+    }
+
+    /// Lets the worker hash a region, so that its replicas can be compared.
+    pub(crate) fn request_hash(&self, generation: Generation, task: HashTask) {
+        self.hashes.0.send(HashJob { generation, task }).expect("the queue's other end lives as long as this one");
+    }
+
+    /// The snapshots in flight, in the order in which they began.
+    pub(crate) fn list(&self) -> Vec<TransferStatus> {
+        self.transfers.list()
     }
 }

@@ -1,4 +1,4 @@
-//! Outgoing snapshots, for members that are too far behind for the log: ordered, built, sent.
+//! Outgoing snapshots, for members that are too far behind for the log: requested, built, sent.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,18 +6,17 @@ use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use parking_lot::Mutex;
-use region::{BuildSnapshot, CancelSnapshot, Completion, Input, SendSnapshot};
-use snapshot::{BuiltSnapshot, CancelReason, Delivery, Direction, RateLimiter, SnapshotNumbers, Transfer};
+use region::{BuildSnapshot, CancelSnapshot, Completion, SendSnapshot};
+use snapshot::{BuiltSnapshot, CancelReason, Delivery, Direction, RateLimiter, Transfer};
 use types::{Generation, PeerId, RegionId, Responder, StoreId};
 
-use super::{Discards, SnapshotConfig};
+use super::Snapshots;
 use crate::env::carrier::Shipment;
-use crate::shared::Shared;
 
 /// Where a snapshot for a member stands.
-pub(crate) enum Flight {
+enum Flight {
     /// It waits for the builder, or is being built.
-    Ordered,
+    Requested,
     /// It is built.
     Built(Arc<BuiltSnapshot>, Transfer),
     /// It is on its way.
@@ -31,57 +30,41 @@ struct Outbound {
 }
 
 impl Outbound {
-    fn waits_for(&self, order: &BuildSnapshot) -> bool {
-        self.generation == order.generation && matches!(self.flight, Flight::Ordered)
+    fn waits_for(&self, request: &BuildSnapshot) -> bool {
+        self.generation == request.generation && matches!(self.flight, Flight::Requested)
     }
 }
 
 /// Snapshots on their way out: one for each member at a time.
-pub(crate) struct Outgoing {
-    pub(crate) config: SnapshotConfig,
-    pub(crate) numbers: SnapshotNumbers,
+pub(super) struct Outgoing {
     limiter: RateLimiter,
     flights: Mutex<BTreeMap<(RegionId, PeerId), Outbound>>,
-    orders: Sender<BuildSnapshot>,
+    requests: Sender<BuildSnapshot>,
     queue: Receiver<BuildSnapshot>,
-    discards: Discards,
 }
 
 impl Outgoing {
-    pub(crate) fn new(
-        config: SnapshotConfig,
-        numbers: SnapshotNumbers,
-        limiter: RateLimiter,
-        discards: Discards,
-    ) -> Self {
-        let (orders, queue) = unbounded();
-        Self { config, numbers, limiter, flights: Mutex::default(), orders, queue, discards }
+    pub(super) fn new(limiter: RateLimiter) -> Self {
+        let (requests, queue) = unbounded();
+        Self { limiter, flights: Mutex::default(), requests, queue }
     }
 
-    pub(crate) fn queue(&self) -> &Receiver<BuildSnapshot> {
+    pub(super) fn queue(&self) -> &Receiver<BuildSnapshot> {
         &self.queue
     }
 
-    /// A leader wants a snapshot built.
-    pub(crate) fn order(&self, order: BuildSnapshot) {
-        let entry = Outbound { generation: order.generation, store: order.to.store_id, flight: Flight::Ordered };
-        let replaced = self.flights.lock().insert((order.region, order.to.id), entry);
-        self.discards.discard(replaced);
-        self.orders.send(order).expect("the queue's other end lives as long as this one");
+    /// Whether a request is still open.
+    pub(super) fn is_wanted(&self, request: &BuildSnapshot) -> bool {
+        self.flights.lock().get(&(request.region, request.to.id)).is_some_and(|entry| entry.waits_for(request))
     }
 
-    /// Whether an order still stands.
-    pub(crate) fn is_wanted(&self, order: &BuildSnapshot) -> bool {
-        self.flights.lock().get(&(order.region, order.to.id)).is_some_and(|entry| entry.waits_for(order))
-    }
-
-    /// An order is done, or could not be: forgets it, or keeps what was built until it may leave. False when it is not
+    /// A request is done, or could not be: forgets it, or keeps what was built until it may leave. False when it is not
     /// wanted any more.
-    pub(crate) fn built(&self, order: &BuildSnapshot, built: Option<(Arc<BuiltSnapshot>, Transfer)>) -> bool {
+    pub(super) fn built(&self, request: &BuildSnapshot, built: Option<(Arc<BuiltSnapshot>, Transfer)>) -> bool {
         let mut flights = self.flights.lock();
-        let Entry::Occupied(mut found) = flights.entry((order.region, order.to.id)) else { return false };
-        // Another order may stand in its place by now, and is served by itself.
-        if !found.get().waits_for(order) {
+        let Entry::Occupied(mut found) = flights.entry((request.region, request.to.id)) else { return false };
+        // Another request may have replaced this one, and is served by itself.
+        if !found.get().waits_for(request) {
             return false;
         }
         match built {
@@ -90,46 +73,58 @@ impl Outgoing {
         }
         true
     }
+}
+
+impl Snapshots {
+    /// A leader wants a snapshot built.
+    pub(super) fn request_build(&self, request: BuildSnapshot) {
+        let entry = Outbound { generation: request.generation, store: request.to.store_id, flight: Flight::Requested };
+        let replaced = self.outgoing.flights.lock().insert((request.region, request.to.id), entry);
+        self.discards.discard(replaced);
+        // After the entry is there: the worker builds only what is wanted.
+        self.outgoing.requests.send(request).expect("the queue's other end lives as long as this one");
+    }
 
     /// A snapshot is no use any more.
-    pub(crate) fn cancel(&self, shared: &Shared, cancel: CancelSnapshot) {
-        let removed = self.flights.lock().remove(&(cancel.region, cancel.to));
+    pub(super) fn cancel(&self, cancel: CancelSnapshot) {
+        let removed = self.outgoing.flights.lock().remove(&(cancel.region, cancel.to));
         let Some(Outbound { store, flight, .. }) = removed else { return };
         let to_it = |transfer: &snapshot::TransferStatus| {
             transfer.direction == Direction::Outgoing
                 && transfer.region == cancel.region
                 && transfer.peer_store == store
         };
-        shared.snapshots.transfers.cancel(to_it, CancelReason::Requested);
-        // Behind the word of it: its end counts as cancelled.
+        self.transfers.cancel(to_it, CancelReason::Requested);
+        // After the transfer is cancelled: its end then counts as a cancellation, and not as a failure.
         self.discards.discard(flight);
     }
 
     /// Hands a snapshot that was built to the carrier.
-    pub(crate) fn send(&self, shared: &Arc<Shared>, send: SendSnapshot) {
+    pub(super) fn send(self: &Arc<Self>, send: SendSnapshot) {
         let SendSnapshot { generation, message, .. } = send;
         let (region, to) = (message.region, message.to);
-        let mut flights = self.flights.lock();
+        let mut flights = self.outgoing.flights.lock();
         let built = flights.get_mut(&(region, to.id)).filter(|entry| entry.generation == generation);
         let built = built.map(|entry| std::mem::replace(&mut entry.flight, Flight::Sent));
         drop(flights);
-        let told = Arc::downgrade(shared);
+        // The carrier may keep the responder for long, which must not keep the engines open.
+        let weak = Arc::downgrade(self);
         let outcome = Responder::new(move |delivered: Option<()>| {
-            let Some(shared) = told.upgrade() else { return };
-            let mut flights = shared.snapshots.outgoing.flights.lock();
+            let Some(snapshots) = weak.upgrade() else { return };
+            let mut flights = snapshots.outgoing.flights.lock();
             let ours = |entry: &Outbound| entry.generation == generation && matches!(entry.flight, Flight::Sent);
             if flights.get(&(region, to.id)).is_some_and(ours) {
                 flights.remove(&(region, to.id));
             }
             drop(flights);
-            let input =
-                Input::Completed(generation, Completion::SnapshotSent { to: to.id, delivered: delivered.is_some() });
-            // A region that is gone needs no completion.
-            let _ = shared.raft.force_send(region.0, input.into());
+            let sent = Completion::SnapshotSent { to: to.id, delivered: delivered.is_some() };
+            snapshots.router.complete(region, generation, sent);
         });
+        // After the responder exists: dropping it tells raft that the snapshot was not sent.
         let Some(Flight::Built(snapshot, transfer)) = built else { return };
-        let now = shared.around.clock.now();
-        let delivery = Delivery::begin(snapshot, transfer, self.limiter.clone(), self.config.send, now);
-        shared.around.carrier.carry(Shipment { to: to.store_id, message, delivery, outcome });
+        let now = self.env.clock.now();
+        let delivery =
+            Delivery::begin(snapshot, transfer, self.outgoing.limiter.clone(), self.env.config.snapshots.send, now);
+        self.env.carrier.carry(Shipment { to: to.store_id, message, delivery, outcome });
     }
 }

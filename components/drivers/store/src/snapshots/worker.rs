@@ -3,53 +3,64 @@
 use std::sync::Arc;
 
 use apply::hash_region;
-use region::{BuildSnapshot, BuiltSnapshot, Completion, Input};
+use crossbeam_channel::Receiver;
+use region::{BuildSnapshot, BuiltSnapshot, Completion};
 use slog::{info, warn};
 use snapshot::{BuildStep, Builder, Direction, SnapshotSource, Transfer};
 
+use super::{HashJob, Snapshots};
 use crate::error::StoreError;
-use crate::shared::Shared;
-use crate::snapshots::hashes::HashOrder;
 
 /// Why a store builds no snapshot although it leads the region.
-const NO_ROOM: &str = "this store's disk has no room for it";
+const NO_SPACE: &str = "this store's disk has no space for it";
 
 /// Bytes that one step reads or writes, about.
 const STEP_BYTES: usize = 1 << 20;
 
 struct Building {
-    order: BuildSnapshot,
+    request: BuildSnapshot,
     builder: Builder,
     transfer: Transfer,
     source: BuiltSnapshot,
 }
 
-/// Does what is slow and may wait: one snapshot at a time.
+/// Builds one snapshot at a time, and hashes regions between two snapshots.
 pub(crate) struct SnapshotWorker {
-    shared: Arc<Shared>,
+    snapshots: Arc<Snapshots>,
     building: Option<Building>,
 }
 
 impl SnapshotWorker {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, building: None }
+    pub(crate) fn new(snapshots: &Arc<Snapshots>) -> Self {
+        Self { snapshots: Arc::clone(snapshots), building: None }
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
-        &self.shared
+    /// The queue of snapshots to build, unless too many are in flight.
+    pub(crate) fn builds(&self) -> Option<Receiver<BuildSnapshot>> {
+        self.may_build().then(|| self.snapshots.outgoing.queue().clone())
+    }
+
+    /// The queue of regions to hash.
+    pub(crate) fn hashes(&self) -> Receiver<HashJob> {
+        self.snapshots.hashes.1.clone()
+    }
+
+    /// From now on discarded snapshots come to the returned queue, and the caller must drop them.
+    pub(crate) fn take_discards(&self) -> Receiver<Box<dyn Send>> {
+        self.snapshots.discards.take_over()
     }
 
     /// Whether anything is begun or could be.
     pub(crate) fn has_work(&self) -> bool {
         self.building.is_some()
-            || self.may_build() && !self.shared.snapshots.outgoing.queue().is_empty()
-            || !self.shared.hashes.queue().is_empty()
+            || self.may_build() && !self.snapshots.outgoing.queue().is_empty()
+            || !self.snapshots.hashes.1.is_empty()
     }
 
-    /// Whether a snapshot may be begun. Orders wait until one may: raft would ask again with the next heartbeat.
-    pub(crate) fn may_build(&self) -> bool {
-        let snapshots = &self.shared.snapshots;
-        snapshots.transfers.count(Direction::Outgoing) < snapshots.outgoing.config.limits.outgoing
+    /// Whether a snapshot may be begun. Requests wait until one may: raft would ask again with the next heartbeat.
+    fn may_build(&self) -> bool {
+        let snapshots = &self.snapshots;
+        snapshots.transfers.count(Direction::Outgoing) < snapshots.env.config.snapshots.limits.outgoing
     }
 
     /// One bounded step; hashing a region is one. False when there is nothing to do.
@@ -59,97 +70,97 @@ impl SnapshotWorker {
             return Ok(true);
         }
         if self.may_build()
-            && let Ok(order) = self.shared.snapshots.outgoing.queue().try_recv()
+            && let Ok(request) = self.snapshots.outgoing.queue().try_recv()
         {
-            self.begin(order);
+            self.begin(request);
             return Ok(true);
         }
-        let Ok(order) = self.shared.hashes.queue().try_recv() else { return Ok(false) };
-        self.hash(order)?;
+        let Ok(job) = self.snapshots.hashes.1.try_recv() else { return Ok(false) };
+        self.hash(job)?;
         Ok(true)
     }
 
     /// Begins a snapshot, as of this moment.
-    pub(crate) fn begin(&mut self, order: BuildSnapshot) {
-        let shared = &self.shared;
-        if !shared.snapshots.outgoing.is_wanted(&order) {
+    pub(crate) fn begin(&mut self, request: BuildSnapshot) {
+        assert!(self.building.is_none(), "the worker builds one snapshot at a time");
+        let (snapshots, env) = (&self.snapshots, &self.snapshots.env);
+        if !snapshots.outgoing.is_wanted(&request) {
             return;
         }
-        let now = shared.around.clock.now();
-        let begun = shared.snapshots.transfers.begin(Direction::Outgoing, order.region, order.to.store_id, now);
+        let now = env.clock.now();
+        let begun = snapshots.transfers.begin(Direction::Outgoing, request.region, request.to.store_id, now);
         let transfer = match begun {
             Ok(transfer) => transfer,
-            Err(refused) => return self.give_up(&order, &refused),
+            Err(refused) => return self.give_up(&request, &refused),
         };
         // Batches are whole, so any moment will do; what it holds is applied, hence durable in a quorum's logs.
-        let source = match SnapshotSource::read(order.region, shared.engines.state.snapshot()) {
-            Ok(source) if source.index >= order.at_least => source,
-            Ok(_) => return self.give_up(&order, &"not enough is applied yet"),
-            Err(error) => return self.give_up(&order, &error),
+        let source = match SnapshotSource::read(request.region, env.engines.state.snapshot()) {
+            Ok(source) if source.index >= request.at_least => source,
+            Ok(_) => return self.give_up(&request, &"not enough is applied yet"),
+            Err(error) => return self.give_up(&request, &error),
         };
-        if !order.must_be_tiny {
-            let bytes = shared.engines.state.approximate_bytes(&source.region.range);
-            if bytes.is_ok_and(|bytes| !shared.disk.takes_for_a_while(bytes)) {
-                return self.give_up(&order, &NO_ROOM);
+        if !request.must_be_tiny {
+            let bytes = env.engines.state.approximate_bytes(&source.region.range);
+            if bytes.is_ok_and(|bytes| !snapshots.disk.fits_temporary_file(bytes)) {
+                return self.give_up(&request, &NO_SPACE);
             }
         }
         let (descriptor, range_changes) = (source.region.clone(), source.range_changes.clone());
         let built = BuiltSnapshot { descriptor, index: source.index, term: source.term, range_changes };
-        let key = shared.snapshots.outgoing.numbers.key(Direction::Outgoing, order.region, source.index);
-        let (state, files) = (Arc::clone(&shared.engines.state), Arc::clone(&shared.engines.files));
-        let builder = Builder::new(state, files, key, source, shared.config.snapshots.build);
-        self.building = Some(Building { order, builder, transfer, source: built });
+        let key = snapshots.numbers.key(Direction::Outgoing, request.region, source.index);
+        let (state, files) = (Arc::clone(&env.engines.state), Arc::clone(&env.engines.files));
+        let builder = Builder::new(state, files, key, source, env.config.snapshots.build);
+        self.building = Some(Building { request, builder, transfer, source: built });
     }
 
     fn build(&mut self, mut building: Building) {
-        if building.transfer.cancelled().is_some() || !self.shared.snapshots.outgoing.is_wanted(&building.order) {
+        if building.transfer.cancelled().is_some() || !self.snapshots.outgoing.is_wanted(&building.request) {
             return;
         }
         match building.builder.step(STEP_BYTES) {
-            Ok(BuildStep::More) if building.order.must_be_tiny && building.builder.bytes_done() > 0 => {
-                self.give_up(&building.order, &"the receiver's disk is full");
+            Ok(BuildStep::More) if building.request.must_be_tiny && building.builder.bytes_done() > 0 => {
+                self.give_up(&building.request, &"the receiver's disk is full");
             }
-            // Others fill the disk meanwhile.
-            Ok(BuildStep::More) if !self.shared.disk.takes_for_a_while(0) => {
-                self.give_up(&building.order, &NO_ROOM);
+            // Other writers may fill the disk meanwhile.
+            Ok(BuildStep::More) if !self.snapshots.disk.fits_temporary_file(0) => {
+                self.give_up(&building.request, &NO_SPACE);
             }
             Ok(BuildStep::More) => {
                 building.transfer.progress(building.builder.bytes_done());
                 self.building = Some(building);
             }
             Ok(BuildStep::Built(snapshot)) => {
-                let Building { order, transfer, source, .. } = building;
+                let Building { request, transfer, source, .. } = building;
                 transfer.count_bytes(snapshot.manifest().file_bytes());
-                info!(self.shared.around.logger, "snapshot built"; "region_id" => order.region.0,
-                    "to_peer" => order.to.id.0, "index" => source.index.0, "bytes" => snapshot.manifest().file_bytes());
-                if self.shared.snapshots.outgoing.built(&order, Some((Arc::new(snapshot), transfer))) {
-                    self.tell(&order, Some(source));
+                info!(self.snapshots.env.logger, "snapshot built"; "region_id" => request.region.0,
+                    "to_peer" => request.to.id.0, "index" => source.index.0, "bytes" => snapshot.manifest().file_bytes());
+                if self.snapshots.outgoing.built(&request, Some((Arc::new(snapshot), transfer))) {
+                    self.tell(&request, Some(source));
                 }
             }
-            Err(error) => self.give_up(&building.order, &error),
+            Err(error) => self.give_up(&building.request, &error),
         }
     }
 
     /// Tells raft, which asks again as long as its member needs one.
-    fn give_up(&self, order: &BuildSnapshot, reason: &dyn std::fmt::Display) {
-        warn!(self.shared.around.logger, "no snapshot is built"; "region_id" => order.region.0,
-            "to_peer" => order.to.id.0, "reason" => %reason);
-        if self.shared.snapshots.outgoing.built(order, None) {
-            self.tell(order, None);
+    fn give_up(&self, request: &BuildSnapshot, reason: &dyn std::fmt::Display) {
+        warn!(self.snapshots.env.logger, "no snapshot is built"; "region_id" => request.region.0,
+            "to_peer" => request.to.id.0, "reason" => %reason);
+        if self.snapshots.outgoing.built(request, None) {
+            self.tell(request, None);
         }
     }
 
-    fn tell(&self, order: &BuildSnapshot, built: Option<BuiltSnapshot>) {
-        let input = Input::Completed(order.generation, Completion::SnapshotBuilt { to: order.to.id, built });
-        // A region that is gone needs no completion.
-        let _ = self.shared.raft.force_send(order.region.0, input.into());
+    fn tell(&self, request: &BuildSnapshot, built: Option<BuiltSnapshot>) {
+        let built = Completion::SnapshotBuilt { to: request.to.id, built };
+        self.snapshots.router.complete(request.region, request.generation, built);
     }
 
-    pub(crate) fn hash(&self, order: HashOrder) -> Result<(), StoreError> {
-        let HashOrder { generation, task } = order;
-        let hash = hash_region(&task)?;
-        let input = Input::Completed(generation, Completion::HashComputed { index: task.index, hash });
-        let _ = self.shared.raft.force_send(task.descriptor.id.0, input.into());
+    /// Hashes a region, and tells its machine.
+    pub(crate) fn hash(&self, job: HashJob) -> Result<(), StoreError> {
+        let HashJob { generation, task } = job;
+        let computed = Completion::HashComputed { index: task.index, hash: hash_region(&task)? };
+        self.snapshots.router.complete(task.descriptor.id, generation, computed);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
-//! Looks at the regions that the store leads, and starts the necessary splits.
+//! Checks the regions that the store leads, and starts the necessary splits.
 //!
-//! A pass comes only to regions that had traffic, and to regions for which an earlier pass has planned a look.
+//! A pass comes only to regions that had traffic, and to regions for which an earlier pass has planned a check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,23 +11,26 @@ use region::{Input, Role, StoreInput};
 use slog::{debug, info};
 use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
 
-use super::config::SplitConfig;
-use super::flow::{Counters, Reader, RegionFlow};
+use super::load;
 use super::quiet::QuietRegions;
 use super::reclaim::Reclaimer;
-use super::size::RegionSize;
-use super::{ids::SplitIds, load};
+use crate::config::SplitConfig;
+use crate::env::ids::SplitIds;
+use crate::env::{Env, StoreState};
 use crate::error::StoreError;
-use crate::handle::{StoreHandle, StoreState};
+use crate::handle::StoreHandle;
+use crate::peer::Router;
+use crate::regions::Regions;
+use crate::regions::flow::{Counters, Reader, RegionFlow, RegionSize};
 use crate::shared::Shared;
 
 /// Passes after which a region is measured again while its size may still change.
-pub(super) const PASSES_BETWEEN_LOOKS: u64 = 60;
+pub(super) const PASSES_BETWEEN_CHECKS: u64 = 60;
 
 /// What is known of a region that the store leads.
 struct Watch {
-    /// The last look at its size; `None` before the first.
-    measured: Option<Look>,
+    /// The last measurement of its size; `None` before the first.
+    measured: Option<Measurement>,
     /// The last pass that came to the region, and what had passed by then.
     seen: (u64, RegionFlow),
     /// The pass that comes to the region even without traffic.
@@ -36,116 +39,134 @@ struct Watch {
     busy: u32,
 }
 
-/// A look at a region's size.
+/// A measurement of a region's size.
 #[derive(Clone, Copy)]
-struct Look {
+struct Measurement {
     /// What had passed by then.
     flow: RegionFlow,
-    /// Whether nothing was written since the look before.
+    /// Whether nothing was written since the measurement before.
     is_quiet: bool,
-    /// The pass of the look.
+    /// The pass of the measurement.
     pass: u64,
 }
 
-impl Look {
-    /// The pass from which the region is worth another look. One to which nothing is written is looked at once more.
+impl Measurement {
+    /// The pass from which the region is worth another measurement. A region without writes is measured once more.
     fn next(self, config: &SplitConfig, flow: RegionFlow) -> Option<u64> {
         let written = flow.since(self.flow);
         if config.is_due(written) {
             return Some(self.pass);
         }
-        (!self.is_quiet || written.written_keys > 0).then_some(self.pass + PASSES_BETWEEN_LOOKS)
+        (!self.is_quiet || written.written_keys > 0).then_some(self.pass + PASSES_BETWEEN_CHECKS)
     }
 }
 
 /// What a pass may still do.
 struct Budget {
-    looks: usize,
+    measurements: usize,
     cuts: usize,
 }
 
 /// One pass after the other over the regions that the store leads.
-#[derive(Default)]
 pub(crate) struct SplitChecker {
+    store: StoreHandle,
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
     watches: BTreeMap<RegionId, Watch>,
     /// Where the next pass begins: behind the last region that was measured, so that each gets its turn.
     cursor: RegionId,
     /// The number of the present pass, and the time of the previous one.
     pass: u64,
     previous: Instant,
-    /// The planned looks, by pass.
+    /// The planned checks, by pass.
     due: BTreeSet<(u64, RegionId)>,
     quiet: QuietRegions,
     reclaimer: Reclaimer,
 }
 
 impl SplitChecker {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+        let Shared { env, regions, router, disk, .. } = Shared::clone(shared);
+        let store = StoreHandle::new(Arc::clone(shared));
+        Self {
+            quiet: QuietRegions::new(store.clone(), &env, &regions),
+            reclaimer: Reclaimer::new(&env, &regions, disk),
+            store,
+            env,
+            regions,
+            router,
+            watches: BTreeMap::new(),
+            cursor: RegionId::default(),
+            pass: 0,
+            previous: Instant::default(),
+            due: BTreeSet::new(),
+        }
+    }
+
     /// One pass. Bounded: what it does not get to waits for the next one.
     ///
     /// # Errors
     /// The engines'.
-    pub(crate) fn run(&mut self, shared: &Arc<Shared>, now: Instant) -> Result<(), StoreError> {
-        if !matches!(shared.status.get(), StoreState::Starting | StoreState::Serving) {
+    pub(crate) fn run(&mut self) -> Result<(), StoreError> {
+        let now = self.env.clock.now();
+        if !matches!(self.env.status.get(), StoreState::Starting | StoreState::Serving) {
             return Ok(());
         }
         self.pass += 1;
-        let types::Capacities { split_looks: looks, split_cuts: cuts, .. } = shared.config.region.capacities;
-        let due = self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(looks).map(|(_, region)| *region);
-        let news = shared.splits.flows.take_news(Reader::SplitChecker);
+        let types::Capacities { split_looks: measurements, split_cuts: cuts, .. } = self.env.config.region.capacities;
+        let due =
+            self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(measurements).map(|(_, region)| *region);
+        let news = self.regions.flows().take_news(Reader::SplitChecker);
         let regions = news.iter().copied().chain(due);
         let turn: BTreeSet<(bool, RegionId)> = regions.map(|region| (region <= self.cursor, region)).collect();
-        let mut budget = Budget { looks, cuts };
+        let mut budget = Budget { measurements, cuts };
         for (_, region) in turn {
             if let Some(pass) = self.watches.get(&region).and_then(|watch| watch.due) {
                 self.due.remove(&(pass, region));
             }
-            match shared.table.get(region) {
+            match self.regions.table().get(region) {
                 Some(view) if view.role == Role::Leader => {
-                    self.check(shared, &view.descriptor, now, &mut budget)?;
-                    self.plan(shared, region, now);
+                    self.check(&view.descriptor, now, &mut budget)?;
+                    self.plan(region, now);
                 }
                 Some(_) => _ = self.watches.remove(&region),
                 None => {
                     self.watches.remove(&region);
                     // A late write or read may have opened the counters again.
-                    shared.splits.flows.forget(region);
+                    self.regions.flows().forget(region);
                 }
             }
         }
+        assert!(self.due.len() <= self.watches.len(), "a watched region has at most one planned pass");
         self.previous = now;
-        // After the looks: a compaction takes long, and the regions would seem busier than they are.
-        for region in self.reclaimer.run(shared, &news, self.pass, now)? {
-            if let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), shared.splits.flows.get(region)) {
+        // After the checks: a compaction takes long, and the regions would seem busier than they are.
+        for region in self.reclaimer.run(&news, self.pass, now)? {
+            if let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), self.regions.flows().get(region)) {
                 // The region is smaller now, and may be ready for a merge.
                 watch.measured = None;
                 counters.announce();
             }
         }
-        self.quiet.run(shared, now)
+        self.quiet.run(now)
     }
 
     /// Plans the next pass that comes to a region without traffic.
-    fn plan(&mut self, shared: &Shared, region: RegionId, now: Instant) {
-        let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), shared.splits.flows.get(region)) else {
+    fn plan(&mut self, region: RegionId, now: Instant) {
+        let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), self.regions.flows().get(region)) else {
             return;
         };
         let next = match watch.measured {
-            Some(look) if !counters.is_splitting(now) => look.next(&shared.config.split, counters.flow()),
+            Some(last) if !counters.is_splitting(now) => last.next(&self.env.config.split, counters.flow()),
             _ => Some(self.pass),
         };
         watch.due = next.map(|pass| pass.max(self.pass + 1));
         self.due.extend(watch.due.map(|pass| (pass, region)));
     }
 
-    fn check(
-        &mut self,
-        shared: &Arc<Shared>,
-        region: &RegionDescriptor,
-        now: Instant,
-        budget: &mut Budget,
-    ) -> Result<(), StoreError> {
-        let counters = shared.splits.flows.open(region.id);
-        let (config, flow, samples) = (&shared.config.split, counters.flow(), counters.take_samples());
+    fn check(&mut self, region: &RegionDescriptor, now: Instant, budget: &mut Budget) -> Result<(), StoreError> {
+        let counters = self.regions.flows().open(region.id);
+        let (config, flow, samples) = (&self.env.config.split, counters.flow(), counters.take_samples());
         let pass = self.pass;
         let watch =
             self.watches.entry(region.id).or_insert(Watch { measured: None, seen: (pass, flow), due: None, busy: 0 });
@@ -161,29 +182,29 @@ impl SplitChecker {
         if counters.take_ended() {
             (watch.measured, watch.busy) = (None, 0);
         }
-        let ids = shared.splits.ids();
-        if watch.measured.is_none_or(|look| look.next(config, flow).is_some_and(|next| next <= pass))
-            && budget.looks > 0
+        let ids = self.env.split_ids();
+        if watch.measured.is_none_or(|last| last.next(config, flow).is_some_and(|next| next <= pass))
+            && budget.measurements > 0
         {
-            budget.looks -= 1;
+            budget.measurements -= 1;
             self.cursor = region.id;
-            let size = measure(shared, region)?;
+            let size = measure(&self.env, region)?;
             counters.set_size(size);
-            let measured = Input::Store(StoreInput::Measured { bytes: size.bytes });
-            let _ = shared.raft.force_send(region.id.0, measured.into());
+            let measured = StoreInput::Measured { bytes: size.bytes };
+            self.router.force_send(region.id, Input::Store(measured));
             let part_bytes = ids.as_ref().and_then(|_| config.part_bytes(size));
             if part_bytes.is_some() && budget.cuts == 0 {
-                // Its turn comes with the next pass: as if it had not been looked at.
+                // Its turn comes with the next pass: as if it had not been measured.
                 return Ok(());
             }
-            let is_quiet = watch.measured.is_some_and(|look| look.flow.written_keys == flow.written_keys);
-            watch.measured = Some(Look { flow, is_quiet, pass });
+            let is_quiet = watch.measured.is_some_and(|last| last.flow.written_keys == flow.written_keys);
+            watch.measured = Some(Measurement { flow, is_quiet, pass });
             if let (Some(part_bytes), Some(ids)) = (part_bytes, &ids) {
                 budget.cuts -= 1;
                 let most = config.keys_per_split.max(1);
-                let keys = engine::split::split_keys(&*shared.engines.state, &region.range, part_bytes, most)?;
+                let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, most)?;
                 if !keys.is_empty() {
-                    begin(shared, &**ids, counters, region, keys, SplitCause::Size);
+                    self.begin(&**ids, counters, region, keys, SplitCause::Size);
                     return Ok(());
                 }
             }
@@ -193,39 +214,40 @@ impl SplitChecker {
             && watch.busy >= config.busy_checks.max(1)
             && let Some(key) = load::split_key(&region.range, &samples)
         {
-            begin(shared, &*ids, counters, region, vec![key], SplitCause::Load);
+            self.begin(&*ids, counters, region, vec![key], SplitCause::Load);
         }
         Ok(())
     }
+
+    fn begin(
+        &self,
+        ids: &dyn SplitIds,
+        counters: Arc<Counters>,
+        region: &RegionDescriptor,
+        keys: Vec<Bytes>,
+        cause: SplitCause,
+    ) {
+        let env = &self.env;
+        info!(env.logger, "region is to be split"; "region_id" => region.id.0, "cause" => ?cause, "keys" => keys.len());
+        // Before the request: its answer may come at once, and ends the split.
+        counters.begin_split(env.clock.now());
+        let (metrics, logger, id) = (Arc::clone(&env.metrics), env.logger.clone(), region.id.0);
+        let done = Responder::new(move |result: Result<Vec<RegionDescriptor>, RequestError>| {
+            counters.end_split();
+            match result {
+                Ok(_) => metrics.splits[cause].inc(),
+                // The next pass checks the region again: the obstacle may be gone by then.
+                Err(error) => info!(logger, "region was not split"; "region_id" => id, "reason" => %error),
+            }
+        });
+        self.store.cut(ids, region, keys, done);
+    }
 }
 
-pub(super) fn measure(shared: &Shared, region: &RegionDescriptor) -> Result<RegionSize, StoreError> {
-    let state = &shared.engines.state;
+pub(super) fn measure(env: &Env, region: &RegionDescriptor) -> Result<RegionSize, StoreError> {
+    let state = &env.engines.state;
     let size =
         RegionSize { bytes: state.approximate_bytes(&region.range)?, keys: state.approximate_keys(&region.range)? };
-    debug!(shared.around.logger, "region measured"; "region_id" => region.id.0, "bytes" => size.bytes, "keys" => size.keys);
+    debug!(env.logger, "region measured"; "region_id" => region.id.0, "bytes" => size.bytes, "keys" => size.keys);
     Ok(size)
-}
-
-fn begin(
-    shared: &Arc<Shared>,
-    ids: &dyn SplitIds,
-    counters: Arc<Counters>,
-    region: &RegionDescriptor,
-    keys: Vec<Bytes>,
-    cause: SplitCause,
-) {
-    let around = &shared.around;
-    info!(around.logger, "region is to be split"; "region_id" => region.id.0, "cause" => ?cause, "keys" => keys.len());
-    counters.begin_split(around.clock.now());
-    let (metrics, logger, id) = (Arc::clone(&around.metrics), around.logger.clone(), region.id.0);
-    let done = Responder::new(move |result: Result<Vec<RegionDescriptor>, RequestError>| {
-        counters.end_split();
-        match result {
-            Ok(_) => metrics.splits[cause].inc(),
-            // It is looked at again with the next pass: whatever hindered it may be over then.
-            Err(error) => info!(logger, "region was not split"; "region_id" => id, "reason" => %error),
-        }
-    });
-    StoreHandle::new(Arc::clone(shared)).cut(ids, region, keys, done);
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::KeyRange;
 
-use super::config::SplitConfig;
-use super::flow::RegionFlow;
+use crate::config::SplitConfig;
+use crate::regions::flow::RegionFlow;
 
 /// Fewer requests than these say nothing about where the load lies.
 const MIN_SAMPLES: usize = 32;

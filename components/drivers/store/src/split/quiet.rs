@@ -1,4 +1,4 @@
-//! Automatic merges in clusters without a placement driver.
+//! Automatic merges in clusters without a coordinator.
 //!
 //! A small region without requests for a long time ends in its left neighbour, if the neighbour had no requests either
 //! and both together are far below the size of a split. Merges go only to the left, so two regions never wait for each
@@ -13,19 +13,22 @@ use slog::{debug, info};
 use types::{Instant, RegionId, RequestError, Responder};
 
 use super::checker::measure;
+use crate::env::{Env, RegionView};
 use crate::error::StoreError;
-use crate::handle::{RegionView, StoreHandle};
-use crate::shared::Shared;
+use crate::handle::StoreHandle;
+use crate::regions::Regions;
 
 /// Most merges that one pass begins.
 const MAX_MERGES: usize = 4;
 
-/// Most regions that one pass looks at.
-const MAX_LOOKS: usize = 1024;
+/// Most regions that one pass checks.
+const MAX_CHECKS: usize = 1024;
 
 /// Since when nothing happened in each of the store's regions.
-#[derive(Default)]
-pub(crate) struct QuietRegions {
+pub(super) struct QuietRegions {
+    store: StoreHandle,
+    env: Arc<Env>,
+    regions: Arc<Regions>,
     /// A number that grows with a region's traffic and term, and since when the number is the same.
     seen: BTreeMap<RegionId, (u64, Instant)>,
     /// The region at which the last pass has stopped.
@@ -33,22 +36,27 @@ pub(crate) struct QuietRegions {
 }
 
 impl QuietRegions {
+    pub(super) fn new(store: StoreHandle, env: &Arc<Env>, regions: &Arc<Regions>) -> Self {
+        let (env, regions) = (Arc::clone(env), Arc::clone(regions));
+        Self { store, env, regions, seen: BTreeMap::new(), cursor: RegionId::default() }
+    }
+
     /// One pass over the next regions of the store.
     ///
     /// # Errors
     /// The state engine's.
-    pub(crate) fn run(&mut self, shared: &Arc<Shared>, now: Instant) -> Result<(), StoreError> {
-        let wait = shared.config.split.merge_quiet_after;
+    pub(super) fn run(&mut self, now: Instant) -> Result<(), StoreError> {
+        let wait = self.env.config.split.merge_quiet_after;
         if wait.is_zero() {
             return Ok(());
         }
-        let mut views = shared.table.next(&mut self.cursor, MAX_LOOKS);
+        let mut views = self.regions.table().next(&mut self.cursor, MAX_CHECKS);
         views.sort_by(|left, right| left.descriptor.range.start.cmp(&right.descriptor.range.start));
-        if self.seen.len() > 2 * shared.table.len() {
-            self.seen.retain(|region, _| shared.table.get(*region).is_some());
+        if self.seen.len() > 2 * self.regions.table().len() {
+            self.seen.retain(|region, _| self.regions.table().get(*region).is_some());
         }
         let mut is_quiet = |view: &RegionView| {
-            let flow = shared.splits.flows.get(view.descriptor.id).map(|counters| counters.flow()).unwrap_or_default();
+            let flow = self.regions.flows().get(view.descriptor.id).map(|counters| counters.flow()).unwrap_or_default();
             // A new leader does not know what the old one has served.
             let traffic = flow.requests + flow.written_keys + view.term.0;
             let known = self.seen.entry(view.descriptor.id).or_insert((traffic, now));
@@ -62,14 +70,14 @@ impl QuietRegions {
         // A region that gets a neighbour's keys now ends in no other one before the next pass.
         let mut taken = None;
         for right in views.iter().filter(|view| !view.descriptor.range.start.is_empty()) {
-            let Some(left) = &shared.table.before(&right.descriptor.range.start) else { continue };
+            let Some(left) = &self.regions.table().before(&right.descriptor.range.start) else { continue };
             let fits = left.descriptor.absorb(&right.descriptor).is_ok();
             let is_free = taken != Some(left.descriptor.id) && right.role == Role::Leader;
             if begun == MAX_MERGES || !fits || !is_free || !is_quiet(left) {
                 continue;
             }
-            if is_small(shared, left, right)? {
-                begin(shared, left.descriptor.id, right);
+            if is_small(&self.env, left, right)? {
+                begin(&self.store, &self.env, left.descriptor.id, right);
                 (begun, taken) = (begun + 1, Some(right.descriptor.id));
             }
         }
@@ -78,21 +86,21 @@ impl QuietRegions {
 }
 
 /// Whether both regions together have less than half of what is split.
-fn is_small(shared: &Shared, left: &RegionView, right: &RegionView) -> Result<bool, StoreError> {
-    let (left, right) = (measure(shared, &left.descriptor)?, measure(shared, &right.descriptor)?);
-    let config = &shared.config.split;
+fn is_small(env: &Env, left: &RegionView, right: &RegionView) -> Result<bool, StoreError> {
+    let (left, right) = (measure(env, &left.descriptor)?, measure(env, &right.descriptor)?);
+    let config = &env.config.split;
     let fits = |size: u64, limit: u64| limit == 0 || size < limit / 2;
     Ok(fits(left.bytes + right.bytes, config.max_region_bytes) && fits(left.keys + right.keys, config.max_region_keys))
 }
 
-fn begin(shared: &Arc<Shared>, into: RegionId, region: &RegionView) {
-    let (id, logger) = (region.descriptor.id, shared.around.logger.clone());
+fn begin(store: &StoreHandle, env: &Env, into: RegionId, region: &RegionView) {
+    let (id, logger) = (region.descriptor.id, env.logger.clone());
     info!(logger, "quiet region is to end in its neighbour"; "region_id" => id.0, "target_id" => into.0);
     let done = Responder::new(move |result: Result<_, RequestError>| {
-        // It is looked at again with the next pass.
+        // The next pass checks the region again.
         if let Err(error) = result {
             debug!(logger, "region is not merged"; "region_id" => id.0, "reason" => %error);
         }
     });
-    StoreHandle::new(Arc::clone(shared)).merge(id, region.descriptor.epoch, into, done);
+    store.merge(id, region.descriptor.epoch, into, done);
 }

@@ -1,7 +1,7 @@
 //! Frees the space of deleted data and log entries, on every replica.
 //!
 //! An engine with many writes compacts by itself. With few writes, deletions stay in the newest files, and the values that they
-//! hide stay on disk. So each delete plans a look at its region, and the look compacts the region if much of it is gone. Regions
+//! hide stay on disk. So each delete plans a check of its region, and the check compacts the region if much of it is gone. Regions
 //! without deletes cost nothing, except for one question to the engine after a start.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,14 +11,15 @@ use std::sync::Arc;
 use engine::{IterRange, StateRead};
 use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
-use super::checker::PASSES_BETWEEN_LOOKS;
-use super::flow::{Counters, RegionFlow};
-use super::size::RegionSize;
+use super::checker::PASSES_BETWEEN_CHECKS;
+use crate::disk::DiskWatch;
+use crate::env::Env;
 use crate::error::StoreError;
-use crate::shared::Shared;
+use crate::regions::Regions;
+use crate::regions::flow::{Counters, RegionFlow, RegionSize};
 
 /// Most regions that one pass measures, and most that it asks about after a start.
-const MAX_LOOKS: usize = 256;
+const MAX_CHECKS: usize = 256;
 
 /// Sizes at which a region is worth a compaction. A smaller one gives back too little, and a larger one takes too long.
 const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
@@ -26,7 +27,7 @@ const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 /// A region is worth a compaction when fewer than so many keys are left for each deleted one: a third of its keys are gone.
 const LIVING_PER_DELETED: u64 = 2;
 
-/// A pass begins no further look after it has read or compacted so many bytes.
+/// A pass begins no further check after it has read or compacted so many bytes.
 const BYTES_PER_PASS: u64 = 256 << 20;
 
 /// What a compaction counts at least: it rewrites whole files.
@@ -35,18 +36,20 @@ const LEAST_COMPACTION_BYTES: u64 = 16 << 20;
 /// Below this rate of writes, the log engine would take minutes to come to its next flush.
 const CALM_LOG_BYTES_PER_SECOND: u64 = 512 << 10;
 
-/// A planned look. It keeps range and counters, because the deleted data stay when the region splits or ends.
+/// A planned check. It keeps range and counters, because the deleted data stay when the region splits or ends.
 struct Plan {
     range: KeyRange,
     counters: Arc<Counters>,
     /// What had been written when the wait began.
     flow: RegionFlow,
-    /// The pass of the look.
+    /// The pass of the check.
     due: u64,
 }
 
-#[derive(Default)]
 pub(super) struct Reclaimer {
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    disk: Arc<DiskWatch>,
     plans: BTreeMap<RegionId, Plan>,
     due: BTreeSet<(u64, RegionId)>,
     /// How many regions are yet to be asked about after the start, and the last one that was.
@@ -57,53 +60,58 @@ pub(super) struct Reclaimer {
 }
 
 impl Reclaimer {
+    pub(super) fn new(env: &Arc<Env>, regions: &Arc<Regions>, disk: Arc<DiskWatch>) -> Self {
+        let (env, regions) = (Arc::clone(env), Arc::clone(regions));
+        let (plans, due, cursor, logged) = Default::default();
+        Self { env, regions, disk, plans, due, unasked: None, cursor, logged }
+    }
+
     /// One pass, after traffic in the regions of `news`. Returns the regions that it has compacted.
     pub(super) fn run(
         &mut self,
-        shared: &Shared,
         news: &BTreeSet<RegionId>,
         pass: u64,
         now: Instant,
     ) -> Result<Vec<RegionId>, StoreError> {
-        self.reclaim_log(shared, now)?;
-        self.find_earlier_deletes(shared, pass)?;
-        news.iter().for_each(|region| self.note_traffic(shared, *region, pass));
-        self.look(shared, pass)
+        self.reclaim_log(now)?;
+        self.find_earlier_deletes(pass)?;
+        news.iter().for_each(|region| self.note_traffic(*region, pass));
+        self.check(pass)
     }
 
-    fn reclaim_log(&mut self, shared: &Shared, now: Instant) -> Result<(), StoreError> {
-        let written = shared.engines.log.statistics().bytes_written;
+    fn reclaim_log(&mut self, now: Instant) -> Result<(), StoreError> {
+        let written = self.env.engines.log.statistics().bytes_written;
         let (then, before) = std::mem::replace(&mut self.logged, (now, written));
         let calm = now.since(then).as_millis() * u128::from(CALM_LOG_BYTES_PER_SECOND) / 1000;
-        if u128::from(written.saturating_sub(before)) <= calm && shared.disk.takes_for_a_while(0) {
-            shared.engines.log.reclaim()?;
+        if u128::from(written.saturating_sub(before)) <= calm && self.disk.fits_temporary_file(0) {
+            self.env.engines.log.reclaim()?;
         }
         Ok(())
     }
 
     /// The counts of deletes are only in memory. So after a start the engine is asked about each region, once.
-    fn find_earlier_deletes(&mut self, shared: &Shared, pass: u64) -> Result<(), StoreError> {
-        let unasked = self.unasked.get_or_insert_with(|| shared.table.len());
-        let count = MAX_LOOKS.min(*unasked);
+    fn find_earlier_deletes(&mut self, pass: u64) -> Result<(), StoreError> {
+        let unasked = self.unasked.get_or_insert_with(|| self.regions.table().len());
+        let count = MAX_CHECKS.min(*unasked);
         *unasked -= count;
-        for view in shared.table.next(&mut self.cursor, count) {
-            let deletions = shared.engines.state.approximate_deletions(&view.descriptor.range)?;
+        for view in self.regions.table().next(&mut self.cursor, count) {
+            let deletions = self.env.engines.state.approximate_deletions(&view.descriptor.range)?;
             if deletions > 0 {
-                let counters = shared.splits.flows.open(view.descriptor.id);
+                let counters = self.regions.flows().open(view.descriptor.id);
                 // The deletes since the start may be in the files too.
                 counters.note_deleted(deletions.saturating_sub(counters.deleted_keys()));
-                self.note_traffic(shared, view.descriptor.id, pass);
+                self.note_traffic(view.descriptor.id, pass);
             }
         }
         Ok(())
     }
 
-    /// Plans a look after a delete, and puts the look off while much is written.
-    fn note_traffic(&mut self, shared: &Shared, region: RegionId, pass: u64) {
-        let Some(counters) = shared.splits.flows.get(region) else { return };
-        let (flow, due) = (counters.flow(), pass + PASSES_BETWEEN_LOOKS);
+    /// Plans a check after a delete, and puts the check off while much is written.
+    fn note_traffic(&mut self, region: RegionId, pass: u64) {
+        let Some(counters) = self.regions.flows().get(region) else { return };
+        let (flow, due) = (counters.flow(), pass + PASSES_BETWEEN_CHECKS);
         if counters.take_new_deletes()
-            && let Some(view) = shared.table.get(region)
+            && let Some(view) = self.regions.table().get(region)
         {
             let range = view.descriptor.range.clone();
             let fresh = Plan { range, counters, flow, due };
@@ -113,22 +121,22 @@ impl Reclaimer {
             };
             self.put(region, plan);
         }
-        if self.plans.get(&region).is_some_and(|plan| shared.config.split.is_due(flow.since(plan.flow)))
+        if self.plans.get(&region).is_some_and(|plan| self.env.config.split.is_due(flow.since(plan.flow)))
             && let Some(plan) = self.take(region)
         {
             self.put(region, Plan { flow, due, ..plan });
         }
     }
 
-    fn look(&mut self, shared: &Shared, pass: u64) -> Result<Vec<RegionId>, StoreError> {
-        let due = self.due.iter().take_while(|(due, _)| *due <= pass).take(MAX_LOOKS);
+    fn check(&mut self, pass: u64) -> Result<Vec<RegionId>, StoreError> {
+        let due = self.due.iter().take_while(|(due, _)| *due <= pass).take(MAX_CHECKS);
         let regions: Vec<RegionId> = due.map(|(_, region)| *region).collect();
-        let (state, mut bytes, mut compacted) = (&shared.engines.state, 0, Vec::new());
+        let (state, mut bytes, mut compacted) = (Arc::clone(&self.env.engines.state), 0, Vec::new());
         for region in regions {
             if bytes >= BYTES_PER_PASS {
                 break;
             }
-            let plan = self.take(region).expect("each planned look has its plan");
+            let plan = self.take(region).expect("each planned check has its plan");
             let (range, deleted) = (&plan.range, plan.counters.deleted_keys());
             let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
             if !HOLLOW_BYTES.contains(&size.bytes) {
@@ -141,19 +149,19 @@ impl Reclaimer {
                     continue;
                 }
                 bytes += size.bytes / size.keys.max(1) * most_left;
-                if has_keys(&**state, range, most_left)? {
+                if has_keys(&*state, range, most_left)? {
                     plan.counters.note_counted(deleted);
                     continue;
                 }
             }
-            if shared.disk.takes_for_a_while(size.bytes) {
+            if self.disk.fits_temporary_file(size.bytes) {
                 // First, so that a delete which comes meanwhile counts for the next time.
                 plan.counters.forget_deleted();
                 state.compact(range);
                 bytes += size.bytes.max(LEAST_COMPACTION_BYTES);
                 compacted.push(region);
             } else {
-                self.put(region, Plan { due: pass + PASSES_BETWEEN_LOOKS, ..plan });
+                self.put(region, Plan { due: pass + PASSES_BETWEEN_CHECKS, ..plan });
             }
         }
         Ok(compacted)
@@ -168,6 +176,7 @@ impl Reclaimer {
     fn put(&mut self, region: RegionId, plan: Plan) {
         self.due.insert((plan.due, region));
         self.plans.insert(region, plan);
+        assert_eq!(self.due.len(), self.plans.len(), "each plan is due in exactly one pass");
     }
 }
 

@@ -1,22 +1,15 @@
 //! Whether a region is too large or has too many keys, and the size of its parts after a split.
 
-use super::config::SplitConfig;
-use super::flow::RegionFlow;
+use crate::config::SplitConfig;
+use crate::regions::flow::RegionFlow;
 
-/// About how much a region holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RegionSize {
-    /// Bytes, as they lie on disk.
-    pub bytes: u64,
-    /// Keys.
-    pub keys: u64,
-}
+pub use crate::regions::flow::RegionSize;
 
 /// The share of a region's keys that are written before it is measured again.
 const CHECK_DIFF_SHARE: u64 = 16;
 
 impl SplitConfig {
-    /// Whether so much was written since the last look that the region is worth another one.
+    /// Whether so much was written since the last measurement that the region is worth another one.
     pub(crate) fn is_due(&self, written: RegionFlow) -> bool {
         written.written_bytes >= self.check_diff_bytes.max(1)
             || written.written_keys >= (self.region_keys / CHECK_DIFF_SHARE).max(1)
@@ -68,6 +61,6 @@ mod tests {
         assert!(!config.is_due(written(99, 9)));
         assert!(config.is_due(written(100, 0)) && config.is_due(written(0, 10)));
         let tiny = SplitConfig::default().with_region_bytes(0).with_region_keys(0);
-        assert!(!tiny.is_due(written(0, 0)), "what was not written to is not looked at");
+        assert!(!tiny.is_due(written(0, 0)), "what was not written to is not measured");
     }
 }

@@ -52,9 +52,9 @@ struct Wires {
     cut: BTreeSet<(StoreId, StoreId)>,
     shipments: Vec<Shipment>,
     holds_shipments: bool,
-    /// `None` in a network that carries no beats.
+    /// `None` in a network that carries no liveness heartbeats.
     signals: Option<Vec<Signal>>,
-    /// A store that takes no beats, like an earlier release.
+    /// A store that takes no liveness heartbeats, like an earlier release.
     old_store: Option<StoreId>,
     shipped: usize,
     arrived: usize,
@@ -65,7 +65,7 @@ struct Wires {
 pub struct Network(Arc<Mutex<Wires>>);
 
 impl Network {
-    /// Carries beats from now on, between all stores but an old one.
+    /// Carries liveness heartbeats from now on, between all stores but an old one.
     pub fn carry_liveness(&self, old_store: Option<StoreId>) {
         let mut wires = self.0.lock().unwrap();
         (wires.signals, wires.old_store) = (Some(Vec::new()), old_store);
@@ -390,7 +390,7 @@ impl Cluster {
         }
     }
 
-    /// Delivers beats and echoes, and lets every store do its work. Messages of regions wait.
+    /// Delivers liveness heartbeats and their responses, and lets every store do its work. Messages of regions wait.
     pub fn work(&mut self) {
         let next = || self.network.0.lock().unwrap().signals.as_mut()?.pop();
         while let Some(signal) = next() {

@@ -15,7 +15,7 @@ pub fn taken<T>(answer: &Answer<T>) -> T {
     answer.lock().unwrap().take().expect("it was answered")
 }
 
-/// Small logs, so that whoever comes late needs a snapshot; nobody waits for others to share a flush.
+/// Small logs, so that a late member needs a snapshot; no operation waits for others to share a flush.
 pub fn config() -> StoreConfig {
     let mut config = StoreConfig { fence_wait: Duration::ZERO, ..StoreConfig::default() };
     config.region.compact_entries = 8;

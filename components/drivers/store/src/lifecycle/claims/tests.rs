@@ -11,7 +11,7 @@ fn range(start: &'static str, end: &'static str) -> KeyRange {
 
 /// One region that has all keys.
 fn claims() -> Claims {
-    Claims::new([(PARENT, Claim::new(Standing::Live, Some(PeerId(10)), PeerId(11), Some(KeyRange::all())))])
+    Claims::new([(PARENT, Claim::new(PeerState::Live, Some(PeerId(10)), PeerId(11), Some(KeyRange::all())))])
 }
 
 fn is_claimed(claims: &Claims, peer: u64) -> bool {
@@ -25,48 +25,48 @@ fn is_claimed(claims: &Claims, peer: u64) -> bool {
 #[test]
 fn every_request_has_an_answer_in_every_state() {
     let peer = PeerId(20);
-    let making = |how| Standing::Splitting(Making { parent: PARENT, how });
-    let merging = Standing::Merging { is_drained: false };
+    let making = |how| PeerState::Splitting(Making { parent: PARENT, how });
+    let merging = PeerState::Merging { is_drained: false };
     let table = [
         // state, a message makes a peer, a split makes a child, a snapshot takes its place or it goes or its region ends in another
-        (Standing::Absent, Some(Standing::Newcomer), Some(making(How::Anew)), false),
-        (Standing::Newcomer, None, Some(making(How::TakingOver)), true),
-        (Standing::Dormant, None, Some(making(How::Awaking)), false),
+        (PeerState::Absent, Some(PeerState::Uninitialized), Some(making(How::Anew)), false),
+        (PeerState::Uninitialized, None, Some(making(How::TakingOver)), true),
+        (PeerState::Dormant, None, Some(making(How::Awaking)), false),
         (making(How::Anew), None, Some(making(How::Anew)), false),
         (making(How::TakingOver), None, Some(making(How::TakingOver)), false),
         (making(How::Awaking), None, Some(making(How::Awaking)), false),
-        (Standing::Live, None, None, true),
-        (Standing::Replacing, None, None, false),
-        (Standing::Fenced, None, None, true),
-        (Standing::Leaving, None, None, false),
+        (PeerState::Live, None, None, true),
+        (PeerState::Replacing, None, None, false),
+        (PeerState::Fenced, None, None, true),
+        (PeerState::Leaving, None, None, false),
         (merging.clone(), None, None, false),
     ];
     for (before, invited, born, may_end) in table {
         let found = || {
-            let here = (before != Standing::Absent).then_some(peer);
+            let here = (before != PeerState::Absent).then_some(peer);
             Claims::new([(CHILD, Claim::new(before.clone(), here, peer, None))])
         };
-        let is_left_alone = |claims: &Claims| claims.look(CHILD) == found().look(CHILD);
-        let after = |claims: &Claims, expected: Option<Standing>| match expected {
-            Some(expected) => claims.look(CHILD) == (expected, Some(peer)),
+        let is_left_alone = |claims: &Claims| claims.state(CHILD) == found().state(CHILD);
+        let after = |claims: &Claims, expected: Option<PeerState>| match expected {
+            Some(expected) => claims.state(CHILD) == (expected, Some(peer)),
             None => is_left_alone(claims),
         };
         let claims = found();
         assert_eq!(claims.invite(CHILD, peer, &range("", "m"), &[]).is_none(), invited.is_some(), "{before:?}");
-        assert!(after(&claims, invited), "{before:?}: {:?}", claims.look(CHILD));
+        assert!(after(&claims, invited), "{before:?}: {:?}", claims.state(CHILD));
         let claims = found();
         assert_eq!(is_claimed(&claims, peer.0), born.is_some(), "{before:?}");
-        assert!(after(&claims, born), "{before:?}: {:?}", claims.look(CHILD));
+        assert!(after(&claims, born), "{before:?}: {:?}", claims.state(CHILD));
         let claims = found();
-        assert_eq!(claims.has_room(CHILD, peer, &range("", "m"), &[]), may_end, "{before:?}");
+        assert_eq!(claims.is_free_for(CHILD, peer, &range("", "m"), &[]), may_end, "{before:?}");
         assert_eq!(claims.reserve(CHILD, peer, (Generation(1), 1), &[range("", "m")], &[]), may_end, "{before:?}");
-        assert!(after(&claims, may_end.then_some(Standing::Replacing)), "{before:?}: {:?}", claims.look(CHILD));
+        assert!(after(&claims, may_end.then_some(PeerState::Replacing)), "{before:?}: {:?}", claims.state(CHILD));
         let claims = found();
         assert_eq!(claims.leaves(CHILD), may_end, "{before:?}");
-        assert!(after(&claims, may_end.then_some(Standing::Leaving)), "{before:?}: {:?}", claims.look(CHILD));
+        assert!(after(&claims, may_end.then_some(PeerState::Leaving)), "{before:?}: {:?}", claims.state(CHILD));
         let claims = found();
         assert_eq!(claims.yields(CHILD), may_end, "{before:?}");
-        assert!(after(&claims, may_end.then(|| merging.clone())), "{before:?}: {:?}", claims.look(CHILD));
+        assert!(after(&claims, may_end.then(|| merging.clone())), "{before:?}: {:?}", claims.state(CHILD));
     }
 }
 
@@ -75,10 +75,10 @@ fn a_split_makes_its_child_once_and_says_so_again() {
     let claims = claims();
     assert!(is_claimed(&claims, 20) && is_claimed(&claims, 20));
     assert_eq!(claims.making(CHILD), Some(How::Anew));
-    assert!(claims.is_giving_birth(PARENT) && !claims.is_giving_birth(CHILD));
+    assert!(claims.has_pending_children(PARENT) && !claims.has_pending_children(CHILD));
     assert!(!is_claimed(&claims, 21), "another peer of it is on its way");
     claims.lives(CHILD, PeerId(20), range("", "m"));
-    assert!(!claims.is_giving_birth(PARENT));
+    assert!(!claims.has_pending_children(PARENT));
     assert!(!is_claimed(&claims, 20) && claims.making(CHILD).is_none(), "it is there");
 }
 
@@ -158,10 +158,10 @@ fn a_snapshot_keeps_its_ranges_to_itself() {
     assert!(!reserve(generation, &[range("a", "z")]), "another region has a part of it");
     assert!(!reserve(Generation(generation.0 - 1), &[range("a", "m")]), "the peer has begun anew since");
     assert!(!claims.reserve(CHILD, PeerId(19), (generation, 1), &[range("a", "m")], &[]), "it is another peer's");
-    assert!(claims.has_room(CHILD, PeerId(20), &range("a", "m"), &[]) && !claims.is_owned(&range("a", "m")));
+    assert!(claims.is_free_for(CHILD, PeerId(20), &range("a", "m"), &[]) && !claims.is_owned(&range("a", "m")));
     assert!(reserve(generation, &[range("a", "m"), range("", "a")]));
     assert!(claims.is_owned(&range("", "a")) && !reserve(generation, &[range("a", "m")]));
-    assert!(!claims.has_room(CHILD, PeerId(20), &range("a", "m"), &[]), "one at a time");
+    assert!(!claims.is_free_for(CHILD, PeerId(20), &range("a", "m"), &[]), "one at a time");
     assert!(claims.invite(RegionId(3), PeerId(30), &range("b", "c"), &[]).is_some());
     claims.lives(CHILD, PeerId(20), range("a", "m"));
     assert!(!claims.is_owned(&range("", "a")), "what it does not have is free again");
@@ -183,7 +183,7 @@ fn keys_on_both_sides_of_a_snapshots_range_are_kept_for_it() {
 
 #[test]
 fn a_dormant_child_wakes_with_its_parents_replay_alone() {
-    let dormant = Claim::new(Standing::Dormant, Some(PeerId(20)), PeerId(21), None);
+    let dormant = Claim::new(PeerState::Dormant, Some(PeerId(20)), PeerId(21), None);
     let claims = Claims::new([(CHILD, dormant)]);
     assert!(claims.invite(CHILD, PeerId(20), &range("", "m"), &[]).is_some());
     assert!(claims.invite(CHILD, PeerId(30), &range("", "m"), &[]).is_some());
@@ -252,7 +252,7 @@ fn who_has_ended_in_a_region_keeps_no_key_from_it() {
     assert_eq!(claims.invite(heir, PeerId(30), &range("a", "m"), &[ended(PARENT), ended(CHILD)]), None);
     let generation = claims.next_generation(heir);
     let sources = [ended(PARENT), ended(CHILD)];
-    assert!(claims.has_room(heir, PeerId(30), &range("a", "m"), &sources));
+    assert!(claims.is_free_for(heir, PeerId(30), &range("a", "m"), &sources));
     assert_eq!(claims.drained_peers(&sources), Err(vec![ended(PARENT)]), "it runs");
     assert!(claims.yields(PARENT));
     assert_eq!(claims.drained_peers(&sources), Err(vec![ended(PARENT)]), "it has yet to apply something");
@@ -262,7 +262,7 @@ fn who_has_ended_in_a_region_keeps_no_key_from_it() {
     assert!(!claims.reserve(heir, PeerId(30), (generation, 1), &[range("a", "m")], &[]));
     assert!(claims.reserve(heir, PeerId(30), (generation, 1), &[range("a", "m")], &peers));
     assert_eq!(claims.ranges(heir), [range("a", "m"), KeyRange::all()], "all of what the source had is cleared");
-    assert_eq!((claims.look(PARENT).0, claims.ranges(PARENT)), (Standing::Leaving, vec![]));
+    assert_eq!((claims.state(PARENT).0, claims.ranges(PARENT)), (PeerState::Leaving, vec![]));
 }
 
 #[test]
@@ -289,11 +289,11 @@ fn a_target_gets_no_state_from_before_a_known_merge() {
     assert!(!is_claimed(&claims, 20), "the split makes the child at version 1");
     claims.shrinks(PARENT, claims.revision(PARENT), range("m", ""));
     assert_eq!(claims.invite(CHILD, PeerId(20), &range("a", "m"), &[]), None);
-    assert!(!is_claimed(&claims, 20), "nor does the split take a newcomer over");
+    assert!(!is_claimed(&claims, 20), "nor does the split take an uninitialized peer over");
     let reserve = |version| claims.reserve(CHILD, PeerId(20), (Generation(1), version), &[range("a", "m")], &[]);
     assert!(!reserve(3) && reserve(4));
     // A child with a log needs its parent's replay, and its source has stayed for it.
-    let dormant = Claim::new(Standing::Dormant, Some(PeerId(20)), PeerId(21), None);
+    let dormant = Claim::new(PeerState::Dormant, Some(PeerId(20)), PeerId(21), None);
     assert!(is_claimed(&Claims::new([(CHILD, dormant)]).knowing(vec![ended_in(9, CHILD.0, 4)]), 20));
 }
 

@@ -12,16 +12,15 @@ use types::{
     SplitPlan, WriteResponder,
 };
 
-use super::flow::{Reader, RegionFlow};
-use super::ids::{SplitIds, SplitIdsAnswer};
-use super::size::RegionSize;
-use crate::handle::StoreHandle;
+use super::StoreHandle;
+use crate::env::ids::{SplitIds, SplitIdsAnswer};
+use crate::regions::flow::{Reader, RegionFlow, RegionSize};
 
 impl StoreHandle {
     /// Sets the source of ids for new regions. Without one, the store splits no region automatically, and refuses
     /// [`split_at`](Self::split_at).
     pub fn attach_split_ids(&self, ids: Arc<dyn SplitIds>) {
-        self.shared.splits.attach(ids);
+        self.shared.env.attach_split_ids(ids);
     }
 
     /// Cuts a region at keys, under ids that the store asks for by itself. Only on the leader's store, under the epoch for
@@ -50,7 +49,7 @@ impl StoreHandle {
         if keys.is_empty() {
             return responder.respond(Ok(vec![(*descriptor).clone()]));
         }
-        let Some(ids) = self.shared.splits.ids() else {
+        let Some(ids) = self.shared.env.split_ids() else {
             let reason = "this store is given no ids for new regions: split where ids are handed out".to_owned();
             return responder.respond(Err(RequestError::Invalid { reason }));
         };
@@ -58,7 +57,7 @@ impl StoreHandle {
     }
 
     /// Asks for ids, and proposes the split when they come.
-    pub(super) fn cut(
+    pub(crate) fn cut(
         &self,
         ids: &dyn SplitIds,
         region: &RegionDescriptor,
@@ -66,7 +65,7 @@ impl StoreHandle {
         responder: SplitResponder,
     ) {
         let (count, id, epoch) = (keys.len(), region.id, region.epoch);
-        debug!(self.shared.around.logger, "ids asked for"; "region_id" => id.0, "keys" => count);
+        debug!(self.shared.env.logger, "ids asked for"; "region_id" => id.0, "keys" => count);
         // The source of ids may keep the responder for long. A weak handle does not keep the store open.
         let store = self.downgrade();
         let answer = Responder::new(move |ids: Option<SplitIdsAnswer>| {
@@ -85,8 +84,8 @@ impl StoreHandle {
         ids.ask(region, count, answer);
     }
 
-    /// Swaps what the store itself keeps under the [reserved key](types::reserved), if it is what is expected. Only the region that begins at the start of the key space has it. Answers like
-    /// [`write`](Self::write).
+    /// Swaps what the store itself keeps under the [reserved key](types::reserved), if it is what is expected. Only the region
+    /// that begins at the start of the key space has it. Answers like [`write`](Self::write).
     pub fn swap_reserved(
         &self,
         header: RequestHeader,
@@ -101,22 +100,22 @@ impl StoreHandle {
     /// Counts a read of a region, with its range and the keys and bytes that it found. Callers that read from snapshots
     /// must call this function, because the store cannot count these reads as load by itself.
     pub fn note_read(&self, region: RegionId, range: &KeyRange, keys: u64, bytes: u64) {
-        self.shared.splits.flows.note_read(region, range, keys, bytes);
+        self.shared.regions.flows().note_read(region, range, keys, bytes);
     }
 
     /// The regions that may have had traffic since the last call. For one caller, which reports the store's load.
     pub fn take_used_regions(&self) -> BTreeSet<RegionId> {
-        self.shared.splits.flows.take_news(Reader::Reports)
+        self.shared.regions.flows().take_news(Reader::Reports)
     }
 
     /// What passed through a region on this store; nothing when none of it was counted yet.
     pub fn region_flow(&self, region: RegionId) -> Option<RegionFlow> {
-        self.shared.splits.flows.get(region).map(|counters| counters.flow())
+        self.shared.regions.flows().get(region).map(|counters| counters.flow())
     }
 
     /// About how much a region holds, as it was when the store measured it last. Measured is what the store leads: `None`
     /// says that it does not know yet.
     pub fn region_size(&self, region: RegionId) -> Option<RegionSize> {
-        self.shared.splits.flows.get(region).and_then(|counters| counters.size())
+        self.shared.regions.flows().get(region).and_then(|counters| counters.size())
     }
 }

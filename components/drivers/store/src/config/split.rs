@@ -5,7 +5,7 @@ use std::time::Duration;
 /// When a store splits its regions by itself. A threshold of zero switches its reason off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SplitConfig {
-    /// How often the regions that the store leads are looked over.
+    /// How often the regions that the store leads are checked.
     pub check_interval: Duration,
     /// About how large the parts are that a large region is cut into.
     pub region_bytes: u64,
@@ -25,8 +25,8 @@ pub struct SplitConfig {
     pub busy_bytes_per_second: u64,
     /// How many times one after the other a region must be found busy before it is cut.
     pub busy_checks: u32,
-    /// How long nothing must have happened in a region and its left neighbour before the region ends in the neighbour, if both are small.
-    /// Zero where a placement driver plans merges, or none are wanted.
+    /// How long nothing must have happened in a region and its left neighbour before the region ends in the neighbour, if both
+    /// are small. Zero where a coordinator plans merges, or none are wanted.
     pub merge_quiet_after: Duration,
 }
 
@@ -51,7 +51,7 @@ impl Default for SplitConfig {
 }
 
 impl SplitConfig {
-    /// The same reasons scaled to regions of another size: whatever depends on it has its default share of it.
+    /// The same reasons scaled to regions of another size: each size that depends on it keeps its default share.
     #[must_use]
     pub fn with_region_bytes(self, bytes: u64) -> Self {
         Self { region_bytes: bytes, max_region_bytes: bytes / 2 * 3, check_diff_bytes: bytes / 16, ..self }

@@ -7,43 +7,19 @@
 
 use std::sync::Arc;
 
-use engine::{Birth, Child, Durability, HardState, Lifecycle, LogBatch, LogOp};
-use region::{Input, RangeInput, Split};
+use engine::{Birth, Child, HardState, LogOp};
+use region::{RangeInput, Split};
 use slog::info;
 use types::{LogIndex, PeerId, RegionDescriptor, RegionId, planted};
 
 use super::claims::How;
-use super::{Task, early};
+use super::{Lifecycle, Task, restore};
 use crate::error::StoreError;
-use crate::lifecycle::start::NewPeer;
-use crate::pollers::raft::RaftMessage;
-use crate::restart::restore_region;
-use crate::shared::Shared;
-
-/// A split's child for which a message has already created the peer.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TakeOver {
-    lifecycle: Lifecycle,
-    pub(crate) campaign: bool,
-}
-
-impl TakeOver {
-    /// Writes the child's lifecycle record. The parent's commit floor was raised before. The region's machine rests, so
-    /// nothing else writes for the region now.
-    pub(crate) fn write(&self, shared: &Shared, region: RegionId) -> Result<(), StoreError> {
-        let mut ops = vec![LogOp::PutLifecycle { region, lifecycle: self.lifecycle }];
-        if let Some(peer) = self.lifecycle.peer
-            && planted!("takeover-forgets-vote")
-        {
-            ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN });
-        }
-        Ok(shared.engines.log.write(LogBatch { ops }, Durability::Synced)?)
-    }
-}
+use crate::peer::{RaftMessage, TakeOver};
 
 /// An applied split whose children are about to start.
 #[derive(Debug)]
-pub(crate) struct Births {
+pub(crate) struct PendingSplit {
     parent: RegionId,
     parent_peer: PeerId,
     index: LogIndex,
@@ -54,20 +30,20 @@ pub(crate) struct Births {
     campaign: bool,
 }
 
-impl Births {
-    pub(crate) fn new(split: Split, shared: &Shared) -> Self {
+impl PendingSplit {
+    pub(super) fn new(split: Split, lifecycle: &Lifecycle) -> Self {
         let Split { region, peer, index, derived, children, campaign } = split;
-        let revision = shared.lifecycle.claims.revision(region);
+        let revision = lifecycle.claims.revision(region);
         Self { parent: region, parent_peer: peer, index, derived, revision, children, campaign }
     }
 
-    fn lifecycle(&self, child: &Child) -> Lifecycle {
+    fn record(&self, child: &Child) -> engine::Lifecycle {
         let birth = Birth::Split { parent: self.parent, parent_peer: self.parent_peer, index: self.index };
-        Lifecycle { peer: Some(child.peer.id), next_peer: PeerId(child.peer.id.0 + 1), birth }
+        engine::Lifecycle { peer: Some(child.peer.id), next_peer: PeerId(child.peer.id.0 + 1), birth }
     }
 
     /// The records that must be durable in L before any child starts (D7).
-    pub(crate) fn log_ops(&self, shared: &Shared) -> Vec<LogOp> {
+    pub(crate) fn log_ops(&self, lifecycle: &Lifecycle) -> Vec<LogOp> {
         // In the same batch as the children's records. If S loses the split in a crash, the restart knows by the floor
         // that the split is committed, and the parent's replay creates the children again (D8).
         let mut ops = vec![LogOp::RaiseCommitFloor { region: self.parent, floor: self.index }];
@@ -76,11 +52,10 @@ impl Births {
         }
         for child in self.children.iter().filter(|child| child.created) {
             let region = child.descriptor.id;
-            if shared.lifecycle.claims.making(region) == Some(How::Anew) {
-                let lifecycle = self.lifecycle(child);
+            if lifecycle.claims.making(region) == Some(How::Anew) {
                 let (peer, hard_state) = (child.peer.id, HardState::BORN);
                 if !planted!("child-record-late") {
-                    ops.push(LogOp::PutLifecycle { region, lifecycle });
+                    ops.push(LogOp::PutLifecycle { region, lifecycle: self.record(child) });
                 }
                 ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state });
             }
@@ -89,46 +64,44 @@ impl Births {
     }
 
     /// Starts the children and updates the table of regions. L has the children's records by now.
-    pub(crate) fn begin(self, shared: &Arc<Shared>) -> Result<(), StoreError> {
+    pub(crate) fn start_children(self, lifecycle: &Lifecycle) -> Result<(), StoreError> {
         // First, because the lifecycle's thread clears keys by the claims. If the parent kept its old range, a later
         // removal of the parent would delete the children's data, and the range of a child without a place here would
-        // never be cleared.
-        shared.lifecycle.claims.shrinks(self.parent, self.revision, self.derived.range.clone());
+        // never be cleared (D11).
+        lifecycle.claims.shrinks(self.parent, self.revision, self.derived.range.clone());
         let mut born = Vec::new();
         for child in &self.children {
             let (region, range) = (child.descriptor.id, child.descriptor.range.clone());
             if !child.created {
-                shared.lifecycle.push(Task::Clear(range));
+                lifecycle.push(Task::Clear(range));
                 continue;
             }
-            info!(shared.around.logger, "peer made by a split";
+            info!(lifecycle.env.logger, "peer made by a split";
                 "region_id" => region.0, "peer_id" => child.peer.id.0, "parent_id" => self.parent.0, "range" => %range);
-            match shared.lifecycle.claims.making(region) {
+            match lifecycle.claims.making(region) {
                 Some(How::TakingOver) => {
-                    let take_over = TakeOver { lifecycle: self.lifecycle(child), campaign: self.campaign };
-                    let _ = shared.raft.force_send(region.0, RaftMessage::TakeOver(take_over));
+                    let take_over = TakeOver { lifecycle: self.record(child), campaign: self.campaign };
+                    lifecycle.router.force_send(region, RaftMessage::TakeOver(take_over));
                 }
                 Some(How::Anew | How::Awaking) => {
-                    let generation = shared.lifecycle.claims.next_generation(region);
-                    let restored = restore_region(shared, region, generation)?;
-                    shared.lifecycle.claims.lives(region, child.peer.id, range);
-                    born.push(NewPeer::new(shared, restored)?);
+                    let generation = lifecycle.claims.next_generation(region);
+                    let restored = restore::from_engines(&lifecycle.env, region, generation)?;
+                    lifecycle.claims.lives(region, child.peer.id, range);
+                    born.push(lifecycle.new_peer(restored, None)?);
                 }
                 None => {}
             }
         }
         let views = born.iter().filter_map(|peer| peer.view.clone());
         // Parent and children in one step: requests never find a key in two regions or in none.
-        for view in shared.table.split(&self.derived, views) {
-            shared.around.observer.region_changed(&view);
-        }
+        lifecycle.regions.split(&self.derived, views);
         for peer in born {
-            let region = peer.region();
+            let region = peer.region.descriptor().id;
             // After the table has the region: the peer's first change of role updates the table's entry.
-            peer.begin(shared);
-            early::deliver(shared, region);
+            lifecycle.start(peer);
+            lifecycle.deliver_early_votes(region);
             if self.campaign {
-                let _ = shared.raft.force_send(region.0, Input::Range(RangeInput::Campaign).into());
+                lifecycle.tell(region, RangeInput::Campaign);
             }
         }
         Ok(())

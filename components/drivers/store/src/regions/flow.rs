@@ -12,8 +12,7 @@ use types::seed::Seed;
 use types::{Instant, KeyRange, RegionId};
 
 use super::samples::Samples;
-use super::size::RegionSize;
-use crate::regions::served::{RequestKind, ServedRequests};
+use super::served::{RequestKind, Served, ServedRequests};
 
 /// What passed through a region on this store since the store was opened.
 ///
@@ -47,8 +46,17 @@ impl RegionFlow {
     }
 }
 
+/// About how much a region holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RegionSize {
+    /// Bytes, as they lie on disk.
+    pub bytes: u64,
+    /// Keys.
+    pub keys: u64,
+}
+
 /// How long a split may take before another one is begun: the region's epoch lets only one of them through.
-const SPLIT_PATIENCE: Duration = Duration::from_secs(60);
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A reader of the counters. Each reader has its own list of regions with news.
 #[derive(Clone, Copy)]
@@ -65,13 +73,13 @@ pub(crate) struct Counters {
     news: Arc<News>,
     /// Whether each reader's list has the region.
     is_listed: [AtomicBool; 2],
-    pub(crate) served: ServedRequests,
+    served: ServedRequests,
     written_keys: AtomicU64,
     written_bytes: AtomicU64,
     read_keys: AtomicU64,
     read_bytes: AtomicU64,
     requests: AtomicU64,
-    /// Keys that were deleted and may still take room on this store's disk.
+    /// Keys that were deleted and may still take space on this store's disk.
     deleted_keys: AtomicU64,
     has_new_deletes: AtomicBool,
     /// `deleted_keys` when a count last found too many living keys for a compaction.
@@ -115,6 +123,10 @@ impl Counters {
             read_bytes: read(&self.read_bytes),
             requests: read(&self.requests),
         }
+    }
+
+    pub(crate) fn served(&self) -> Served {
+        self.served.get()
     }
 
     /// Puts the region on the readers' lists. Must follow the change that the readers shall see.
@@ -196,7 +208,7 @@ impl Counters {
     /// Whether a split that the store began is under way. One whose answer has not come for long counts as ended.
     pub(crate) fn is_splitting(&self, now: Instant) -> bool {
         let since = *self.splitting.lock();
-        if since.is_some_and(|since| now.since(since) >= SPLIT_PATIENCE) {
+        if since.is_some_and(|since| now.since(since) >= SPLIT_TIMEOUT) {
             self.end_split();
             return false;
         }
@@ -219,7 +231,7 @@ impl Counters {
     }
 }
 
-/// The counters of all regions that are written here or looked over.
+/// The counters of all regions that are written here or checked.
 pub(crate) struct Flows {
     seed: Seed,
     news: Arc<News>,
@@ -256,7 +268,7 @@ impl Flows {
     /// The regions that had traffic, or a change of leader, since this reader asked last.
     pub(crate) fn take_news(&self, reader: Reader) -> BTreeSet<RegionId> {
         let news = std::mem::take(&mut *self.news[reader as usize].lock());
-        // Before the reader looks at the counts: a later change lists the region again.
+        // Before the reader reads the counts: a later change lists the region again.
         for counters in news.iter().filter_map(|region| self.get(*region)) {
             counters.is_listed[reader as usize].store(false, Ordering::SeqCst);
         }
@@ -274,7 +286,7 @@ impl Flows {
         }
     }
 
-    /// Counts a request that writes. The region is the client's word: one without counters gets none.
+    /// Counts a request that writes. A client may name any region, so a region without counters gets none.
     pub(crate) fn note_write(&self, region: RegionId, kind: Option<RequestKind>, keys: &KeyRange) {
         if let Some(counters) = self.regions.read().get(&region) {
             counters.note_request(kind, || keys.clone());

@@ -5,7 +5,7 @@ use types::KeyRange;
 use types::seed::Rng;
 
 /// Most requests that a sample holds.
-pub(crate) const MAX_SAMPLES: usize = 128;
+pub(super) const MAX_SAMPLES: usize = 128;
 
 /// Requests about longer keys than this are left out, so that a sample stays small.
 const MAX_SAMPLED_KEY_BYTES: usize = 1 << 10;
@@ -14,7 +14,7 @@ const MAX_SAMPLED_KEY_BYTES: usize = 1 << 10;
 ///
 /// One request of each stride is taken, at a place drawn by chance so that no regular pattern hides from it. A full sample
 /// gives up every second request and doubles the stride.
-pub(crate) struct Samples {
+pub(super) struct Samples {
     rng: Rng,
     stride: u64,
     /// How many requests are let pass before the next one is taken.
@@ -24,12 +24,12 @@ pub(crate) struct Samples {
 
 impl Samples {
     /// Nothing yet; chance comes from the seed.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         Self { rng: Rng::new(seed), stride: 1, pass: 0, taken: Vec::new() }
     }
 
     /// Notes a request. Its keys are asked for only if the sample takes the request.
-    pub(crate) fn note(&mut self, keys: impl FnOnce() -> KeyRange) {
+    pub(super) fn note(&mut self, keys: impl FnOnce() -> KeyRange) {
         if self.pass > 0 {
             self.pass -= 1;
             return;
@@ -52,7 +52,7 @@ impl Samples {
     }
 
     /// Hands the sample out, in the order of the requests, and begins a new one.
-    pub(crate) fn take(&mut self) -> Vec<KeyRange> {
+    pub(super) fn take(&mut self) -> Vec<KeyRange> {
         (self.stride, self.pass) = (1, 0);
         std::mem::take(&mut self.taken)
     }

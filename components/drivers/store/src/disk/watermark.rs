@@ -1,0 +1,255 @@
+//! The flush watermark, fences, and the deletions of log entries that wait for the watermark (D3, D4, D5).
+
+use std::collections::BTreeMap;
+
+use apply::Truncation;
+use engine::{EngineError, Family, StateEngine, StateRead, WriterId};
+use parking_lot::Mutex;
+use types::{Instant, RegionId, Round};
+
+use crate::error::StoreError;
+
+/// Log deletions that wait for the watermark, and how far each writer is durable.
+///
+/// Bounded: at most two deletions wait for each region, its oldest and its newest; those in between say nothing more.
+#[derive(Default)]
+pub(crate) struct Watermark {
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    waiting: BTreeMap<RegionId, Waiting>,
+    writers: BTreeMap<WriterId, Progress>,
+}
+
+struct Waiting {
+    oldest: Truncation,
+    newest: Option<Truncation>,
+}
+
+/// How far a writer of the state engine has written, and how far that is known to be durable.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    written: Round,
+    durable: Round,
+    /// When the oldest round that is not durable was written, at the latest.
+    since: Instant,
+}
+
+impl Progress {
+    fn is_durable(self) -> bool {
+        self.durable >= self.written
+    }
+}
+
+impl Watermark {
+    /// Notes a region's compaction; its log may be deleted once the round is durable.
+    pub(crate) fn defer(&self, truncation: Truncation) {
+        let mut inner = self.inner.lock();
+        if let Some(waiting) = inner.waiting.get_mut(&truncation.region) {
+            waiting.newest = Some(truncation);
+        } else {
+            inner.waiting.insert(truncation.region, Waiting { oldest: truncation, newest: None });
+        }
+    }
+
+    /// Forgets what waits for a region: its log goes as a whole, or is reset.
+    pub(crate) fn forget(&self, region: RegionId) {
+        self.inner.lock().waiting.remove(&region);
+    }
+
+    /// How many regions have deletions that wait.
+    pub(crate) fn deferred(&self) -> usize {
+        self.inner.lock().waiting.len()
+    }
+
+    /// Notes the newest round that a writer wrote.
+    pub(crate) fn wrote(&self, writer: WriterId, round: Round, now: Instant) {
+        let mut inner = self.inner.lock();
+        let progress =
+            inner.writers.entry(writer).or_insert(Progress { written: Round(0), durable: Round(0), since: now });
+        if progress.is_durable() {
+            progress.since = now;
+        }
+        progress.written = progress.written.max(round);
+    }
+
+    /// The newest round of each writer.
+    pub(crate) fn written(&self) -> Vec<(WriterId, Round)> {
+        self.inner.lock().writers.iter().map(|(writer, progress)| (*writer, progress.written)).collect()
+    }
+
+    /// How many rounds are not known to be durable, and since when the oldest is waiting.
+    pub(crate) fn lag(&self) -> (u64, Option<Instant>) {
+        let inner = self.inner.lock();
+        let behind = inner.writers.values().filter(|progress| !progress.is_durable());
+        behind.fold((0, None), |(rounds, since), progress| {
+            let since = since.map_or(progress.since, |since: Instant| since.min(progress.since));
+            (rounds + progress.written.0 - progress.durable.0, Some(since))
+        })
+    }
+
+    /// Takes note of how far a writer is durable; takes out what may be deleted because of it.
+    pub(crate) fn advance(&self, writer: WriterId, durable: Round, now: Instant) -> Vec<Truncation> {
+        let mut inner = self.inner.lock();
+        if let Some(progress) = inner.writers.get_mut(&writer)
+            && durable > progress.durable
+        {
+            progress.durable = durable;
+            progress.since = now;
+        }
+        let passed = |truncation: &Truncation| truncation.writer == writer && truncation.round <= durable;
+        let mut ready = Vec::new();
+        inner.waiting.retain(|_, waiting| match waiting.newest {
+            Some(newest) if passed(&newest) => {
+                ready.push(newest);
+                false
+            }
+            newest if passed(&waiting.oldest) => {
+                ready.push(waiting.oldest);
+                waiting.newest = None;
+                newest.is_some_and(|newest| {
+                    waiting.oldest = newest;
+                    true
+                })
+            }
+            _ => true,
+        });
+        assert!(ready.iter().all(passed), "no log is deleted before the watermark has passed (D5)");
+        ready
+    }
+}
+
+/// How often a fence flushes before it takes a watermark that does not move for damage.
+const FENCE_FLUSHES: usize = 100;
+
+/// Waits until the rounds are durable (D4): flushes and reads the watermark, until each writer's is there.
+///
+/// The rounds must be written already. A flush makes everything durable that was written before it, so one is enough nearly
+/// always; but RocksDB was seen to let a flush return while another one, of the same memtables, had yet to show what
+/// it had written. So it is read, and asked for again.
+///
+/// # Errors
+/// The engine's, or `Corruption` when flushes do not move the watermark.
+pub(crate) fn fence(state: &dyn StateEngine, rounds: &[(WriterId, Round)]) -> Result<(), StoreError> {
+    fence_by(|| state.flush(), |writer| state.persisted_round(writer), rounds)
+}
+
+fn fence_by(
+    flush: impl Fn() -> engine::Result<()>,
+    persisted: impl Fn(WriterId) -> engine::Result<Round>,
+    rounds: &[(WriterId, Round)],
+) -> Result<(), StoreError> {
+    let mut behind = None;
+    for _ in 0..FENCE_FLUSHES {
+        flush()?;
+        // After the flush: only the persisted number proves that a round is durable (D4).
+        behind = None;
+        for (writer, round) in rounds {
+            let durable = persisted(*writer)?;
+            if durable < *round {
+                behind = Some((*writer, *round, durable));
+                break;
+            }
+        }
+        if behind.is_none() {
+            return Ok(());
+        }
+    }
+    let Some((writer, round, durable)) = behind else { return Ok(()) };
+    let cause =
+        format!("round {round} of {writer:?} is not durable after {FENCE_FLUSHES} flushes, only round {durable}");
+    Err(EngineError::Corruption { engine: "state", cause }.into())
+}
+
+/// The newest round that a writer's batches in the state engine carry; not necessarily durable.
+pub(crate) fn read_round(state: &dyn StateRead, writer: WriterId) -> Result<Round, StoreError> {
+    let Some(bytes) = state.get(Family::Meta, &writer.key())? else {
+        return Ok(Round(0));
+    };
+    let bytes: [u8; 8] = bytes.as_ref().try_into().map_err(|_| EngineError::Corruption {
+        engine: "state",
+        cause: format!("the round of {writer:?} has {} bytes instead of 8", bytes.len()),
+    })?;
+    Ok(Round(u64::from_be_bytes(bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use types::LogIndex;
+
+    use super::*;
+
+    const WRITER: WriterId = WriterId::Apply(0);
+
+    fn truncation(truncated: u64, round: u64) -> Truncation {
+        Truncation {
+            region: RegionId(1),
+            peer: types::PeerId(2),
+            truncated: LogIndex(truncated),
+            writer: WRITER,
+            round: Round(round),
+        }
+    }
+
+    fn passed(watermark: &Watermark, durable: u64) -> Vec<u64> {
+        let ready = watermark.advance(WRITER, Round(durable), Instant(0));
+        ready.into_iter().map(|truncation| truncation.truncated.0).collect()
+    }
+
+    #[test]
+    fn nothing_leaves_before_its_round_is_durable() {
+        let watermark = Watermark::default();
+        watermark.wrote(WRITER, Round(5), Instant(0));
+        watermark.defer(truncation(10, 5));
+        assert!(passed(&watermark, 4).is_empty());
+        assert!(
+            watermark.advance(WriterId::Apply(1), Round(9), Instant(0)).is_empty(),
+            "another writer's rounds say nothing"
+        );
+        assert_eq!(passed(&watermark, 5), [10]);
+        assert!(passed(&watermark, 6).is_empty());
+    }
+
+    #[test]
+    fn a_region_that_compacts_often_is_still_cleaned() {
+        let watermark = Watermark::default();
+        for round in 1..=9 {
+            watermark.wrote(WRITER, Round(round), Instant(0));
+            watermark.defer(truncation(round * 10, round));
+        }
+        assert_eq!(passed(&watermark, 4), [10], "the oldest waits on its own, the newest replaces the ones between");
+        assert_eq!(passed(&watermark, 9), [90]);
+        assert!(watermark.inner.lock().waiting.is_empty());
+    }
+
+    #[test]
+    fn a_fence_does_not_pass_before_the_watermark_does() {
+        let flushes = std::cell::Cell::new(0);
+        let fence_at = |late: u64| {
+            flushes.set(0);
+            let flush = || {
+                flushes.set(flushes.get() + 1);
+                Ok(())
+            };
+            let persisted = |writer| Ok(Round(if writer == WRITER && flushes.get() > late { 5 } else { 4 }));
+            fence_by(flush, persisted, &[(WRITER, Round(5)), (WriterId::Lifecycle, Round(4))])
+        };
+        assert!(fence_at(0).is_ok() && flushes.get() == 1);
+        assert!(fence_at(3).is_ok() && flushes.get() == 4);
+        let error = fence_at(u64::MAX).err().map(|error| error.to_string()).unwrap_or_default();
+        assert!(error.contains("round 5 of Apply(0) is not durable"), "{error}");
+    }
+
+    #[test]
+    fn the_lag_is_what_is_not_durable() {
+        let watermark = Watermark::default();
+        assert_eq!(watermark.lag(), (0, None));
+        watermark.wrote(WRITER, Round(3), Instant(7));
+        watermark.wrote(WRITER, Round(4), Instant(9));
+        assert_eq!(watermark.lag(), (4, Some(Instant(7))));
+        passed(&watermark, 4);
+        assert_eq!(watermark.lag(), (0, None));
+    }
+}

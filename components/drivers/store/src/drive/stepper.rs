@@ -1,0 +1,318 @@
+//! Runs a store on the calling thread, one round at a time.
+
+use std::sync::Arc;
+
+use runtime::system::Handler;
+use types::Instant;
+
+use super::Store;
+use crate::env::StoreState;
+use crate::error::StoreError;
+use crate::handle::StoreHandle;
+use crate::lifecycle::LifecycleWorker;
+use crate::peer::{RaftActor, RaftMessage};
+use crate::pollers::{ApplyPoller, LogWriter, RaftPoller, RoundWriter};
+use crate::shared::Shared;
+use crate::snapshots::SnapshotWorker;
+use crate::split::SplitChecker;
+use crate::upkeep::Upkeep;
+
+impl Store {
+    /// Drives the store on the calling thread, with as many pollers as are configured.
+    ///
+    /// # Errors
+    /// The state engine's.
+    pub fn into_stepper(self) -> Result<Stepper, StoreError> {
+        let shared = self.shared;
+        let (log, writer) = LogWriter::new(&shared);
+        Ok(Stepper {
+            raft: RaftPoller::all(&shared, log),
+            apply: ApplyPoller::all(&shared)?,
+            writer,
+            upkeep: Upkeep::new(&shared),
+            lifecycle: LifecycleWorker::new(&shared.lifecycle)?,
+            snapshots: SnapshotWorker::new(&shared.snapshots),
+            split_checker: SplitChecker::new(&shared),
+            shared,
+        })
+    }
+}
+
+/// A store that runs on the calling thread, one round at a time: for tests, the simulator, and programs without
+/// threads.
+///
+/// [`step`](Self::step) does some work of each part in turn. A caller that wants to choose the order, like a scheduler
+/// of threads, can step each poller and the log writer separately. [`RunningStore`](crate::RunningStore) has a thread
+/// for each of them.
+pub struct Stepper {
+    raft: Vec<RaftPoller>,
+    apply: Vec<ApplyPoller>,
+    /// The log writer's end, where the log is not written by the raft pollers.
+    writer: Option<RoundWriter>,
+    upkeep: Upkeep,
+    lifecycle: LifecycleWorker,
+    snapshots: SnapshotWorker,
+    split_checker: SplitChecker,
+    /// Last, so that the parts end in the same order with and without threads: after all workers.
+    shared: Arc<Shared>,
+}
+
+impl Stepper {
+    /// The handle for requests to the store.
+    pub fn handle(&self) -> StoreHandle {
+        StoreHandle::new(Arc::clone(&self.shared))
+    }
+
+    /// Lets one tick pass. The regions' work waits for [`step`](Self::step), and a region gets no further tick before that.
+    /// Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
+    pub fn tick(&mut self) {
+        self.shared.liveness.tick();
+    }
+
+    /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn set_raft_busy(&self, poller: usize, is_busy: bool) {
+        self.raft[poller].set_busy(is_busy);
+    }
+
+    /// One round of each raft poller, of the log writer and of each apply poller, and a job of each other part. False when
+    /// there was nothing to do.
+    pub fn step(&mut self) -> bool {
+        let mut stepped = false;
+        for poller in 0..self.raft.len() {
+            stepped |= self.step_raft(poller, |_| Some(0));
+        }
+        stepped |= self.step_log_writer();
+        for poller in 0..self.apply.len() {
+            stepped |= self.step_apply(poller, |_| Some(0));
+        }
+        stepped |= self.step_reads();
+        stepped |= self.step_lifecycle();
+        stepped |= self.step_snapshots();
+        stepped
+    }
+
+    /// How many reads wait for a worker.
+    pub fn waiting_reads(&self) -> usize {
+        self.shared.reads.waiting()
+    }
+
+    /// Serves one read that its region has confirmed. False when there was none.
+    pub fn step_reads(&mut self) -> bool {
+        self.shared.env.status.is_running() && self.shared.reads.step(|error| self.shared.supervisor.fail(error))
+    }
+
+    /// Whether anything waits for the lifecycle's queue or is on its way through it. It may have to wait for a fence, see
+    /// [`lifecycle_due`](Self::lifecycle_due), or for another poller.
+    pub fn has_lifecycle_work(&self) -> bool {
+        self.lifecycle.has_work()
+    }
+
+    /// When a step of the lifecycle has something to do although nothing new came to it: a fence.
+    pub fn lifecycle_due(&self) -> Option<Instant> {
+        self.lifecycle.due()
+    }
+
+    /// One durable step of creating a peer, removing one, or installing a snapshot. False when there was nothing to do.
+    pub fn step_lifecycle(&mut self) -> bool {
+        self.bystanders().step_lifecycle()
+    }
+
+    /// Whether snapshots are to be built or regions to be hashed.
+    pub fn has_snapshot_work(&self) -> bool {
+        self.snapshots.has_work()
+    }
+
+    /// One bounded step of building snapshots and hashing regions. False when there was nothing to do.
+    pub fn step_snapshots(&mut self) -> bool {
+        self.shared.supervisor.guard(|| self.snapshots.step()) == Some(true)
+    }
+
+    /// Steps until there is nothing to do.
+    pub fn run_until_idle(&mut self) {
+        while self.step() {}
+    }
+
+    /// How many raft pollers there are.
+    pub fn raft_pollers(&self) -> usize {
+        self.raft.len()
+    }
+
+    /// How many apply pollers there are.
+    pub fn apply_pollers(&self) -> usize {
+        self.apply.len()
+    }
+
+    /// Whether a round of raft would do anything: regions wait, and the log writer has capacity for what they will write.
+    pub fn has_raft_work(&self) -> bool {
+        self.shared.router.raft().queued() > 0 && self.writer.as_ref().is_none_or(RoundWriter::has_capacity)
+    }
+
+    /// Whether a round of apply would do anything.
+    pub fn has_apply_work(&self) -> bool {
+        self.shared.router.apply().queued() > 0 || self.apply.iter().any(ApplyPoller::is_halfway)
+    }
+
+    /// Whether rounds wait for the log writer. Never where the raft pollers write the log themselves.
+    pub fn has_log_work(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.waiting() > 0)
+    }
+
+    /// One round of a raft poller, with the regions that `pick` chooses: see `System::poll_picking`. False when it had
+    /// nothing to do, or no capacity for what it would have written.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn step_raft(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
+        self.has_raft_work() && self.shared.router.raft().poll_picking(&mut self.raft[poller], pick)
+    }
+
+    /// The same round with a pause between its steps and its write, as a thread has during its fsync. The regions have announced
+    /// their changes by then, and `meanwhile` may step the parts that have their own threads.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn step_raft_with_pause(
+        &mut self,
+        poller: usize,
+        pick: impl FnMut(usize) -> Option<usize>,
+        mut meanwhile: impl FnMut(&mut Bystanders<'_>),
+    ) -> bool {
+        if !self.has_raft_work() {
+            return false;
+        }
+        let Self { shared, raft, apply, lifecycle, .. } = self;
+        let pause = || {
+            // A leader's appends leave before the write.
+            shared.env.outbox.flush();
+            meanwhile(&mut Bystanders { shared, apply, lifecycle });
+        };
+        shared.router.raft().poll_picking(&mut Pausing { poller: &mut raft[poller], pause }, pick)
+    }
+
+    /// One round of an apply poller, with the regions that `pick` chooses. False when it had nothing to do.
+    ///
+    /// # Panics
+    /// When there is no such poller.
+    pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
+        self.bystanders().step_apply(poller, pick)
+    }
+
+    /// Lets a region take only half of its messages at a time. The others come in a later pass or round, as if another thread had
+    /// sent them meanwhile.
+    pub fn halve_raft_inboxes(&mut self) {
+        self.raft.iter_mut().for_each(RaftPoller::halve_inboxes);
+    }
+
+    /// Makes two steps of each round of apply: the write, and then the answers and reports. Readers see the data between the
+    /// two, as they do beside a thread. Has no effect with several apply pollers, whose reports could overtake each other.
+    pub fn halve_apply_rounds(&mut self) {
+        if let [poller] = &mut self.apply[..] {
+            poller.stop_halfway();
+        }
+    }
+
+    /// The log writer takes the rounds that wait for it. What comes later waits for its next turn, and a store that is
+    /// dropped before [`write_rounds`](Self::write_rounds) has never written them. False when there is nothing to write.
+    pub fn take_rounds(&mut self) -> bool {
+        self.writer.as_mut().is_some_and(RoundWriter::take)
+    }
+
+    /// The log writer writes what it took, and tells the regions.
+    pub fn write_rounds(&mut self) {
+        if let Some(writer) = &mut self.writer {
+            writer.write();
+        }
+    }
+
+    /// The log writer takes what waits and writes it. False when there was nothing.
+    pub fn step_log_writer(&mut self) -> bool {
+        let took = self.take_rounds();
+        self.write_rounds();
+        took
+    }
+
+    /// Checks the flush watermark, and deletes what it has passed.
+    pub fn run_upkeep(&mut self) {
+        self.shared.supervisor.run(|| self.upkeep.run());
+    }
+
+    /// Checks the regions that the store leads, and begins the splits that are due.
+    pub fn run_split_check(&mut self) {
+        self.shared.supervisor.run(|| self.split_checker.run());
+    }
+
+    /// Makes everything that is applied durable, and deletes what that allows to be deleted.
+    pub fn flush(&mut self) {
+        self.shared.supervisor.run(|| self.upkeep.flush_and_clean());
+    }
+
+    /// Stops the store in order: does what is queued, and makes what is applied durable. Leaders are not handed over.
+    ///
+    /// # Errors
+    /// When the last flush fails. Nothing acknowledged is lost by that.
+    pub fn stop(mut self) -> Result<(), StoreError> {
+        if !self.shared.env.status.is_running() {
+            return Ok(());
+        }
+        self.shared.env.status.set(StoreState::Stopping);
+        self.run_until_idle();
+        if !self.shared.env.status.is_running() {
+            return Ok(());
+        }
+        let flushed = self.shared.env.engines.state.flush();
+        self.shared.env.status.set(StoreState::Stopped);
+        Ok(flushed?)
+    }
+
+    fn bystanders(&mut self) -> Bystanders<'_> {
+        Bystanders { shared: &self.shared, apply: &mut self.apply, lifecycle: &mut self.lifecycle }
+    }
+}
+
+/// The parts of a [`Stepper`] that can work while a raft poller is in a round.
+pub struct Bystanders<'a> {
+    shared: &'a Shared,
+    apply: &'a mut [ApplyPoller],
+    lifecycle: &'a mut LifecycleWorker,
+}
+
+impl Bystanders<'_> {
+    /// See [`Stepper::step_apply`].
+    pub fn step_apply(&mut self, poller: usize, pick: impl FnMut(usize) -> Option<usize>) -> bool {
+        let poller = &mut self.apply[poller];
+        poller.report_rest() || self.shared.router.apply().poll_picking(poller, pick)
+    }
+
+    /// See [`Stepper::step_lifecycle`].
+    pub fn step_lifecycle(&mut self) -> bool {
+        self.shared.supervisor.guard(|| self.lifecycle.step()) == Some(true)
+    }
+}
+
+/// A raft poller that pauses before it ends its round.
+struct Pausing<'a, F> {
+    poller: &'a mut RaftPoller,
+    pause: F,
+}
+
+impl<F: FnMut()> Handler<RaftActor> for Pausing<'_, F> {
+    fn begin(&mut self) {
+        self.poller.begin();
+    }
+
+    fn handle(&mut self, actor: &mut RaftActor, inbox: &mut Vec<RaftMessage>) {
+        self.poller.handle(actor, inbox);
+    }
+
+    fn wants_more(&mut self) -> bool {
+        self.poller.wants_more()
+    }
+
+    fn end(&mut self, actors: &mut [Box<RaftActor>]) {
+        (self.pause)();
+        Handler::end(self.poller, actors);
+    }
+}

@@ -1,0 +1,74 @@
+//! What the store remembers for its caller, in the log engine: the disks of other stores (D14), and the coordinator's last state.
+
+use engine::{Durability, EngineError, LogBatch, LogOp, Told};
+use types::{InstanceId, StoreId, planted};
+
+use super::StoreHandle;
+use crate::error::StoreError;
+
+impl StoreHandle {
+    /// Returns the remembered instance id of another store. The first call for a store remembers `instance` for ever. A
+    /// store that comes with another instance id does not have the disk that voted, and must be refused (D14).
+    ///
+    /// Blocks on the log engine the first time that a store is met.
+    ///
+    /// # Errors
+    /// The log engine's; the store fails by it as well.
+    pub fn remember_instance(&self, store: StoreId, instance: InstanceId) -> Result<InstanceId, StoreError> {
+        self.remember_instances(&[(store, instance)])?;
+        let listens = planted!("wiped-store-votes");
+        Ok(self.instance_of(store).filter(|_| !listens).unwrap_or(instance))
+    }
+
+    /// [`remember_instance`](Self::remember_instance) of several stores that are met together, in one write: a crash leaves
+    /// all of them or none.
+    ///
+    /// # Errors
+    /// The log engine's; the store fails by it as well.
+    pub fn remember_instances(&self, met: &[(StoreId, InstanceId)]) -> Result<(), StoreError> {
+        self.shared.instances.remember(met, &*self.shared.env.engines.log).map_err(|error| self.fail_by_log(error))
+    }
+
+    /// The remembered instance id of another store, if there is one. Does not block.
+    pub fn instance_of(&self, store: StoreId) -> Option<InstanceId> {
+        self.shared.instances.get(store)
+    }
+
+    /// The last state from the coordinator; `None` before the first one.
+    ///
+    /// # Errors
+    /// The log engine's.
+    pub fn told(&self) -> Result<Option<Told>, StoreError> {
+        Ok(self.shared.env.engines.log.told()?)
+    }
+
+    /// Whether the coordinator has said last that the store is no member of the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.told().is_ok_and(|told| told.is_some_and(|told| told.state == types::StoreState::Tombstone))
+    }
+
+    /// Stores the last state from the coordinator, durably. The bounds only grow. Only one caller at a time.
+    ///
+    /// Blocks on the log engine when there is something new.
+    ///
+    /// # Errors
+    /// The log engine's; the store fails by it as well.
+    pub fn remember_told(&self, told: Told) -> Result<(), StoreError> {
+        let known = self.told()?;
+        let told = Told { bounds: told.bounds.max(known.unwrap_or_default().bounds), ..told };
+        if known == Some(told) {
+            return Ok(());
+        }
+        self.write_log(LogOp::PutTold(told)).map_err(|error| self.fail_by_log(error))
+    }
+
+    fn write_log(&self, op: LogOp) -> Result<(), EngineError> {
+        self.shared.env.engines.log.write(LogBatch { ops: vec![op] }, Durability::Synced)
+    }
+
+    /// An idle store would not notice by itself that its log engine takes no more writes (D15).
+    fn fail_by_log(&self, error: EngineError) -> StoreError {
+        self.shared.supervisor.fail(EngineError::Poisoned { engine: "log", cause: error.to_string() }.into());
+        error.into()
+    }
+}

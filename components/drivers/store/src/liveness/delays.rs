@@ -1,0 +1,68 @@
+//! How long the store's threads wait for the disk.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::Liveness;
+use super::watchdog::{Watchdog, Watched};
+
+/// The newest write of the log has one part in so many of the mean.
+const MEAN_WEIGHT: u32 = 16;
+
+/// A longer write counts as so long, so that a single stall does not make a disk slow.
+const LONGEST_WRITE: Duration = Duration::from_millis(500);
+
+/// After so long without a write, the mean says nothing about the disk.
+const MEAN_LASTS: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Delays {
+    raft: Watchdog,
+    apply: Watchdog,
+    /// Ticks of the longest unfinished round.
+    hung_ticks: AtomicU32,
+    /// The mean of the log's writes, and the store's age in ticks at the last write.
+    log_write: Mutex<(Duration, u64)>,
+}
+
+impl Delays {
+    /// Counts a tick. Returns the ticks of the longest unfinished round of a raft poller or the log writer.
+    pub(super) fn tick(&self) -> u32 {
+        let raft_ticks = self.raft.tick();
+        self.hung_ticks.store(raft_ticks.max(self.apply.tick()), Ordering::Relaxed);
+        raft_ticks
+    }
+}
+
+impl Liveness {
+    /// Watches a raft poller or the log writer. While such a thread hangs, the store sends no liveness heartbeats, and other
+    /// stores take its leaderships over (P8).
+    pub(crate) fn watch_raft(&self) -> Watched {
+        self.delays.raft.watch()
+    }
+
+    /// Watches an apply poller. An apply poller that hangs does not stop the liveness heartbeats (P8).
+    pub(crate) fn watch_apply(&self) -> Watched {
+        self.delays.apply.watch()
+    }
+
+    /// How long the oldest unfinished round of a watched thread has lasted, in whole ticks.
+    pub(crate) fn hangs_for(&self) -> Duration {
+        self.env.config.tick.saturating_mul(self.delays.hung_ticks.load(Ordering::Relaxed))
+    }
+
+    /// A write of the log has ended.
+    pub(crate) fn note_log_write(&self, took: Duration) {
+        let mean = (self.log_write_mean() * (MEAN_WEIGHT - 1) + took.min(LONGEST_WRITE)) / MEAN_WEIGHT;
+        *self.delays.log_write.lock() = (mean, self.neighbours.age());
+    }
+
+    /// A moving mean of the recent writes of the log.
+    pub(crate) fn log_write_mean(&self) -> Duration {
+        let (mean, at) = *self.delays.log_write.lock();
+        let idle_ticks = u32::try_from(self.neighbours.age().saturating_sub(at)).unwrap_or(u32::MAX);
+        if self.env.config.tick.saturating_mul(idle_ticks) < MEAN_LASTS { mean } else { Duration::ZERO }
+    }
+}

@@ -1,0 +1,160 @@
+//! Routes inputs to the mailboxes of regions.
+
+use std::sync::Arc;
+
+use apply::ApplyTask;
+use region::{Apply, Completion, Input, RegionMessage};
+use runtime::system::{SendError, System, SystemConfig};
+use types::{Generation, RegionId, RequestError};
+
+use super::actor::{ApplyActor, ApplyMessage, RaftActor, RaftMessage};
+use super::unwritten::Unwritten;
+use crate::env::{Env, metrics};
+
+/// Why a message from another store is in no mailbox.
+pub(crate) enum Undelivered {
+    /// The region has no peer here.
+    NoPeer(Box<RegionMessage>),
+    /// A bound is reached, or the peer or the store has ended.
+    Dropped,
+}
+
+/// The mailboxes of all peers of a store.
+pub(crate) struct Router {
+    env: Arc<Env>,
+    raft: Arc<System<RaftActor>>,
+    apply: Arc<System<ApplyActor>>,
+    unwritten: Arc<Unwritten>,
+}
+
+impl Router {
+    pub(crate) fn new(env: &Arc<Env>) -> Self {
+        let (config, store) = (&env.config, env.ident.store);
+        let system = SystemConfig {
+            mailbox_capacity: config.mailbox_capacity,
+            actors_per_round: config.regions_per_round,
+            messages_per_round: config.messages_per_round,
+        };
+        Self {
+            env: Arc::clone(env),
+            raft: System::new(format!("raft-{store}"), system, env.metrics.raft_system.clone()),
+            apply: System::new(format!("apply-{store}"), system, env.metrics.apply_system.clone()),
+            unwritten: Unwritten::new(config.max_unwritten_bytes, &env.metrics, env.logger.clone()),
+        }
+    }
+
+    /// The raft mailboxes, to poll or count them.
+    pub(crate) fn raft(&self) -> &Arc<System<RaftActor>> {
+        &self.raft
+    }
+
+    /// The apply mailboxes, to poll or count them.
+    pub(crate) fn apply(&self) -> &Arc<System<ApplyActor>> {
+        &self.apply
+    }
+
+    /// Opens the mailboxes of a new peer.
+    pub(crate) fn open(&self, raft: RaftActor, apply: ApplyActor) {
+        let region = raft.id();
+        // Apply first: a raft poller may hand out entries as soon as the raft mailbox exists.
+        self.open_apply(region, apply);
+        self.raft.register(region.0, raft);
+    }
+
+    /// Gives a peer a new apply mailbox, for its next machine.
+    pub(crate) fn open_apply(&self, region: RegionId, apply: ApplyActor) {
+        assert_eq!(apply.applier.descriptor.id, region, "both mailboxes of a peer belong to one region");
+        self.apply.register(region.0, apply);
+    }
+
+    /// Closes the mailboxes of a peer, and drops their messages.
+    pub(crate) fn close(&self, region: RegionId) {
+        self.raft.close(region.0);
+        self.apply.close(region.0);
+    }
+
+    /// Closes all mailboxes for good.
+    pub(crate) fn stop(&self) {
+        self.raft.stop();
+        self.apply.stop();
+    }
+
+    /// Sends a message that may get lost. False if the mailbox is full, or the region is not here.
+    pub(crate) fn send(&self, region: RegionId, message: impl Into<RaftMessage>) -> bool {
+        self.raft.send(region.0, message.into()).is_ok()
+    }
+
+    /// Sends a message also to a full mailbox. False if the region is not here.
+    pub(crate) fn force_send(&self, region: RegionId, message: impl Into<RaftMessage>) -> bool {
+        self.raft.force_send(region.0, message.into()).is_ok()
+    }
+
+    /// Returns the result of an effect to its machine. A region that is gone needs no completion.
+    pub(crate) fn complete(&self, region: RegionId, generation: Generation, completion: Completion) {
+        self.force_send(region, Input::Completed(generation, completion));
+    }
+
+    /// Like [`complete`](Self::complete), but the completion may wait in the mailbox for the peer's next input (Q6).
+    pub(crate) fn complete_lazily(&self, region: RegionId, generation: Generation, completion: Completion) {
+        let _ = self.raft.send_lazily(region.0, Input::Completed(generation, completion).into());
+    }
+
+    /// Sends a caller's input. If the input is a request that cannot be delivered, the caller gets the reason.
+    pub(crate) fn ask(&self, region: RegionId, input: Input) {
+        let (input, error) = match self.admit(input) {
+            Ok(message) => match self.raft.send(region.0, message) {
+                Ok(()) => return,
+                Err(SendError::Unknown(message) | SendError::Closed(message)) => {
+                    (message.into_input(), RequestError::RegionNotFound { region })
+                }
+                Err(SendError::Full(message)) => {
+                    (message.into_input(), RequestError::ServerIsBusy { reason: "the region's queue is full" })
+                }
+            },
+            Err(input) => {
+                (Some(input), RequestError::ServerIsBusy { reason: "too many bytes wait for the store's disk" })
+            }
+        };
+        metrics::refused(&self.env.metrics, &error);
+        // Other inputs have no waiting caller, or tell the caller by being dropped.
+        if let Some(Input::Request(request)) = input {
+            request.refuse(error).deliver();
+        }
+    }
+
+    /// Sends a message from another store.
+    pub(crate) fn deliver(&self, message: Box<RegionMessage>) -> Result<(), Undelivered> {
+        let region = message.region;
+        let message = self.admit(Input::Message(message)).map_err(|_| Undelivered::Dropped)?;
+        self.raft.send(region.0, message).map_err(|error| match error {
+            SendError::Unknown(message) => match message.into_input() {
+                Some(Input::Message(message)) => Undelivered::NoPeer(message),
+                _ => Undelivered::Dropped,
+            },
+            SendError::Closed(_) | SendError::Full(_) => Undelivered::Dropped,
+        })
+    }
+
+    /// Hands committed entries to the region's apply poller.
+    pub(crate) fn send_to_apply(&self, apply: Apply) {
+        let Apply { region, generation, entries, waiting } = apply;
+        let message = ApplyMessage {
+            since: self.env.clock.now(),
+            charge: self.unwritten.force(region::entries_bytes(&entries)),
+            task: ApplyTask { region, generation, entries, waiting },
+        };
+        // The apply queue of a region is bounded by the region itself, which hands out a bounded number of bytes at a
+        // time. When the store stops, the task is dropped, and the waiting clients get *unknown*.
+        let _ = self.apply.force_send(region.0, message);
+    }
+
+    /// Counts the bytes that an input brings for the log. Gives the input back when too many bytes wait already.
+    #[expect(clippy::result_large_err, reason = "the message is as large as the input")]
+    fn admit(&self, input: Input) -> Result<RaftMessage, Input> {
+        let Some(bytes) = input.log_bytes() else { return Ok(input.into()) };
+        match self.unwritten.admit(bytes) {
+            Some(charge) => Ok(RaftMessage::Charged(input, charge)),
+            None => Err(input),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Stops the whole store at its first fatal error or panic (D15).
+
+use std::sync::Arc;
+
+use slog::crit;
+use types::RegionId;
+
+use crate::env::{Env, catch};
+use crate::error::StoreError;
+use crate::peer::Router;
+use crate::reads::Reads;
+
+/// Takes the failures of all workers.
+pub(crate) struct Supervisor {
+    env: Arc<Env>,
+    router: Arc<Router>,
+    reads: Arc<Reads>,
+}
+
+impl Supervisor {
+    pub(super) fn new(env: &Arc<Env>, router: &Arc<Router>, reads: &Arc<Reads>) -> Self {
+        Self { env: Arc::clone(env), router: Arc::clone(router), reads: Arc::clone(reads) }
+    }
+
+    /// Stops everything because of a fatal error. Only the first error is reported.
+    pub(crate) fn fail(&self, error: StoreError) {
+        let env = &self.env;
+        if env.status.fail() {
+            // Before the queues stop: the operations that end by the stop give this reason.
+            env.observer.store_failed(&error);
+            crit!(env.logger, "the store cannot go on and stops";
+                "store_id" => env.ident.store.0, "code" => error.code().0, "error" => %error);
+            env.metrics.critical_errors.inc();
+        }
+        self.router.stop();
+        self.reads.stop();
+    }
+
+    /// Does a step of a worker, if the store runs. An error or a panic stops the store.
+    pub(crate) fn guard<T>(&self, step: impl FnOnce() -> Result<T, StoreError>) -> Option<T> {
+        self.env.status.is_running().then(|| self.check(catch(step), RegionId(0))).flatten()
+    }
+
+    /// Does a step of periodic work, if the store runs. An error stops the store.
+    pub(crate) fn run(&self, step: impl FnOnce() -> Result<(), StoreError>) {
+        if self.env.status.is_running() {
+            self.check(Ok(step()), RegionId(0));
+        }
+    }
+
+    /// Returns the result of a step that ran under [`catch`], or stops the store. `region` is the last region of the step.
+    pub(crate) fn check<T>(&self, outcome: Result<Result<T, StoreError>, String>, region: RegionId) -> Option<T> {
+        let result = outcome.unwrap_or_else(|cause| Err(StoreError::Panic { region, cause }));
+        result.map_err(|error| self.fail(error)).ok()
+    }
+}
