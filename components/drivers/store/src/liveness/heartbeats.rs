@@ -35,7 +35,7 @@ impl Liveness {
         }
         for (store, presence) in neighbours.take_changed() {
             let regions = self.regions.table().with_member_on(store);
-            info!(env.logger, "the support between two stores has changed";
+            info!(env.logger, "the liveness of another store has changed";
                 "other_store" => store.0, "presence" => ?presence, "regions" => regions.len());
             self.ticks.wake(regions);
         }
