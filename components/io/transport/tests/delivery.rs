@@ -46,8 +46,12 @@ async fn stores_say_what_they_understand() {
     })
     .await;
     // The first release says nothing of features. It may be back in the place of a newer one.
-    let _stream = crate::common::open_with(&b.address, crate::common::hello(1, 2)).await.expect("it is welcome");
-    eventually("the older build counts", || !b.transport.understands_merges(1.into())).await;
+    // The last Hello counts, and `a` may still be opening its other connections. So the older build greets again.
+    testkit::wait::eventually_within(testkit::wait::TIMEOUT, "the older build counts", async || {
+        crate::common::open_with(&b.address, crate::common::hello(1, 2)).await.expect("it is welcome");
+        !b.transport.understands_merges(1.into())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
