@@ -96,7 +96,7 @@ fn a_leader_whose_heir_stays_behind_leads_on() {
         cluster.deliver_until_quiet();
     }
     assert!(matches!(answer(&cluster), Some(Answer::Error(_))), "{:?}", answer(&cluster));
-    // The word to take over is too old by now.
+    // The TimeoutNow is too old by now.
     apply_again(&mut cluster);
     assert!(leads(&cluster, 1));
     let write = cluster.proposal(cluster.header(), "f");

@@ -4,7 +4,7 @@
 //! What must hold, always: a region's term has one leader; members apply the same entries, and compare equal; a client is
 //! answered once; a write that was refused is never applied, one that was acknowledged is; a read sees every write of its
 //! range that was acknowledged before it was asked. When the chaos ends, the regions cover the whole range without overlap,
-//! no configuration is joint, nobody is left that is no member, all members have the same data, and each region serves.
+//! no configuration is joint, no removed peer is left, all members have the same data, and each region serves.
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::MessageType;
@@ -40,7 +40,7 @@ struct Chaos {
     rng: Rng,
     asked: usize,
     regions: u64,
-    newcomers: u64,
+    added_peers: u64,
     /// Whether regions split and change members.
     lives: bool,
     /// For each read, how many answers had been given when it was asked.
@@ -72,11 +72,11 @@ impl Chaos {
         let (voters, learners) = ids.split_at(voters as usize);
         let mut cluster = Cluster::new(config, voters, learners);
         // All that a stale peer knows may be gone.
-        cluster.has_placement_driver = true;
+        cluster.has_coordinator = true;
         let lives = rng.below(4) > 0;
-        // A voter without its state helps no quorum, and nobody knows that of it at once.
+        // A voter without its state helps no quorum, and the leader does not know that at once.
         cluster.spares_voters = lives || !many;
-        Self { cluster, rng, asked: 0, regions: 1, newcomers: 0, lives, reads: BTreeMap::new() }
+        Self { cluster, rng, asked: 0, regions: 1, added_peers: 0, lives, reads: BTreeMap::new() }
     }
 
     fn ids(&self) -> Vec<u64> {
@@ -228,8 +228,8 @@ impl Chaos {
         let free: Vec<u64> = (1..=STORES).filter(|store| region.peer_on(StoreId(*store)).is_none()).collect();
         if !free.is_empty() && self.rng.one_in(2) {
             let store = StoreId(free[self.rng.below(free.len() as u64) as usize]);
-            self.newcomers += 1;
-            let peer = PeerId(1000 + self.newcomers);
+            self.added_peers += 1;
+            let peer = PeerId(1000 + self.added_peers);
             let votes = self.rng.below(3) > 0;
             changes.push(if votes { MemberChange::vote(peer, store) } else { MemberChange::learn(peer, store) });
         }

@@ -43,7 +43,7 @@ fn lose_snapshot(cluster: &mut Cluster) {
     cluster.trace.clear();
 }
 
-/// Member 3 is fenced, and nobody builds a snapshot for it yet.
+/// Member 3 is fenced, and no snapshot is built for it yet.
 fn fenced() -> Cluster {
     let mut cluster = cluster();
     lose_snapshot(&mut cluster);
@@ -97,7 +97,7 @@ fn it_takes_no_part_in_elections() {
     (0..100).for_each(|_| cluster.tick(3));
     assert_eq!((sent(&mut cluster), status(&cluster, 3).role), (vec![], Role::Follower));
 
-    // Its word would be enough: 2 has all that is committed, and needs one vote besides its own.
+    // Its vote would be enough: 2 has all that is committed, and needs one vote besides its own.
     cluster.crash(1, 0);
     for _ in 0..100 {
         cluster.tick(2);
@@ -120,17 +120,17 @@ fn it_acknowledges_neither_entries_nor_leaders() {
     cluster.round(1, vec![write, read]);
     cluster.pass(1, 8);
     assert_eq!((answer(&cluster, "d"), answer(&cluster, "r")), (None, None));
-    // It keeps the leader in office all the same: nobody else could bring it back.
+    // It keeps the leader in office all the same: only a leader could bring it back.
     assert_eq!(status(&cluster, 1).role, Role::Leader);
 
-    let beat = from_leader(&cluster, MessageType::MsgHeartbeat, |_| ());
+    let heartbeat = from_leader(&cluster, MessageType::MsgHeartbeat, |_| ());
     let next = status(&cluster, 1).last_index.0 + 1;
     let append = from_leader(&cluster, MessageType::MsgAppend, |raft| {
         (raft.index, raft.log_term, raft.commit) = (lost.0, 6, lost.0);
         raft.set_entries(vec![raft::eraftpb::Entry { index: lost.0 + 1, term: 6, ..Default::default() }].into());
     });
     let beyond = from_leader(&cluster, MessageType::MsgAppend, |raft| (raft.index, raft.log_term) = (next, 6));
-    for input in [beat, append, beyond] {
+    for input in [heartbeat, append, beyond] {
         cluster.round(3, vec![input]);
         let sent = sent(&mut cluster);
         let [request] = &sent[..] else { panic!("{sent:?}") };
@@ -229,7 +229,7 @@ fn it_asks_whether_it_is_still_a_member_like_any_other() {
     assert_eq!(cluster.network.iter().filter(asked).count(), 2);
 }
 
-/// The change would leave the region with 1 and 3, and nothing could be committed, and nobody elected, without member 3.
+/// The change would leave the region with 1 and 3, and nothing could be committed, and no leader elected, without member 3.
 #[test]
 fn no_quorum_counts_on_it() {
     let mut cluster = fenced();
@@ -271,8 +271,8 @@ fn a_late_request_is_forgotten() {
     cluster.deliver_until_quiet();
     cluster.tick(1);
     cluster.tick(1);
-    let beat = cluster.network.drain(..).find(|message| message.to.id.0 == 3).unwrap();
-    cluster.deliver(beat);
+    let heartbeat = cluster.network.drain(..).find(|message| message.to.id.0 == 3).unwrap();
+    cluster.deliver(heartbeat);
     let late = cluster.network.pop_back().unwrap();
     assert!(late.raft.request_snapshot > 0);
     cluster.member(1).holds_build = false;

@@ -178,22 +178,22 @@ fn a_peer_that_knew_nothing_but_its_name_leaves_its_number() {
     }
 }
 
-/// The word was meant for another peer of the store: the one before, whose removal took its time, or a later one.
+/// The order to go was meant for another peer of the store: the one before, whose removal took its time, or a later one.
 /// Obeying it removes a member that is alive.
 #[test]
 fn a_word_to_another_peer_of_the_store_destroys_nobody() {
     for other in [2, 7] {
         let mut cluster = three();
-        let mut word = gc(&cluster);
-        word.to.id = PeerId(other);
-        cluster.round(3, vec![message(word)]);
+        let mut order = gc(&cluster);
+        order.to.id = PeerId(other);
+        cluster.round(3, vec![message(order)]);
         assert!(!cluster.member(3).region.as_ref().unwrap().has_ended(), "obeyed what was said to {other}");
         cluster.round(3, vec![message(gc(&cluster))]);
         assert!(!cluster.members.contains_key(&3));
     }
 }
 
-/// It has applied its own removal, and the word that it must go got lost: it does not wait as long as one that may only be
+/// It has applied its own removal, and the order to go got lost: it does not wait as long as one that may only be
 /// slow.
 #[test]
 fn a_peer_that_knows_of_its_removal_asks_soon() {

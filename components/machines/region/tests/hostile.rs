@@ -59,9 +59,9 @@ fn assert_dropped(cluster: &mut Cluster, what: &str, message: RegionMessage, rea
 #[test]
 fn wrong_addresses() {
     let mut cluster = settled();
-    let beat = || message(LEADER, FOLLOWER, MessageType::MsgHeartbeat, |_| ());
+    let heartbeat = || message(LEADER, FOLLOWER, MessageType::MsgHeartbeat, |_| ());
     let drop = |cluster: &mut Cluster, what: &str, change: fn(&mut RegionMessage), reason| {
-        let mut message = beat();
+        let mut message = heartbeat();
         change(&mut message);
         assert_dropped(cluster, what, message, reason);
     };
@@ -69,8 +69,8 @@ fn wrong_addresses() {
     drop(&mut cluster, "an older peer of the store", |m| m.to.id = PeerId(77), DropReason::OtherPeer);
     drop(&mut cluster, "another receiver inside", |m| m.raft.to = 3, DropReason::OtherPeer);
     drop(&mut cluster, "another sender inside", |m| m.raft.from = 3, DropReason::UnknownSender);
-    let stranger = message(9, FOLLOWER, MessageType::MsgRequestVote, |m| m.term = 99);
-    assert_dropped(&mut cluster, "a stranger's campaign", stranger, DropReason::UnknownSender);
+    let non_member = message(9, FOLLOWER, MessageType::MsgRequestVote, |m| m.term = 99);
+    assert_dropped(&mut cluster, "a non-member's campaign", non_member, DropReason::UnknownSender);
     let itself = message(FOLLOWER, FOLLOWER, MessageType::MsgHeartbeat, |_| ());
     assert_dropped(&mut cluster, "a message from itself", itself, DropReason::UnknownSender);
 }
@@ -203,7 +203,7 @@ fn messages_of_older_terms_pass() {
 fn a_list_of_members_without_end() {
     let mut cluster = settled();
     let stale = RegionConfig::default().stale_ticks;
-    // Nobody is cut off; a clock runs that nobody else has.
+    // No member is cut off; only this one gets ticks.
     let region = cluster.member(FOLLOWER).region.as_mut().unwrap();
     let mut effects = Vec::new();
     (0..=stale).for_each(|_| region.step(Input::Tick, &mut effects).unwrap());

@@ -75,7 +75,7 @@ fn a_member_that_comes_forward_too_slowly_is_left_to_a_snapshot() {
     assert!(status(&cluster, 3).last_index > LogIndex(200), "it did move");
 }
 
-/// A region whose log is compacted at a hundred bytes for nobody's sake, and kept for member 3, which is away.
+/// A region whose log is compacted at a hundred bytes if no member needs it, and kept for member 3, which is away.
 fn one_away() -> Cluster {
     let mut cluster = cluster(RegionConfig { compact_bytes: 100, ..RegionConfig::default() }, &[1, 2, 3]);
     cut(&mut cluster, 3);
@@ -211,7 +211,7 @@ fn a_leader_that_began_from_a_snapshot_has_the_others_compacted() {
     assert_eq!(status(&cluster, 3).last_index, last, "once is enough");
 }
 
-/// The other voter stays, as the request says, and is no newcomer: nobody would lead the region behind the change.
+/// The other voter stays, as the request says, and is no new peer: no member would lead the region after the change.
 #[test]
 fn a_leader_does_not_remove_itself_before_its_successor_has_caught_up() {
     for staying in [vec![], vec![MemberChange::vote(PeerId(2), StoreId(2))]] {

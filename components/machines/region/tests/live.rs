@@ -250,7 +250,7 @@ fn a_child_campaigns_once_and_only_while_nobody_led_or_voted() {
         cluster.round(id, vec![Input::Range(RangeInput::Campaign)]);
         cluster.deliver_until_quiet();
     }
-    assert_eq!(terms(&cluster), [6; 3], "a later call disturbs nobody");
+    assert_eq!(terms(&cluster), [6; 3], "a later call disturbs no member");
     assert_eq!(cluster.members[&21].region.as_ref().unwrap().status().role, Role::Leader);
 }
 
@@ -280,7 +280,7 @@ fn a_leader_with_nobody_to_follow_it_stays() {
     cluster.crash(2, 0);
     change(&mut cluster, 1, vec![learn(1), learn(2)], "demote");
     cluster.tick(1);
-    // Member 2 was heard of a moment ago; but it is demoted as well, and nobody hears of member 3.
+    // Member 2 was heard of a moment ago; but it is demoted as well, and member 3 is silent.
     assert!(refusal(&cluster, "demote").contains("no other voter is fit to lead"));
 }
 
@@ -302,7 +302,7 @@ fn every_leader_ends_a_joint_configuration_that_it_finds() {
     let mut cluster = cluster(&[1, 2, 3], &[4]);
     change(&mut cluster, 1, vec![vote(4), learn(3)], "members");
     cluster.answer_roll_call();
-    // The joint entry reaches everyone, and its commit nobody.
+    // The joint entry reaches every member, and its commit reaches none.
     let appends: Vec<_> = cluster.network.drain(..).collect();
     for append in appends {
         cluster.deliver(append);
@@ -321,7 +321,7 @@ fn every_leader_ends_a_joint_configuration_that_it_finds() {
     }
 }
 
-/// As a placement driver orders it that leads a newcomer in between.
+/// The operator steps of a coordinator that makes the new peer the leader in between.
 #[test]
 fn a_joint_configuration_may_wait_for_its_end_to_be_ordered() {
     let config = RegionConfig { joint_ticks: 30, ..RegionConfig::default() };
@@ -347,9 +347,9 @@ fn a_joint_configuration_may_wait_for_its_end_to_be_ordered() {
     run(&mut cluster, 4, 25);
     assert_eq!(roles(&cluster, 4)[1], PeerRole::DemotingVoter);
     run(&mut cluster, 4, 10);
-    assert_eq!(roles(&cluster, 4)[1], PeerRole::Learner, "nobody is waited for without end");
+    assert_eq!(roles(&cluster, 4)[1], PeerRole::Learner, "no wait is without end");
 
-    // Member 3 is of a build that waits for nobody.
+    // Member 3 is of a build that does not wait.
     cluster.config.joint_ticks = 0;
     cluster.crash(3, 0);
     cluster.start(3, true);
@@ -398,7 +398,7 @@ fn roles_change_what_an_election_takes() {
     assert_eq!(answer(&cluster, "members"), Some(Answer::Done));
     cluster.crash(2, 0);
     cluster.crash(3, 0);
-    // The only voter left needs nobody.
+    // The only voter left needs no other member.
     let write = cluster.proposal(cluster.header_of(1), "b");
     cluster.round(1, vec![write]);
     assert_eq!(answer(&cluster, "b"), Some(Answer::Written));

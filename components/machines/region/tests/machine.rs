@@ -130,9 +130,9 @@ fn a_peer_that_replays_obeys_no_timeout_now() {
     cluster.member(2).lose_state();
     cluster.member(2).holds_apply = true;
     cluster.start(2, false);
-    let beat = from_leader(2, MessageType::MsgHeartbeat, |m| m.commit = 6);
+    let heartbeat = from_leader(2, MessageType::MsgHeartbeat, |m| m.commit = 6);
     let now = || from_leader(2, MessageType::MsgTimeoutNow, |_| ());
-    cluster.round(2, vec![beat]);
+    cluster.round(2, vec![heartbeat]);
     // What it knew to be committed when it stopped was entry 5: nothing to replay, so it would obey.
     assert_eq!(status(&cluster, 2).apply_state.applied, LogIndex(5));
 
@@ -141,8 +141,8 @@ fn a_peer_that_replays_obeys_no_timeout_now() {
     let op = LogOp::Append { region: REGION, peer: PeerId(2), entries: Vec::new(), hard_state };
     cluster.member(2).log.write(LogBatch { ops: vec![op] }, Durability::Synced).unwrap();
     cluster.start(2, false);
-    let beat = from_leader(2, MessageType::MsgHeartbeat, |m| m.commit = 6);
-    cluster.round(2, vec![beat, now()]);
+    let heartbeat = from_leader(2, MessageType::MsgHeartbeat, |m| m.commit = 6);
+    cluster.round(2, vec![heartbeat, now()]);
     let dropped = |cluster: &Cluster| {
         cluster.members[&2].region.as_ref().unwrap().dropped_messages().count(DropReason::Restrained)
     };
@@ -169,15 +169,15 @@ fn the_commit_of_a_membership_entry_is_written() {
     cluster.member(2).holds_persist = true;
     cluster.network.clear();
 
-    let beat = |commit| from_leader(2, MessageType::MsgHeartbeat, move |m| m.commit = commit);
-    cluster.round(2, vec![beat(7)]);
+    let heartbeat = |commit| from_leader(2, MessageType::MsgHeartbeat, move |m| m.commit = commit);
+    cluster.round(2, vec![heartbeat(7)]);
     let written: Vec<_> = cluster.member(2).writing.iter().map(|persist| persist.hard_state.commit).collect();
     assert_eq!(written, [LogIndex(7)]);
     assert!(cluster.network.is_empty(), "an answer left before the commit was durable");
     cluster.persist(2);
     assert_eq!(cluster.network.len(), 1);
 
-    cluster.round(2, vec![beat(8)]);
+    cluster.round(2, vec![heartbeat(8)]);
     assert!(cluster.member(2).writing.is_empty(), "an ordinary entry's commit was written");
 }
 
@@ -211,7 +211,7 @@ fn uncommitted_bytes_are_bounded() {
     let answers = cluster.answers.lock().unwrap().clone();
     assert!(answers.iter().all(|(_, a)| matches!(a, Answer::Error(RequestError::ServerIsBusy { .. }))));
     assert!((60..80).contains(&answers.len()), "{} of 100 were refused", answers.len());
-    // They are committed at last, and there is room again.
+    // They are committed at last, and there is capacity again.
     cluster.deliver_until_quiet();
     let input = cluster.proposal(cluster.header(), "more");
     cluster.round(1, vec![input]);
@@ -264,7 +264,7 @@ fn a_failure_to_read_the_log_ends_the_region_before_anything_leaves() {
 }
 
 /// A frozen region's request to end in another region, which is said to have ended in this one.
-fn request_for_an_heir() -> Input {
+fn request_for_an_ended_target() -> Input {
     let source = types::RegionDescriptor { id: 8.into(), ..Default::default() };
     let target_epoch = types::RegionEpoch::INITIAL;
     let freeze = types::Freeze { index: LogIndex(7), last_term: Term(6), target: 9.into(), target_epoch };
@@ -275,7 +275,7 @@ fn request_for_an_heir() -> Input {
 fn a_newcomer_declines_no_merge() {
     let declines = |region: &mut Region| {
         let mut effects = Vec::new();
-        region.step(request_for_an_heir(), &mut effects).unwrap();
+        region.step(request_for_an_ended_target(), &mut effects).unwrap();
         effects.iter().any(|effect| matches!(effect, Effect::Range(RangeEffect::Decline(_))))
     };
     let mut cluster = three();
@@ -318,7 +318,7 @@ fn contradicting_indexes_are_refused_at_the_start() {
         let error = start(restored(commit, last)).unwrap_err();
         assert!(error.to_string().contains("not in order"), "{error}");
     }
-    // The log ends before its last index: an entry that raft would pass over without a word.
+    // The log ends before its last index: an entry that raft would skip silently.
     assert!(matches!(start(restored(5, 9)), Err(RegionError::Engine(_))));
 }
 
@@ -338,7 +338,7 @@ fn a_peer_starts_in_a_joint_configuration() {
         member.lose_state();
         cluster.start(id, false);
     }
-    // Both halves must agree: 1 and 2, and 1 and 3. Without 3 nobody leads.
+    // Both halves must agree: 1 and 2, and 1 and 3. Without 3 no member leads.
     cluster.crash(3, 0);
     (0..40).for_each(|_| cluster.tick(1));
     cluster.deliver_until_quiet();

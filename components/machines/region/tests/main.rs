@@ -12,6 +12,7 @@ mod laggards;
 mod lagging;
 mod live;
 mod machine;
+mod parts;
 mod slow_split;
 mod snapshots;
 mod support;

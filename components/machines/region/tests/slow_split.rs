@@ -147,7 +147,7 @@ fn the_child_of_a_later_leader_campaigns_beside_it() {
     assert!(leads(&cluster, 22) && !leads(&cluster, 23));
     assert_eq!(cluster.region_of(3).range, KeyRange::new("m", "z"));
 
-    // The peer beside the old leader is nobody special.
+    // The peer beside the old leader is an ordinary peer.
     cluster.start(1, true);
     cluster.pass(2, 4);
     cluster.pass(22, 4);

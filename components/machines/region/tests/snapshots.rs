@@ -8,7 +8,7 @@ use types::{LogIndex, MemberChange, Peer, PeerId, RequestError, StoreId};
 
 use crate::support::cluster::{Answer, Cluster, REGION};
 
-/// Member 3 was away, and needs a snapshot that nobody has built yet.
+/// Member 3 was away, and needs a snapshot that is not built yet.
 fn waiting() -> Cluster {
     let config = RegionConfig { compact_entries: 2, max_log_bytes: 250, ..RegionConfig::default() };
     let mut cluster = Cluster::new(config, &[1, 2, 3], &[]);
@@ -79,7 +79,7 @@ fn the_end_of_a_leadership_gives_them_up() {
     finish(&mut cluster, 2);
 }
 
-/// The machine ends under its leader, for a takeover or a new `RawNode`: what was ordered holds a permit of the store.
+/// The machine ends under its leader, for a takeover or a new `RawNode`: what was ordered holds resources of the store.
 #[test]
 fn the_end_of_a_leaders_machine_gives_them_up() {
     let mut cluster = waiting();
@@ -98,12 +98,12 @@ fn a_member_that_cannot_be_reached_gets_another_when_it_is_back() {
     cluster.round(1, vec![Input::Store(StoreInput::Unreachable { peer: PeerId(3) })]);
     assert!(cancelled(&mut cluster) && order(&cluster, 1).is_none());
     cluster.pass(1, 4);
-    assert!(order(&cluster, 1).is_none(), "built for somebody who does not answer");
+    assert!(order(&cluster, 1).is_none(), "built for a member that does not answer");
     cluster.cut.clear();
     finish(&mut cluster, 1);
 }
 
-/// The connection broke: whoever sends the snapshot goes on with it on another one, and tells when it gives up.
+/// The connection broke: the sender of the snapshot goes on with it on another one, and tells when it gives up.
 #[test]
 fn one_on_its_way_outlives_a_broken_connection() {
     let mut cluster = waiting();
@@ -156,7 +156,7 @@ fn one_that_is_too_old_for_its_member_gives_way() {
     assert!(order.at_least >= newest, "{order:?}");
 }
 
-/// A large snapshot takes its time, and is no reason to give a newcomer up. One that was in vain is.
+/// A large snapshot takes its time, and is no reason to give a new peer up. One that was in vain is.
 #[test]
 fn a_newcomer_is_not_given_up_while_it_is_sent_a_snapshot() {
     let config = RegionConfig { newcomer_ticks: 30, ..RegionConfig::default() };

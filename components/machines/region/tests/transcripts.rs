@@ -12,7 +12,7 @@
 //! - `read M NAME… [as …]`: linearizable reads of one round.
 //! - `split M KEY=REGION…`: asks M to split its region at keys; the new regions' members are numbered 21, 22 and so on for
 //!   region 2.
-//! - `members M CHANGE…`: asks M for other members: `+4` votes, `~4` learns, `-4` leaves. A newcomer lives on the store of
+//! - `members M CHANGE…`: asks M for other members: `+4` votes, `~4` learns, `-4` leaves. A new peer lives on the store of
 //!   its number, `+7@3` on store 3. If M calls the roll at once, the call and its answers are delivered. `order M CHANGE…` is the same
 //!   request, and delivers nothing.
 //! - `merge M`: asks M to end its region in a neighbour 9, which is on the same stores and of no concern here. `decline M INDEX`: tells M
@@ -24,7 +24,7 @@
 //! - `deliver`: what is on its way now; `deliver M->N`: only what goes from M to N; `deliver until quiet`: all, with
 //!   everything that it causes.
 //! - `keep M->N` and `deliver kept`: copies what is on its way from M to N now, and delivers the copies later.
-//! - `full M`, `spent M` and `room M`: M's disk is full; the most of what was kept back is gone too; it has room again.
+//! - `full M`, `spent M` and `ample M`: M's disk is full; the most of what was kept back is gone too; it has free space again.
 //! - `unreachable M N`: M's transport says that it cannot reach N.
 //! - `drop M->N`: loses what is on its way from M to N now. `cut M` and `heal M`: M can neither send nor receive.
 //! - `hold persist M`, `persist M [TIMES]`, `release persist M`: M's disk works on demand only. The same with `apply`,
@@ -237,7 +237,7 @@ impl Script {
             }
             ["full", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Full))]),
             ["spent", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Spent))]),
-            ["room", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Ample))]),
+            ["ample", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Ample))]),
             ["crash", id] => cluster.crash(number(id), 0),
             ["restart", id] => cluster.start(number(id), true),
             ["lose", "state", id] => cluster.member(number(id)).lose_state(),

@@ -157,8 +157,8 @@ fn a_peer_that_is_slow_to_apply_waits_without_being_told() {
         cluster.deliver_until_quiet();
         cluster.pass(1, 2);
         let generation = cluster.member(2).generation;
-        let word = if goes { gc(&cluster, &[]) } else { snapshot(&cluster, &[]) };
-        cluster.round(2, vec![word]);
+        let input = if goes { gc(&cluster, &[]) } else { snapshot(&cluster, &[]) };
+        cluster.round(2, vec![input]);
         assert_eq!(cluster.member(2).generation, generation);
         cluster.member(2).holds_apply = false;
         cluster.round(2, Vec::new());
@@ -166,7 +166,7 @@ fn a_peer_that_is_slow_to_apply_waits_without_being_told() {
     }
 }
 
-/// Whoever leads after a snapshot or a restart tells the same.
+/// A leader after a snapshot or a restart tells the same.
 #[test]
 fn a_leader_tells_of_what_its_state_holds() {
     let mut cluster = unheard();

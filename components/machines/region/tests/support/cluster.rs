@@ -60,7 +60,7 @@ pub struct Cluster {
     /// How many snapshots were damaged behind their markers, and whether voters' are not.
     pub fenced: usize,
     pub spares_voters: bool,
-    pub has_placement_driver: bool,
+    pub has_coordinator: bool,
     pub destroyed: usize,
     answers_traced: usize,
 }
@@ -93,7 +93,7 @@ impl Cluster {
             installed: 0,
             fenced: 0,
             spares_voters: false,
-            has_placement_driver: false,
+            has_coordinator: false,
             destroyed: 0,
             answers_traced: 0,
         };
@@ -144,7 +144,7 @@ impl Cluster {
         self.trace_answers();
     }
 
-    /// One round of one member: all inputs, then its end, then whatever its disk and state machine do by themselves.
+    /// One round of one member: all inputs, then its end, then all that its disk and state machine do by themselves.
     pub fn round(&mut self, id: u64, inputs: Vec<Input>) {
         self.run_round(id, inputs);
         loop {
@@ -216,7 +216,7 @@ impl Cluster {
                 }
                 self.say(|| format!("  {id} is {}", describe::role(&change)));
             }
-            // These members have no stores that send beats. The tests of `store` show leases.
+            // These members have no stores that send liveness heartbeats. The tests of `store` show leases.
             Effect::Lease(_) => {}
             Effect::Range(RangeEffect::AskToAbsorb(request)) => {
                 self.say(|| format!("  {id} asks region {} to take the keys over", request.freeze.target));
@@ -280,7 +280,7 @@ impl Cluster {
                 self.say(|| format!("  {id} does not want the snapshot at {}", declined.index));
             }
             Effect::Snapshot(SnapshotEffect::Apply(snapshot)) => self.apply_snapshot(id, &snapshot),
-            Effect::Members(MembersEffect::LeaderMissing(region)) => self.ask_placement_driver(id, region),
+            Effect::Members(MembersEffect::LeaderMissing(region)) => self.ask_coordinator(id, region),
             Effect::Members(MembersEffect::Destroy(destroy)) => {
                 self.say(|| format!("  {id} is destroyed"));
                 let member = self.members.remove(&id).unwrap();
@@ -301,9 +301,9 @@ impl Cluster {
         }
     }
 
-    /// The placement driver knows what some leader told it last. It is asked where a test wants it to be.
-    fn ask_placement_driver(&mut self, id: u64, region: RegionId) {
-        if !self.has_placement_driver {
+    /// The coordinator knows what some leader told it last. It is asked where a test wants it to be.
+    fn ask_coordinator(&mut self, id: u64, region: RegionId) {
+        if !self.has_coordinator {
             return;
         }
         let leads = |member: &&Member| {
@@ -336,7 +336,7 @@ impl Cluster {
             if made_by_message {
                 while self.write(peer.id.0).is_some() {}
             } else {
-                self.members.insert(peer.id.0, Member::newcomer(peer, descriptor.id, &self.next_peers));
+                self.members.insert(peer.id.0, Member::uninitialized(peer, descriptor.id, &self.next_peers));
             }
             self.member(peer.id.0).take_over(descriptor, pairs);
             self.start(peer.id.0, made_by_message);
@@ -446,7 +446,7 @@ impl Cluster {
         let to = self.receiver(&message).unwrap_or(to);
         let down = self.members.get(&to).is_none_or(|member| member.region.is_none());
         self.say(|| {
-            let note = if down { " (nobody)" } else { "" };
+            let note = if down { " (no receiver)" } else { "" };
             format!("{to} <- {from}: {}{note}", describe::message(&message))
         });
         if message.raft.get_msg_type() == MessageType::MsgSnapshot {
@@ -478,9 +478,9 @@ impl Cluster {
         }
         self.say(|| format!("  {} is made by a message", to.id));
         let (by, store, conf_ver) = (message.from.id, message.from.store_id, message.epoch.conf_ver);
-        let mut newcomer = Member::newcomer(to, region, &self.next_peers);
-        newcomer.invitation = Some(Invitation { by, store, conf_ver });
-        self.members.insert(to.id.0, newcomer);
+        let mut member = Member::uninitialized(to, region, &self.next_peers);
+        member.invitation = Some(Invitation { by, store, conf_ver });
+        self.members.insert(to.id.0, member);
         self.start(to.id.0, false);
         Some(to.id.0)
     }

@@ -98,7 +98,7 @@ impl Member {
     }
 
     /// A member that has nothing yet.
-    pub fn newcomer(peer: Peer, region: RegionId, arbiter: &Arc<NextPeers>) -> Self {
+    pub fn uninitialized(peer: Peer, region: RegionId, arbiter: &Arc<NextPeers>) -> Self {
         let descriptor = RegionDescriptor { id: region, ..RegionDescriptor::default() };
         Self::at(peer, RegionState { descriptor, apply_state: ApplyState::default() }, arbiter)
     }

@@ -76,7 +76,7 @@ impl Cluster {
         let (answers, name, state) = (self.answers.clone(), name.to_owned(), self.read_from.clone());
         let responder = Responder::new(move |granted: Result<ReadGrant, RequestError>| {
             let read = |ReadGrant { range_guard, applied }: ReadGrant| {
-                let state = state.lock().unwrap().clone().expect("whoever grants says where to read");
+                let state = state.lock().unwrap().clone().expect("the granting member says where to read");
                 let (range, keys) = (range_guard.descriptor.range.clone(), keys(&*state, &range_guard.descriptor));
                 match range_guard.has_ended() {
                     false => Answer::Read { applied: applied.0, range, keys },

@@ -1,0 +1,234 @@
+//! What a region does when disks are full (D18).
+//!
+//! A store keeps a part of its disk free for itself ([`engine::disk`]). When all other space is used, its disk counts
+//! as *full*, and every message of its peers says so. The leader then asks one question: do the members with free
+//! space, without the others, make a majority?
+//!
+//! - **Yes.** Writes continue. Members with a full disk get no entries that make the data grow, because they must keep
+//!   their reserve for the case that they are needed. So they stop at the first such entry, and catch up when they have
+//!   space again. A leader with a full disk transfers the leadership to a member with free space.
+//! - **No.** The leader refuses writes that make the data grow, with `DiskFull`. Everything else continues: deletes,
+//!   splits, changes of members. Entries that are already in the log go to all members, also to those with full disks,
+//!   because a later delete cannot be committed before them.
+//!
+//! Meanwhile the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was held back for
+//! long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys may have been
+//! deleted after the entries that it did not get, and then the snapshot frees its disk.
+
+use engine::{DiskUsage, Entry, EntryType};
+use prost::Message as _;
+use proto::log::{Command, EntryBatch, command, operation};
+use raft::eraftpb::{Message, MessageType};
+use types::reserved::is_reserved;
+use types::{ColumnFamily, LogIndex, PeerId, PeerRole, RequestError, StoreId, planted};
+
+use super::Health;
+use crate::contract::is_quorum;
+use crate::core::Core;
+
+/// A member whose disk is full, as its leader knows it.
+#[derive(Debug, Default)]
+pub(super) struct FullDisk {
+    /// Ticks since the member first said so.
+    ticks: u32,
+    /// The value of `ticks` from which the next snapshot may be built for the member.
+    snapshot_at: u32,
+}
+
+/// Whether a command makes the data grow. Replacing a value does, because the old value frees its space much later.
+fn grows(command: &Command) -> bool {
+    match &command.kind {
+        Some(command::Kind::Write(batch)) => {
+            batch.operations.iter().any(|operation| matches!(operation.kind, Some(operation::Kind::Put(_))))
+        }
+        // The store's own counter is one small value, and splits need it.
+        Some(command::Kind::CompareAndSwap(swap)) => {
+            let family = ColumnFamily::from_number(swap.column_family);
+            swap.value.is_some() && !family.is_some_and(|family| is_reserved(family, &swap.key))
+        }
+        None => false,
+    }
+}
+
+/// Whether an entry makes the data grow.
+fn is_growth(entry: &Entry) -> bool {
+    let is_users = entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
+    // An entry that cannot be decoded counts as growth.
+    is_users && EntryBatch::decode(&entry.data[..]).map_or(true, |batch| batch.commands.iter().any(grows))
+}
+
+/// Cuts an append off at the first entry that makes the data grow and is `withheld`. False if no entry is left.
+fn withhold_growth(message: &mut Message, withheld: impl Fn(&Entry) -> bool) -> bool {
+    if message.get_msg_type() != MessageType::MsgAppend {
+        return true;
+    }
+    let Some(first) = message.entries.iter().position(|entry| withheld(entry) && is_growth(entry)) else { return true };
+    message.mut_entries().truncate(first);
+    first > 0
+}
+
+/// Removes from a leader's append the committed entries for which this store has no space: a leader that ignores disks
+/// sends them all the same. Uncommitted entries may depend on this member, and stay. False if nothing is left.
+pub(crate) fn spare_own_disk(core: &Core, message: &mut Message) -> bool {
+    let committed = LogIndex(message.commit);
+    core.disk_usage() != DiskUsage::Spent || withhold_growth(message, |entry| LogIndex(entry.index) <= committed)
+}
+
+impl Health {
+    /// Notes what a member says of its disk. Returns whether that is news.
+    pub(crate) fn note_disk(&mut self, member: PeerId, is_full: bool) -> bool {
+        let is_news = is_full != self.full_disks.contains_key(&member);
+        if is_full {
+            self.full_disks.entry(member).or_default();
+        } else {
+            self.full_disks.remove(&member);
+        }
+        is_news
+    }
+
+    /// One tick passed.
+    pub(crate) fn tick_disks(&mut self, core: &Core) {
+        self.full_disks.retain(|member, _| core.is_member(*member));
+        self.snapshot_pause = self.snapshot_pause.saturating_sub(1);
+        self.full_disks.values_mut().for_each(|full| full.ticks = full.ticks.saturating_add(1));
+    }
+
+    /// Whether the disk of any member is full, the leader's included.
+    pub(crate) fn is_any_disk_full(&self, core: &Core) -> bool {
+        core.is_disk_full() || !self.full_disks.is_empty()
+    }
+
+    fn has_full_disk(&self, core: &Core, member: PeerId) -> bool {
+        if member == core.peer().id { core.is_disk_full() } else { self.full_disks.contains_key(&member) }
+    }
+
+    /// Whether the healthy members with free space are a quorum.
+    fn has_quorum_with_space(&self, core: &Core) -> bool {
+        is_quorum(&core.descriptor().peers, |_, peer| {
+            !self.has_full_disk(core, peer.id) && self.is_healthy(core, peer.id)
+        })
+    }
+
+    /// Whether the leader's disk is full, and the members with free space could do without the leader.
+    pub(crate) fn should_make_way(&self, core: &Core) -> bool {
+        core.is_disk_full() && self.has_quorum_with_space(core)
+    }
+
+    /// The voter with free space that should lead next.
+    pub(crate) fn successor_with_space(&self, core: &Core) -> Option<PeerId> {
+        self.best_successor(core, |peer| peer.role == PeerRole::Voter && !self.has_full_disk(core, peer.id))
+    }
+
+    /// Checks that the region may take a command although disks are full.
+    pub(crate) fn check_growth(&self, core: &Core, command: &Command) -> Result<(), RequestError> {
+        if !self.is_any_disk_full(core) || !grows(command) || planted!("growth-on-full-disk") {
+            return Ok(());
+        }
+        let has_quorum = self.has_quorum_with_space(core);
+        if has_quorum && !core.is_disk_full() {
+            return Ok(());
+        }
+        if has_quorum && self.successor_with_space(core).is_some() {
+            // The successor leads soon. Until then no member can take the command.
+            return Err(core.try_elsewhere());
+        }
+        let full = core.descriptor().peers.iter().filter(|peer| self.has_full_disk(core, peer.id));
+        let stores: Vec<StoreId> = full.map(|peer| peer.store_id).collect();
+        Err(RequestError::DiskFull { region: core.region(), stores })
+    }
+
+    /// Removes from an append the entries for which its receiver's full disk is not needed. False if nothing is left.
+    pub(crate) fn spare_full_disk(&self, core: &Core, message: &mut Message) -> bool {
+        let is_spared = self.has_full_disk(core, PeerId(message.to)) && self.has_quorum_with_space(core);
+        !is_spared || withhold_growth(message, |_| true)
+    }
+
+    /// Whether entries have been withheld from a member for so long that the log need not be kept for it.
+    pub(crate) fn is_long_spared(&self, core: &Core, member: PeerId) -> bool {
+        let is_long = self.full_disks.get(&member).is_some_and(|full| full.ticks > core.config().newcomer_ticks);
+        is_long && self.has_quorum_with_space(core)
+    }
+
+    /// `None` if no snapshot may be built for a member now. Otherwise whether the snapshot must be tiny, because a store
+    /// with a full disk takes no other. A full disk on either side may make a snapshot fail, so a pause follows each attempt.
+    pub(crate) fn admit_snapshot(&mut self, core: &Core, member: PeerId) -> Option<bool> {
+        let (pause, is_own_full) = (core.config().newcomer_ticks, core.is_disk_full());
+        let Some(full) = self.full_disks.get_mut(&member) else {
+            let may_build = !is_own_full || self.snapshot_pause == 0;
+            if is_own_full && may_build {
+                self.snapshot_pause = pause;
+            }
+            return may_build.then_some(false);
+        };
+        if full.ticks < full.snapshot_at {
+            return None;
+        }
+        full.snapshot_at = full.ticks.saturating_add(pause);
+        Some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::log::{CompareAndSwap, Delete, DeleteRange, Operation, Put, WriteBatch};
+    use types::entry::ENTRY_VERSION;
+
+    use super::*;
+
+    fn write(kinds: Vec<operation::Kind>) -> Command {
+        let operations = kinds.into_iter().map(|kind| Operation { kind: Some(kind) }).collect();
+        Command { kind: Some(command::Kind::Write(WriteBatch { operations })) }
+    }
+
+    fn put() -> operation::Kind {
+        operation::Kind::Put(Put { key: "k".into(), value: "v".into(), ..Put::default() })
+    }
+
+    fn delete() -> operation::Kind {
+        operation::Kind::Delete(Delete { key: "k".into(), ..Delete::default() })
+    }
+
+    fn entry(index: u64, command: Command) -> Entry {
+        let batch = EntryBatch { version: ENTRY_VERSION, commands: vec![command], ..EntryBatch::default() };
+        Entry { index, data: batch.encode_to_vec().into(), ..Entry::default() }
+    }
+
+    #[test]
+    fn what_leaves_a_value_behind_grows() {
+        let range = operation::Kind::DeleteRange(DeleteRange::default());
+        assert!(!grows(&write(vec![delete(), range])));
+        assert!(grows(&write(vec![delete(), put()])));
+        let swap = |value: Option<&'static str>| Command {
+            kind: Some(command::Kind::CompareAndSwap(CompareAndSwap {
+                key: "k".into(),
+                value: value.map(Into::into),
+                ..CompareAndSwap::default()
+            })),
+        };
+        assert!(grows(&swap(Some("v"))) && !grows(&swap(None)));
+    }
+
+    #[test]
+    fn an_append_ends_before_the_first_entry_that_is_withheld() {
+        let append = || {
+            let mut message = Message::default();
+            message.set_msg_type(MessageType::MsgAppend);
+            let commands = [write(vec![delete()]), write(vec![put()]), write(vec![delete()]), write(vec![put()])];
+            let entries: Vec<Entry> = (7..).zip(commands).map(|(index, command)| entry(index, command)).collect();
+            message.set_entries(entries.into());
+            message
+        };
+        let left = |withheld: fn(&Entry) -> bool| {
+            let mut message = append();
+            withhold_growth(&mut message, withheld).then_some(message.entries.len())
+        };
+        assert_eq!(left(|_| true), Some(1));
+        assert_eq!(left(|entry| entry.index > 8), Some(3));
+        assert_eq!(left(|entry| entry.index > 10), Some(4));
+        let mut only_growth = Message::default();
+        only_growth.set_msg_type(MessageType::MsgAppend);
+        only_growth.set_entries(vec![entry(7, write(vec![put()]))].into());
+        assert!(!withhold_growth(&mut only_growth, |_| true));
+        assert!(withhold_growth(&mut Message::default(), |_| true), "a message without entries says what it says");
+    }
+}

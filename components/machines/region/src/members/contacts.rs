@@ -1,0 +1,53 @@
+//! Addresses of peers that are not in the region's descriptor.
+
+use std::collections::BTreeMap;
+
+use types::{Peer, PeerId};
+
+/// The addresses of peers that are not in the descriptor, so that this peer can answer them.
+#[derive(Debug)]
+pub(super) struct Contacts {
+    peers: BTreeMap<PeerId, Peer>,
+    most: usize,
+}
+
+impl Contacts {
+    pub(super) fn new(most: usize) -> Self {
+        Self { peers: BTreeMap::new(), most }
+    }
+
+    /// Remembers a peer. The one with the smallest id, which is the oldest, gives way when there are too many.
+    pub(super) fn add(&mut self, peer: Peer) {
+        self.peers.insert(peer.id, peer);
+        if self.peers.len() > self.most {
+            self.peers.pop_first();
+        }
+    }
+
+    /// All of them.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values()
+    }
+
+    /// A peer that was remembered.
+    pub(super) fn get(&self, id: PeerId) -> Option<Peer> {
+        self.peers.get(&id).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::StoreId;
+
+    use super::*;
+
+    #[test]
+    fn the_oldest_give_way() {
+        let mut contacts = Contacts::new(16);
+        for id in 1..=18 {
+            contacts.add(Peer::voter(PeerId(id), StoreId(1)));
+        }
+        assert_eq!([2, 3].map(|id| contacts.get(PeerId(id)).is_some()), [false, true]);
+        assert_eq!(contacts.all().count(), 16);
+    }
+}
