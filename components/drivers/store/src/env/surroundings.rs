@@ -54,7 +54,7 @@ pub trait StoreObserver: Send + Sync + 'static {
     /// This store no longer serves a region, because its peer was removed.
     fn region_gone(&self, _: RegionId) {}
     /// A peer of this region has had no leader for long. A coordinator may know the members, and
-    /// [`StoreHandle::tell_members`] tells them to the peer.
+    /// [`StoreHandle::tell_members`](crate::StoreHandle::tell_members) tells them to the peer.
     fn leader_missing(&self, _: RegionId) {}
     /// A region's replicas differ.
     fn replicas_differ(&self, _: &Inconsistency) {}
