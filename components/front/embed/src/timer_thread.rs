@@ -52,3 +52,24 @@ impl Drop for TimerThread {
         self.timers.close();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crossbeam_channel::unbounded;
+    use runtime::clock::ManualClock;
+
+    use super::*;
+
+    /// Otherwise a program that begins an operation every millisecond keeps all retries and timeouts of its store waiting.
+    #[test]
+    fn later_operations_do_not_interrupt_the_pause_of_the_thread() {
+        let (notify, notified) = unbounded();
+        let timers = Timers::notifying(Arc::new(ManualClock::new()), notify);
+        for _ in 0..2 {
+            (0..3).for_each(|_| drop(timers.sleep(RESOLUTION)));
+            assert_eq!(notified.try_iter().count(), 1);
+            timers.beat();
+            assert_eq!(timers.next(), None);
+        }
+    }
+}

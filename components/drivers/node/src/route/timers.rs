@@ -93,7 +93,8 @@ impl Timers {
             waiting.next += 1;
             let key = (moment, waiting.next);
             waiting.sleepers.insert(key, sender);
-            if let Some(notify) = &self.notify {
+            // Only for the first sleeper: the thread begins its pause again with each notification.
+            if let (1, Some(notify)) = (waiting.sleepers.len(), &self.notify) {
                 // A full channel wakes the thread too.
                 let _ = notify.try_send(());
             }
