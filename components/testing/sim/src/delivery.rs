@@ -142,6 +142,9 @@ impl Simulation {
 
     /// Whether a store is the one that is known, asked of a running store (D14). It may not survive the question.
     pub(crate) fn knows(&mut self, at: usize, store: StoreId, instance: InstanceId) -> Result<bool, Wrong> {
+        if let Some(cluster) = &self.static_cluster {
+            return Ok(cluster.admits(self.nodes[at].store, store, instance));
+        }
         let mut known = false;
         self.run(at, true, |running, _| {
             // An error has stopped the store, or is about to: it is not known then.

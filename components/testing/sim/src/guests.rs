@@ -46,7 +46,7 @@ impl Host {
     /// Has something done in the process of another store, or of this one. It travels over the network, and may be
     /// lost without a word. What a dead process sends goes nowhere.
     pub fn carry(&self, to: StoreId, errand: impl FnOnce(&Host) + Send + 'static) {
-        self.life.give(Outgoing::Errand(to, Errand(Arc::new(Mutex::new(Some(Box::new(errand)))))));
+        self.life.give(Outgoing::Errand(to, Errand::new(errand)));
     }
 }
 
@@ -57,6 +57,10 @@ type Task = Box<dyn FnOnce(&Host) + Send>;
 pub(crate) struct Errand(Arc<Mutex<Option<Task>>>);
 
 impl Errand {
+    pub(crate) fn new(task: impl FnOnce(&Host) + Send + 'static) -> Self {
+        Self(Arc::new(Mutex::new(Some(Box::new(task)))))
+    }
+
     pub(crate) fn run(self, host: &Host) {
         let errand = self.0.lock().take();
         if let Some(errand) = errand {

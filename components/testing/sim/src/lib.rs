@@ -14,8 +14,8 @@
 //! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, work and end), `joining`,
 //! `agent` and `coordinator_node` (stores and their coordinator), `delivery`
 //! and `wire` (the network), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
-//! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`]; and
-//! [`cluster`] for tests of programs that embed a store.
+//! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
+//! `static_mode` for members without a coordinator, and [`cluster`] for tests of programs that embed a store.
 
 mod absence;
 mod agent;
@@ -55,6 +55,7 @@ pub mod shape;
 mod simulation;
 mod sleep;
 mod small_disks;
+mod static_mode;
 mod stores;
 mod streams;
 mod trace;

@@ -62,7 +62,10 @@ impl Simulation {
         let waiting = self.nodes.iter().filter(|node| node.loss == Some(Loss::Wiped)).count();
         let has_spare = self.shape.machines == self.shape.stores || self.spares().count() > waiting;
         let is_harmless = loss == Loss::Damaged || self.elects_nobody(at);
-        has_spare && is_harmless && self.possible_configurations().iter().all(|region| keeps_majority(region, &lost))
+        has_spare
+            && is_harmless
+            && self.can_replace(at)
+            && self.possible_configurations().iter().all(|region| keeps_majority(region, &lost))
     }
 
     /// What each region's members are, and what they may become by changes that are in some log.
@@ -131,11 +134,11 @@ impl Simulation {
     }
 
     /// Stores that nobody has turned on yet.
-    fn spares(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn spares(&self) -> impl Iterator<Item = usize> {
         (0..self.shape.machines).filter(|at| !self.nodes[*at].is_in_service)
     }
 
-    fn buy(&mut self, after: Duration) {
+    pub(crate) fn buy(&mut self, after: Duration) {
         let spare = self.spares().next();
         if let Some(spare) = spare {
             self.nodes[spare].is_in_service = true;

@@ -112,6 +112,11 @@ impl Moves {
         Self { dice: Dice::fork(0, "moves", 0), interval: None, weights: [1; KINDS], are_over: true }
     }
 
+    /// Only the splits and merges that the stores begin by themselves.
+    pub(crate) fn automatic() -> Self {
+        Self { are_over: false, ..Self::none() }
+    }
+
     /// When the next one comes.
     pub(crate) fn pause(&mut self) -> Option<Duration> {
         let interval = self.interval.filter(|_| !self.are_over)?.as_micros() as u64;

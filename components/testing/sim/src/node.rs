@@ -181,7 +181,6 @@ impl Node {
         &mut self,
         engines: Engines,
         life: &Life,
-        ident: StoreIdent,
         mut config: StoreConfig,
         coordinator: Option<coordinator::CoordinatorConfig>,
     ) -> Result<Running, StoreError> {
@@ -218,16 +217,22 @@ impl Node {
             observer.leadership.attach(&coordinator);
             coordinator
         });
-        let mut stepper = store.into_stepper()?;
-        if self.dice.one_in(2) {
+        Ok(Running { coordinator, ..Running::new(life, store.into_stepper()?, metrics, &mut self.dice) })
+    }
+}
+
+impl Running {
+    /// A process that has opened its store.
+    pub(crate) fn new(life: &Life, mut stepper: Stepper, metrics: Arc<StoreMetrics>, dice: &mut Dice) -> Self {
+        if dice.one_in(2) {
             stepper.halve_apply_rounds();
         }
-        if self.dice.one_in(4) {
+        if dice.one_in(4) {
             stepper.halve_raft_inboxes();
         }
-        Ok(Running {
+        Self {
             life: life.clone(),
-            ident,
+            ident: stepper.handle().ident(),
             raft: vec![Turn::default(); stepper.raft_pollers()],
             apply: vec![Turn::default(); stepper.apply_pollers()],
             writer: Turn::default(),
@@ -240,14 +245,12 @@ impl Node {
             accepted: BTreeMap::new(),
             stepper,
             metrics,
-            coordinator,
+            coordinator: None,
             upkeeps: 0,
             guests_at: None,
-        })
+        }
     }
-}
 
-impl Running {
     /// The connection to another node.
     pub(crate) fn session(&mut self, to: usize) -> &mut Session {
         self.sessions.entry(to).or_insert_with(Session::new)

@@ -68,14 +68,12 @@ impl Simulation {
     /// One probe for each region that exists now. An earlier probe continues if its region still has the same range.
     fn probes_for_regions(&self, earlier: &[Probed]) -> Result<Vec<Probed>, Wrong> {
         let regions = self.living_regions()?;
-        let ledger = self.stores_watch.ledger();
-        let ended: Vec<_> = ledger.regions().filter(|(_, truth)| truth.has_ended).map(|(id, _)| id).collect();
         let probe = |region: &RegionDescriptor| {
             let same =
                 earlier.iter().find(|(old, ..)| (old.id, old.epoch.version) == (region.id, region.epoch.version));
             same.cloned().unwrap_or_else(|| (region.clone(), Probe::Put, 0))
         };
-        Ok(regions.iter().filter(|region| !ended.contains(&region.id)).map(probe).collect())
+        Ok(regions.iter().map(probe).collect())
     }
 
     /// A probe's call to whoever leads the region now.

@@ -20,6 +20,8 @@ pub enum Profile {
     Everything,
     /// Stores come and go under many regions that mostly sleep.
     Idle,
+    /// The faults of `Everything`, for embedded members without a coordinator.
+    Static,
 }
 
 /// A kind of fault.
@@ -118,8 +120,8 @@ const IDLE: Mixture = &[
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Self; 7] =
-        [Self::Calm, Self::Network, Self::Crash, Self::Disk, Self::Clock, Self::Everything, Self::Idle];
+    pub const ALL: [Self; 8] =
+        [Self::Calm, Self::Network, Self::Crash, Self::Disk, Self::Clock, Self::Everything, Self::Idle, Self::Static];
 
     /// The name, as it is written on the command line.
     pub const fn name(self) -> &'static str {
@@ -131,6 +133,7 @@ impl Profile {
             Self::Clock => "clock",
             Self::Everything => "everything",
             Self::Idle => "idle",
+            Self::Static => "static",
         }
     }
 
@@ -141,7 +144,7 @@ impl Profile {
             Self::Crash => CRASH.to_vec(),
             Self::Disk => DISK.to_vec(),
             Self::Clock => CLOCK.to_vec(),
-            Self::Everything => [CALM, NETWORK, CRASH, DISK, CLOCK].concat(),
+            Self::Everything | Self::Static => [CALM, NETWORK, CRASH, DISK, CLOCK].concat(),
             Self::Idle => IDLE.to_vec(),
         }
     }

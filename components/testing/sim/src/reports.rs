@@ -17,8 +17,11 @@ const BOUND: Duration = Duration::from_secs(120);
 const INTERVAL: Duration = Duration::from_millis(500);
 
 impl Simulation {
-    /// Runs on a settled cluster without clients.
+    /// Runs on a settled cluster without clients. A static cluster has no reports.
     pub(crate) fn check_reports(&mut self) -> Result<(), Wrong> {
+        if self.static_cluster.is_some() {
+            return Ok(());
+        }
         let deadline = self.now + BOUND;
         while let Some(wrong) = self.wrong_report() {
             if self.now > deadline {

@@ -108,7 +108,12 @@ pub struct Failure {
 pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
     let _bug = types::planted::plant(settings.planted);
-    let seed = settings.seed;
+    caught(settings, prepare(settings), |simulation| simulation.run_phases(settings))
+}
+
+/// The cluster of a seed, in which nothing runs yet.
+pub(crate) fn prepare(settings: &Settings) -> Simulation {
+    let (seed, is_static) = (settings.seed, settings.profile == Profile::Static);
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
     let mut shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
@@ -128,10 +133,14 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
         (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(300));
     }
     let workload = Workload::new(clients, dice.number());
-    let shape = shape.with_spares();
+    let shape =
+        if is_static { shape.with_static_members(&mut Dice::fork(seed, "static", 0)) } else { shape.with_spares() };
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
-    caught(settings, simulation, |simulation| simulation.run_phases(settings))
+    if is_static {
+        simulation.make_static(Dice::fork(seed, "static", 1));
+    }
+    simulation
 }
 
 /// Carries a run through, and makes a failure of whatever ends it.
@@ -171,8 +180,11 @@ fn words(payload: &(dyn std::any::Any + Send)) -> String {
 }
 
 impl Simulation {
-    fn run_phases(&mut self, settings: &Settings) -> Result<(), Wrong> {
-        self.found()?;
+    pub(crate) fn run_phases(&mut self, settings: &Settings) -> Result<(), Wrong> {
+        match self.static_cluster {
+            Some(_) => self.found_static(),
+            None => self.found()?,
+        }
         self.ask_clients(|workload, now, wishes| workload.start(now, wishes));
         self.disturb(settings.steps)?;
         self.moves.are_over = true;
@@ -254,10 +266,13 @@ impl Simulation {
     /// The regions of the cluster, each of which must still have a majority.
     pub(crate) fn living_regions(&self) -> Result<Vec<RegionDescriptor>, Wrong> {
         let ledger = self.stores_watch.ledger();
-        let regions: Vec<_> = ledger.regions().map(|(_, truth)| (*truth.replay().descriptor).clone()).collect();
-        if regions.len() < self.shape.regions {
-            return Err(format!("of {} regions only {} were ever seen", self.shape.regions, regions.len()));
+        let seen = ledger.regions().count();
+        if seen < self.shape.regions {
+            return Err(format!("of {} regions only {seen} were ever seen", self.shape.regions));
         }
+        // The last members of a region that has ended in a merge may all be replaced later.
+        let living = ledger.regions().filter(|(_, truth)| !truth.has_ended);
+        let regions: Vec<_> = living.map(|(_, truth)| (*truth.replay().descriptor).clone()).collect();
         let lost = |store| self.nodes.iter().any(|node| node.store == store && node.loss.is_some());
         match regions.iter().find(|region| !keeps_majority(region, &lost)) {
             Some(region) => Err(format!("region {} has lost its majority: {:?}", region.id, region.peers)),

@@ -130,7 +130,7 @@ impl Simulation {
             };
             peers.insert(store, found);
         }
-        Ok(self.what_is_amiss(&peers).or_else(|| self.strangers()))
+        Ok(self.open_replacement().or_else(|| self.what_is_amiss(&peers)).or_else(|| self.strangers()))
     }
 
     /// Snapshots, streams and tasks of one store that have not come to their end.

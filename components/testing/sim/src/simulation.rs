@@ -26,6 +26,7 @@ use crate::races::{Fallen, HeldSnapshot, Overtaken};
 use crate::recorder::Recorder;
 use crate::schedule::Schedule;
 use crate::shape::Shape;
+use crate::static_mode::StaticCluster;
 use crate::streams::StreamId;
 use crate::wire::{Cargo, Fate, Network, Packet, Place};
 use crate::workload::{self, Workload};
@@ -111,6 +112,8 @@ pub(crate) enum Happening {
     Fault,
     /// Somebody moves something.
     Move,
+    /// The administrator of a static cluster takes a step.
+    Administer,
     /// What another fault has led to.
     Inflict(Fault),
     Undo(Undo),
@@ -147,6 +150,8 @@ pub(crate) struct Simulation {
     pub(crate) judged: Option<workload::Report>,
     /// What lives in the stores' processes beside the stores.
     pub(crate) guests: Box<dyn Guests>,
+    /// Only in the profile `static`.
+    pub(crate) static_cluster: Option<StaticCluster>,
     pub(crate) dice: Dice,
     pub(crate) faults: crate::faults::Faults,
     pub(crate) moves: Moves,
@@ -249,6 +254,7 @@ impl Simulation {
             workload,
             judged: None,
             guests,
+            static_cluster: None,
             dice: Dice::fork(seed, "schedule", 0),
             faults,
             moves: Moves::none(),
@@ -311,6 +317,7 @@ impl Simulation {
             Happening::Start(node) => self.start(node)?,
             Happening::Fault => self.strike()?,
             Happening::Move => self.move_on()?,
+            Happening::Administer => self.administer()?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}
             // This fault has been healed. Its end must not end a later fault of the same kind.
@@ -605,6 +612,9 @@ impl Simulation {
     }
 
     pub(crate) fn send_call(&mut self, id: CallId, call: Call) {
+        if self.static_cluster.is_some() {
+            return self.call_member(id, call);
+        }
         let to = match &call {
             Call::Region { to, .. } => Place(to.0 as usize - 1),
             _ => Place(self.home()),

@@ -49,6 +49,7 @@ impl Simulation {
         });
         match opened {
             Err(error) => self.refused(at, &error.into()),
+            Ok((engines, _)) if self.static_cluster.is_some() => self.open_member(at, life, engines),
             Ok((engines, ident)) => {
                 let bootstrapped = ident.is_some();
                 let ident = ident.or(self.nodes[at].intent);
@@ -117,8 +118,8 @@ impl Simulation {
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
         let Process::Joining(joining) = std::mem::replace(&mut node.process, Process::Down) else { return Ok(()) };
-        let Joining { life, engines, ident, .. } = *joining;
-        match node.open(engines, &life, ident, config, coordinator) {
+        let Joining { life, engines, .. } = *joining;
+        match node.open(engines, &life, config, coordinator) {
             Err(error) => self.refused(at, &error),
             Ok(running) => {
                 if node.part == Part::Store {
@@ -133,7 +134,7 @@ impl Simulation {
     }
 
     /// Starts a process's own clocks.
-    fn begin_work(&mut self, at: usize) {
+    pub(crate) fn begin_work(&mut self, at: usize) {
         let Some(running) = self.nodes[at].running() else { return };
         let life = running.life.number;
         let (tick, upkeep) = (self.shape.store.tick, self.shape.store.upkeep_interval);
@@ -147,7 +148,7 @@ impl Simulation {
     }
 
     /// A store would not open.
-    fn refused(&mut self, at: usize, error: &StoreError) -> Result<(), Wrong> {
+    pub(crate) fn refused(&mut self, at: usize, error: &StoreError) -> Result<(), Wrong> {
         let node = &mut self.nodes[at];
         if node.cell.take_crash().is_some() {
             self.ended(at);

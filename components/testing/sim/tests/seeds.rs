@@ -57,3 +57,8 @@ fn everything_at_once() {
 fn many_regions_that_sleep() {
     runs(Profile::Idle);
 }
+
+#[test]
+fn members_without_a_coordinator() {
+    runs(Profile::Static);
+}

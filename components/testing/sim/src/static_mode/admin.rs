@@ -1,0 +1,167 @@
+//! The administrator of a static cluster: replaces members as `docs/embedding.md` says, splits regions by hand, and pauses
+//! the clients.
+//!
+//! One member is replaced at a time, because all other members must run while a new one joins.
+
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use node::StaticNode;
+use node::route::Operation;
+use types::StoreId;
+
+use crate::node::Loss;
+use crate::simulation::{Happening, Simulation, Wrong};
+
+/// The time between two steps of the administrator.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// In one step of so many, a sound member is retired, regions are split, or the clients pause.
+const RETIRES_ONE_IN: u64 = 80;
+const SPLITS_ONE_IN: u64 = 3;
+const PAUSES_ONE_IN: u64 = 12;
+
+/// A member whose regions move to a new member.
+pub(super) struct Replacement {
+    pub(super) from: StoreId,
+    to: StoreId,
+    /// Whether the last call has succeeded. It is cancelled when its process ends.
+    outcome: Option<oneshot::Receiver<bool>>,
+}
+
+impl Simulation {
+    /// One step of the administrator.
+    pub(crate) fn administer(&mut self) -> Result<(), Wrong> {
+        self.plan(INTERVAL, Happening::Administer);
+        self.check_members()?;
+        if self.cluster().replacement.is_none() {
+            self.begin_replacement();
+        }
+        self.continue_replacement()?;
+        self.pause_clients();
+        self.split_by_hand()
+    }
+
+    /// No member with its own disk is refused, and no member with an emptied disk takes part (D14).
+    fn check_members(&mut self) -> Result<(), Wrong> {
+        let Some(cluster) = &mut self.static_cluster else { return Ok(()) };
+        for node in &self.nodes {
+            let Some(process) = cluster.processes.get(node.store) else { continue };
+            let has_begun = process.network.member().is_some_and(|member| member.has_begun());
+            match (node.loss, process.node.failure()) {
+                (None, Some(failure)) => return Err(format!("members: store {} has stopped: {failure}", node.store)),
+                (Some(Loss::Wiped), _) if has_begun => {
+                    return Err(format!("members: store {} takes part with an emptied disk", node.store));
+                }
+                _ => cluster.begun.extend(has_begun.then_some(node.store)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a static cluster can replace the member `at`: all members have begun, and no other member is being lost or replaced.
+    pub(crate) fn can_replace(&self, at: usize) -> bool {
+        let Some(cluster) = &self.static_cluster else { return true };
+        let is_sound = |store: &StoreId| {
+            let node = &self.nodes[store.0 as usize - 1];
+            cluster.begun.contains(store)
+                && node.loss.is_none()
+                && (!node.is_away || node.store == self.nodes[at].store)
+        };
+        cluster.replacement.is_none() && cluster.members.len() > 1 && cluster.members.iter().all(is_sound)
+    }
+
+    /// The replacement that has not ended yet, in words.
+    pub(crate) fn open_replacement(&self) -> Option<String> {
+        let Replacement { from, to, .. } = self.static_cluster.as_ref()?.replacement.as_ref()?;
+        Some(format!("store {from} is not replaced by store {to}"))
+    }
+
+    fn begin_replacement(&mut self) {
+        let (sound, is_disturbed) = (self.sound_members(), !self.faults.are_over);
+        let cluster = self.cluster();
+        let members: Vec<StoreId> = cluster.members.iter().copied().collect();
+        let lost = members.iter().copied().find(|member| !sound.contains(member));
+        let bought = sound.iter().copied().find(|store| !members.contains(store));
+        let (retires, retired) = (is_disturbed && cluster.dice.one_in(RETIRES_ONE_IN), *cluster.dice.pick(&members));
+        let (at, spare) = (retired.0 as usize - 1, self.spares().next());
+        let (from, to) = match (lost.zip(bought), spare) {
+            (Some(pair), _) => pair,
+            (None, Some(spare)) if retires && !self.nodes[at].is_away && self.can_replace(at) => {
+                self.buy(Duration::ZERO);
+                (retired, self.nodes[spare].store)
+            }
+            _ => return,
+        };
+        self.recorder.tell(0, "replace", format!("store {from} by store {to}"));
+        self.cluster().replacement = Some(Replacement { from, to, outcome: None });
+    }
+
+    /// Repeats the call at an old member until it succeeds. Then the machine of the replaced member is turned off.
+    fn continue_replacement(&mut self) -> Result<(), Wrong> {
+        let Some(mut replacement) = self.cluster().replacement.take() else { return Ok(()) };
+        let (from, to) = (replacement.from, replacement.to);
+        match replacement.outcome.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(None)) => {}
+            // A member refuses a disk that it has not met, once a region names the disk's store (D14).
+            None if !self.cluster().begun.contains(&to) => {}
+            Some(Ok(Some(true))) => {
+                self.recorder.tell(0, "replaced", format!("store {from} by store {to}"));
+                let (at, members) = (from.0 as usize - 1, &mut self.cluster().members);
+                members.remove(&from);
+                members.insert(to);
+                self.kill(at, false);
+                self.nodes[at].loss.get_or_insert(Loss::Scrapped);
+                return Ok(());
+            }
+            None | Some(Ok(Some(false)) | Err(_)) => {
+                replacement.outcome = Some(self.at_any_member(Some(from), |node| node.writer().replace(from, to))?);
+            }
+        }
+        self.cluster().replacement = Some(replacement);
+        Ok(())
+    }
+
+    /// Stops the clients now and then, and starts them again. Only quiet regions merge.
+    fn pause_clients(&mut self) {
+        if self.moves.are_over {
+            return;
+        }
+        match self.cluster().dice.below(PAUSES_ONE_IN) {
+            0 => self.ask_clients(|workload, _, _| workload.stop()),
+            1 => self.ask_clients(|workload, now, wishes| workload.start(now, wishes)),
+            _ => {}
+        }
+    }
+
+    fn split_by_hand(&mut self) -> Result<(), Wrong> {
+        let cluster = self.cluster();
+        let is_due = cluster.splits_by_hand && cluster.dice.one_in(SPLITS_ONE_IN);
+        if !is_due || self.moves.are_over || self.has_all_regions() {
+            return Ok(());
+        }
+        let dice = &mut self.cluster().dice;
+        let keys: Vec<String> = (0..dice.within(1, 3)).map(|_| format!("key{:04}", dice.below(10_000))).collect();
+        self.at_any_member(None, |node| node.writer().split(keys)).map(drop)
+    }
+
+    /// Runs an operation at a member other than `but`. The receiver tells whether it has succeeded.
+    fn at_any_member(
+        &mut self,
+        but: Option<StoreId>,
+        operate: impl FnOnce(&StaticNode) -> Operation<()>,
+    ) -> Result<oneshot::Receiver<bool>, Wrong> {
+        let (cluster, (sender, receiver)) = (self.cluster(), oneshot::channel());
+        let members: Vec<StoreId> = cluster.members.iter().copied().filter(|store| Some(*store) != but).collect();
+        let store = *cluster.dice.pick(&members);
+        let at = store.0 as usize - 1;
+        if let Some(process) = cluster.processes.get(store).filter(|_| !self.nodes[at].is_paused(self.now)) {
+            let operation = operate(&process.node);
+            process.network.spawn(async move { _ = sender.send(operation.await.is_ok()) });
+            // The process may crash in its turn, and nothing may hold its store then.
+            drop(process);
+            self.run(at, true, |_, _| {})?;
+        }
+        Ok(receiver)
+    }
+}

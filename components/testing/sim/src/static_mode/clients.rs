@@ -1,0 +1,86 @@
+//! The workload's clients as programs at the members.
+//!
+//! A client sees the cluster as one region, whose leader is any member. That member runs the client's request as an operation
+//! of its node, which finds the real region, forwards the request to its leader, and retries it.
+
+use std::time::Duration;
+
+use node::route::ScanOptions;
+use node::{Error, StaticNode};
+use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
+
+use crate::call::{Call, CallId, RegionCall, RegionReply, Reply, Route};
+use crate::cell::Outgoing;
+use crate::guests::Errand;
+use crate::simulation::Simulation;
+use crate::trace::Kind;
+use crate::wire::{Cargo, Packet, Place};
+
+/// The one region that clients see.
+const WHOLE: RegionId = RegionId(1);
+
+/// Makes a client try again, at any member.
+const TRY_AGAIN: RequestError = RequestError::NotLeader { region: WHOLE, leader: None };
+
+const CALLED: Kind = Kind { name: "call", numbers: "id" };
+
+impl Simulation {
+    /// Sends a client's call to a member, or answers it in place of the coordinator.
+    pub(crate) fn call_member(&mut self, id: CallId, call: Call) {
+        let from = self.clients_place();
+        let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
+        let (to, cargo) = match call {
+            Call::Region { to, call, replica_read, .. } => {
+                let processes = self.cluster().processes.clone();
+                let operation = Errand::new(move |host| {
+                    let Some(process) = processes.get(host.id()) else { return };
+                    let (node, life) = (process.node, process.network.life.clone());
+                    life.note(CALLED, &[id.0]);
+                    process.network.spawn(async move {
+                        let result = operate(&node, call, replica_read).await.map_err(for_client);
+                        life.give(Outgoing::Reply(id, Reply::Region(result)));
+                    });
+                });
+                (Place(to.0 as usize - 1), Cargo::Errand(operation))
+            }
+            Call::Route { .. } => answer(Reply::Route(Some(self.any_route()))),
+            Call::Timestamps { .. } | Call::Ids { .. } => answer(Reply::Refused("there is no coordinator".to_owned())),
+        };
+        self.send(Duration::ZERO, Packet { from, to, cargo });
+    }
+
+    fn any_route(&mut self) -> Route {
+        let cluster = self.cluster();
+        let peers: Vec<Peer> = cluster.members.iter().map(|store| Peer::voter(PeerId(store.0), *store)).collect();
+        let leader = Some(*cluster.dice.pick(&peers));
+        Route { region: RegionDescriptor { id: WHOLE, peers, ..RegionDescriptor::default() }, leader }
+    }
+}
+
+async fn operate(node: &StaticNode, call: RegionCall, replica_read: bool) -> Result<RegionReply, Error> {
+    let reader = if replica_read { node.replica() } else { node.reader() };
+    match call {
+        RegionCall::Write(command) => node.writer().command(command).await.map(RegionReply::Written),
+        RegionCall::Get { family, key } => reader.get_from(family, key).await.map(RegionReply::Value),
+        RegionCall::Scan { family, range, limit } => {
+            // The client expects the pairs of one moment. A scan gives that if it stays within one region.
+            let find = || node.store().region_at(&range.start).map(|view| view.descriptor);
+            let region = find().ok_or(Error::Refused(TRY_AGAIN))?;
+            let options = ScanOptions { family, limit, ..ScanOptions::default() };
+            let pairs = reader.scan(range.intersect(&region.range), options).await?;
+            let is_same = find().is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
+            if is_same { Ok(RegionReply::Pairs(pairs, region.range.clone())) } else { Err(Error::Refused(TRY_AGAIN)) }
+        }
+    }
+}
+
+/// Only `Undetermined` leaves the outcome open. The checkers of the history hold each other error to "it had no effect".
+fn for_client(error: Error) -> RequestError {
+    match error {
+        Error::Refused(error) => error,
+        Error::Undetermined(_) => RequestError::Undetermined { reason: "the member does not know the outcome" },
+        Error::DiskFull { stores } => RequestError::DiskFull { region: WHOLE, stores },
+        Error::AcrossRegions { .. } => RequestError::Invalid { reason: error.to_string() },
+        _ => TRY_AGAIN,
+    }
+}
