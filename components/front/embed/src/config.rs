@@ -84,7 +84,7 @@ impl Config {
     }
 
     /// Whether the whole cluster starts for the first time. Only then is an empty data directory given a fresh store. A
-    /// store that is there already is opened whatever this says.
+    /// store that is there already is opened in any case.
     ///
     /// Let the person who makes the cluster say it, once. A program that says it at every start makes a new store where a disk
     /// was lost; the other members refuse that one, because it does not know its votes any more (D14).

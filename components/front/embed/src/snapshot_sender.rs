@@ -21,7 +21,7 @@ const MAX_WAITING: usize = 64;
 /// Bytes of a snapshot that are looked through at once.
 const VERIFY_BYTES: usize = 4 << 20;
 
-/// Longest pause for the sake of the bandwidth; behind it the members are looked at again.
+/// Longest pause for the sake of the bandwidth; after it the sender checks that both members are still there.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// Carry the members' snapshots to each other: each one's own, one after another, on a thread that is started with the first

@@ -1,4 +1,4 @@
-//! Ids for new regions, where nobody but the members can give them.
+//! Ids for new regions, where only the members can give them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -200,7 +200,7 @@ fn the_counter_is_not_the_users() {
     assert_eq!(store.get("").wait().unwrap().unwrap(), "a user's", "in default the empty key is a key");
 }
 
-/// Nobody to ask: the request for ids is answered all the same.
+/// The counter cannot be reached: the request for ids is answered all the same.
 #[test]
 fn without_a_leader_there_are_no_ids() {
     let mut members = Members::start(|config| config.timeout(std::time::Duration::from_millis(200)));

@@ -50,7 +50,7 @@ fn get(store: &Store, key: &str) -> bool {
     until("a read", || store.get(key.to_owned()).wait().ok()).is_some()
 }
 
-/// Nobody answers at a store, for as long as several elections take.
+/// A store gives no answer, for as long as several elections take.
 fn is_silent(store: &Store) -> bool {
     (0..4).all(|_| matches!(store.get("late").wait(), Err(Error::TimedOut { .. })))
 }
@@ -70,7 +70,7 @@ fn no_acknowledged_write_is_gone_when_the_empty_disk_comes_first() {
     let first = members.open(ONE, true).unwrap();
     let third = members.open(THREE, true).unwrap();
     assert!(is_silent(&third), "served without the member that has the write");
-    // It hears why it cannot do anything, at once and whatever it is asked.
+    // It hears why it cannot do anything, at once and for each operation.
     assert!(is_refused(&first.get("early").wait(), ONE));
     assert!(is_refused(&first.put("early", "2").wait(), ONE));
     assert!(is_refused(&first.snapshot("early").wait(), ONE));
@@ -129,7 +129,7 @@ fn the_old_disk_may_come_back() {
     assert!(get(&first, "late") && get(&third, "late"));
 }
 
-/// Two of three disks are lost: nobody serves, and the one that is left refuses both.
+/// Two of three disks are lost: no member serves, and the one that is left refuses both.
 #[test]
 fn empty_disks_do_not_make_a_majority() {
     let members = with_a_late_write();
@@ -156,7 +156,7 @@ fn a_cluster_begins_when_all_members_are_there() {
     assert!(why.contains("a new cluster begins when all of its members are there; missing: 3"), "{why}");
     let third = open(THREE);
     put(&second, "fruit");
-    // From now on most of them are enough, whoever that is.
+    // From now on any majority is enough.
     drop((first, third));
     let third = open(THREE);
     assert!(get(&third, "fruit"));
@@ -183,7 +183,7 @@ fn clusters_on_one_network_leave_each_other_alone() {
     assert!(!get(&lone[1], "c"));
 }
 
-/// A network that carries everything to where it belongs, and lets nobody meet.
+/// A network that carries everything to where it belongs, and lets no members meet.
 #[derive(Default)]
 struct Careless(Mutex<BTreeMap<StoreId, Member>>);
 
@@ -209,7 +209,7 @@ impl Network for Careless {
     }
 
     fn call(&self, _: StoreId, _: Sealed<(RequestHeader, RegionRequest)>, _: RegionResponder) {
-        panic!("nobody leads where nobody is listened to");
+        panic!("members that have not met elect no leader");
     }
 }
 

@@ -43,9 +43,9 @@ fn write_and_delete(stores: &[Store]) {
 
 fn wait_for_room(store: &Store) {
     let engines = store.handle().engines().clone();
-    until("the room of the data", || (engines.state.statistics().disk_bytes < PHOTO_BYTES).then_some(()));
+    until("the disk space of the data", || (engines.state.statistics().disk_bytes < PHOTO_BYTES).then_some(()));
     // The log engine leaves less than a mebibyte of deleted entries alone.
-    until("the room of the log", || (engines.log.statistics().disk_bytes < 2 << 20).then_some(()));
+    until("the disk space of the log", || (engines.log.statistics().disk_bytes < 2 << 20).then_some(()));
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Drop for Over<'_> {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "those who read while regions split are threads, as users' are")]
 fn requests_go_on_while_regions_split() {
-    // Only a hang meets it: the readers take whatever processor there is.
+    // Only a hang meets it: the readers take all processors.
     let members = Members::start(|config| config.timeout(Duration::from_secs(120)));
     let keys: Vec<String> = (0..200).map(|at| format!("key{at:03}")).collect();
     for key in &keys {
@@ -114,7 +114,7 @@ fn requests_go_on_while_regions_split() {
     };
     std::thread::scope(|scope| {
         let read = &read;
-        // Whatever fails below, the readers come to their end.
+        // The readers end also when an assertion below fails.
         let _over = Over(&done);
         for at in 0..MEMBERS.len() {
             scope.spawn(move || read(at));

@@ -35,7 +35,7 @@ pub struct Setup {
 pub struct Digest {
     /// How many keys the list has.
     pub count: u64,
-    /// XXH3 of the keys, each behind its length as a big-endian `u64`.
+    /// XXH3 of the keys, each after its length as a big-endian `u64`.
     pub hash: u64,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Difference {
     Members([BTreeSet<StoreId>; 2]),
     /// The first split key that differs.
     SplitKey([Bytes; 2]),
-    /// A split key behind those that members tell each other. The values are the numbers of keys.
+    /// A split key after those that members tell each other. The values are the numbers of keys.
     LateSplitKey([u64; 2]),
 }
 

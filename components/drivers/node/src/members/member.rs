@@ -6,7 +6,7 @@
 //!
 //! - **A cluster begins when all of its members are there.** A new member takes part in nothing before all others remember its disk:
 //!   each disk that has voted is known to all others.
-//! - **A cluster that has begun takes in no new disk,** not even under an id that nobody has met. The members of a cluster
+//! - **A cluster that has begun takes in no new disk,** not even under an id that no member has met. The members of a cluster
 //!   from the time when they did not remember each other, 0.1.0, cannot tell such a disk from a lost one.
 //! - **A member that joins later says so,** and comes under an id that no region has ever named. It, too, takes part only when all others remember
 //!   its disk.
@@ -300,7 +300,7 @@ impl Member {
             self.0.status.set(State::Waits { missing: unaware });
             return false;
         }
-        // Its own disk among those that it remembers says, also behind a restart, that it has begun.
+        // Its own disk among those that it remembers says, also after a restart, that it has begun.
         self.remember(&[own.ident]);
         self.0.status.set(State::Met);
         missing.is_empty()

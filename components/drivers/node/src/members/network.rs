@@ -40,7 +40,7 @@ pub trait Network: Send + Sync + 'static {
     fn carry(&self, _: StoreId, _: Sealed<Shipment>) {}
 
     /// Carries a request to another store and its answer back. The answer is `Undetermined` when the connection broke
-    /// behind a write, and `ServerIsBusy` when the store could not be reached at all.
+    /// after a write, and `ServerIsBusy` when the store could not be reached at all.
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder);
 
     /// Reads a snapshot of a region that another store leads. Only networks within a process can; the others answer
