@@ -14,12 +14,12 @@
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!
-//! Reading order: `signal`, `promise`, `neighbours`. `tests/exhaustive.rs` tries all short schedules.
+//! Reading order: `promise`, `signal`, `neighbours`. `tests/exhaustive.rs` tries all short schedules.
 
 mod neighbours;
 mod promise;
 mod signal;
 
 pub use neighbours::{Neighbours, Presence, Timing};
-pub use promise::{Promise, PromiseNumber, Support};
-pub use signal::{Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Signal, SignalKind};
+pub use promise::{Life, Promise, PromiseNumber, Support};
+pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Signal, SignalKind};

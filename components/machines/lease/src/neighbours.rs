@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use types::{Instant, RegionId, StoreId, planted};
 
-use crate::promise::{Promise, PromiseNumber, Support};
-use crate::signal::{Life, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
+use crate::promise::{Life, Promise, PromiseNumber, Support};
+use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
 
 /// All times of the protocol follow from two settings.
 #[derive(Clone, Copy, Debug)]

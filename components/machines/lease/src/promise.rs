@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use types::Instant;
 
-use crate::signal::Life;
+/// A random number that stands for one process of a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Life(pub u64);
 
 /// The number of a promise. A store never uses a number twice.
 pub type PromiseNumber = NonZeroU64;

@@ -4,14 +4,10 @@ use std::time::Duration;
 
 use types::{Instant, PeerId, RegionId, StoreId, Term};
 
-use crate::promise::PromiseNumber;
+use crate::promise::{Life, PromiseNumber};
 
 /// Most questions in one heartbeat, and so most denials in one response. A peer whose question does not fit asks again.
 pub const MAX_QUESTIONS: usize = 2048;
-
-/// A random number that stands for one process of a store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Life(pub u64);
 
 /// A message from one store to another. It may get lost, come late, or come twice.
 #[derive(Clone, Debug, PartialEq, Eq)]

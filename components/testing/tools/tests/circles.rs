@@ -9,21 +9,8 @@ use std::fs;
 use tools::{FOLDERS, files, root};
 
 /// The crates that have a circle. The list may only become shorter.
-const TANGLED: &[&str] = &[
-    "apply",
-    "coordinator",
-    "embed",
-    "engine",
-    "lease",
-    "net",
-    "observe",
-    "region",
-    "runtime",
-    "server",
-    "sim",
-    "snapshot",
-    "transport",
-];
+const TANGLED: &[&str] =
+    &["apply", "coordinator", "embed", "engine", "net", "observe", "runtime", "server", "sim", "snapshot", "transport"];
 
 /// For each module, the modules that it imports, each with a file that does so.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
