@@ -6,7 +6,7 @@
 
 use std::io;
 
-/// The room of a disk, in bytes.
+/// The space of a disk, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     /// All of it, taken or not.
@@ -19,9 +19,9 @@ pub struct DiskSpace {
 ///
 /// The **reserve** is real bytes that hold nothing. It is there for the start of a store on a disk without a free byte:
 /// opening the engines writes, and only a store that runs can delete anything. So it is given up before the engines are
-/// opened, and made again when there is room.
+/// opened, and made again when there is space.
 pub trait Disk: Send + Sync + 'static {
-    /// Its room at this moment; `None` when the size is unknown, or when the disk has no end.
+    /// Its space at this moment; `None` when the size is unknown, or when the disk has no end.
     fn space(&self) -> Option<DiskSpace>;
 
     /// How large the reserve is.
@@ -30,7 +30,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Makes the reserve so large; zero gives it up.
     ///
     /// # Errors
-    /// When there is no room for it, or the file system cannot do so. Then there is no reserve.
+    /// When there is no space for it, or the file system cannot do so. Then there is no reserve.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
 }
 
@@ -75,7 +75,7 @@ impl Reserve {
     }
 }
 
-/// What a store may still write, by the room on its disk.
+/// What a store may still write, by the space on its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskUsage {
     /// Everything.

@@ -1,4 +1,4 @@
-//! The counter of ids of a cluster without a placement driver.
+//! The counter of ids of a cluster without a coordinator.
 
 use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};

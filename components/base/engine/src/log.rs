@@ -382,7 +382,7 @@ pub trait LogEngine: Send + Sync + 'static {
 
     /// Says whether the disk is nearly full. If so, the engine frees the space of deleted entries soon, and does not
     /// wait for many of them.
-    fn set_short_of_room(&self, _: bool) {}
+    fn set_low_on_space(&self, _: bool) {}
 
     /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine with
     /// many writes frees the space by itself.

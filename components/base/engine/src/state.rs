@@ -167,13 +167,13 @@ pub trait StateIterator: Send {
     fn seek(&mut self, key: &[u8]) -> Result<bool>;
     /// To the last key that is not above `key`.
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool>;
-    /// To the next key. Only when standing on one.
+    /// To the next key. Only when the iterator is on a key.
     fn next(&mut self) -> Result<bool>;
-    /// To the key before. Only when standing on one.
+    /// To the key before. Only when the iterator is on a key.
     fn prev(&mut self) -> Result<bool>;
-    /// The key. Only when standing on one.
+    /// The key. Only when the iterator is on a key.
     fn key(&self) -> &[u8];
-    /// The value. Only when standing on a key.
+    /// The value. Only when the iterator is on a key.
     fn value(&self) -> &[u8];
 }
 
@@ -286,7 +286,7 @@ pub trait StateEngine: StateRead + 'static {
     /// Begins a file for [`ingest`](Self::ingest).
     fn sst_writer(&self, family: Family, path: &Path) -> Result<Box<dyn SstWriter>>;
 
-    /// Opens a finished file to look into it. The file stays as it is. The engine may need room beside it, under its
+    /// Opens a finished file to look into it. The file stays as it is. The engine may need space beside it, under its
     /// name with `.check` behind, until the reader is dropped; one reader of a file at a time.
     ///
     /// # Errors
@@ -303,13 +303,13 @@ pub trait StateEngine: StateRead + 'static {
         false
     }
 
-    /// Rewrites the files of a range so that what was overwritten or deleted gives its room back, as far as the engine
+    /// Rewrites the files of a range so that what was overwritten or deleted gives its space back, as far as the engine
     /// has such and can. Blocks until that is done, and changes nothing that can be read.
     fn compact(&self, _: &KeyRange) {}
 
-    /// Tells whether the disk is short of room. As long as it is, what was deleted and flushed gives its room back soon, and not
-    /// once there is much of it.
-    fn set_short_of_room(&self, _: bool) {}
+    /// Tells whether the disk is low on space. As long as it is, what was deleted and flushed gives its space back
+    /// soon, and not once there is much of it.
+    fn set_low_on_space(&self, _: bool) {}
 
     /// About how many bytes the compactions that wait may write before they delete anything (D18).
     fn compaction_bytes(&self) -> u64 {
@@ -323,7 +323,7 @@ pub trait StateEngine: StateRead + 'static {
     /// again counts once for each value that no compaction has dropped yet.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64>;
 
-    /// About how many deletions of a range's keys are in files, where they may hide values that still take room.
+    /// About how many deletions of a range's keys are in files, where they may hide values that still take space.
     fn approximate_deletions(&self, _: &KeyRange) -> Result<u64> {
         Ok(0)
     }

@@ -131,7 +131,7 @@ fn write_text_part(line: &mut String, text: &str) -> fmt::Result {
 }
 
 /// Writes a JSON string, which both formats use for quoting. Line breaks and other controls are escaped: a record is
-/// one line, whatever its values hold.
+/// one line, regardless of its values.
 fn write_quoted(line: &mut String, text: &str) -> fmt::Result {
     line.push('"');
     for c in text.chars() {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The wish that a log's file is opened anew by its name. Clones speak of the same file.
+/// The request that a log's file is opened anew by its name. Clones speak of the same file.
 #[derive(Clone, Debug, Default)]
 pub struct Reopen(Arc<AtomicBool>);
 

@@ -115,7 +115,7 @@ impl Logging {
         self.reopen.as_ref()
     }
 
-    /// How many lines found the queue full since the start. The log itself tells it as soon as there is room.
+    /// How many lines found the queue full since the start. The log itself tells it as soon as there is space.
     pub fn lost_lines(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }
@@ -158,7 +158,7 @@ pub fn parse_level(name: &str) -> Result<Level, LogError> {
 }
 
 /// A logger that hands each line to a closure: its level, and the message with its fields behind, as `message [key=value]`. Lines
-/// less grave than `least` are left out.
+/// less severe than `least` are left out.
 ///
 /// The closure runs on the thread that logs, which may be one that all regions wait for: it hands the line on, and must neither block nor
 /// panic.
@@ -207,7 +207,7 @@ impl<D: Drain> Drain for Gate<D> {
     }
 }
 
-/// Hands records to the writer, and counts those for which there is no room. (slog-async's own counting counts a lost
+/// Hands records to the writer, and counts those for which there is no space. (slog-async's own counting counts a lost
 /// line several times when it cannot report it at once.)
 struct Queue {
     inner: Stamp<AsyncCore>,

@@ -41,7 +41,7 @@ impl Registry {
     }
 
     /// Opens a part of the registry whose metrics all carry `labels`. A part of the same name and labels that is there
-    /// already is replaced: whoever owned it has been restarted, and counts from zero like a process that has.
+    /// already is replaced: its owner has been restarted, and counts from zero like a process that has.
     ///
     /// # Panics
     /// When a label's name is not one that Prometheus allows.
@@ -87,7 +87,7 @@ impl Registry {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<ScopeKey, prometheus::Registry>> {
-        // Every change is one call on the map: whoever panicked beside it left it whole.
+        // Every change is one call on the map: a thread that panicked beside it left it whole.
         self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

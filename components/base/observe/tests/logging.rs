@@ -145,12 +145,12 @@ fn a_stalled_disk_blocks_nobody_and_lost_lines_are_counted() {
         is_writing.recv().unwrap();
     }
     assert_eq!(logging.lost_lines(), 8);
-    info!(logging.logger(), "there is room again");
+    info!(logging.logger(), "there is space again");
     drop(logging);
     let lines = sink.lines();
     assert_eq!(lines.len(), 1 + QUEUE + 2, "{lines:?}");
     assert!(lines[3].contains("log lines were lost") && lines[3].ends_with("[count=8]"), "{lines:?}");
-    assert!(lines[4].contains("there is room again"), "{lines:?}");
+    assert!(lines[4].contains("there is space again"), "{lines:?}");
 }
 
 #[test]

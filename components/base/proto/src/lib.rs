@@ -1,7 +1,7 @@
 //! Messages of the wire and of the log, generated from `proto/*.proto`.
 //!
 //! Modules are named after the packages. Those of TiKV's protocol ([`metapb`], [`errorpb`], [`pdpb`], [`kvrpcpb`],
-//! [`tikvpb`] and the small ones beside them) keep its numbers and types, so that its clients and its placement driver
+//! [`tikvpb`] and the small ones beside them) keep its numbers and types, so that its clients and its pd-server
 //! understand us; [`log`], [`transport`] and [`coordinator`] are our own.
 //!
 //! Invariants: every `bytes` field is a [`bytes::Bytes`], decoded without copying; decoding what strangers send is
@@ -47,7 +47,7 @@ packages! {
     metapb = "metapb";
     /// Why a region did not serve a request.
     errorpb = "errorpb";
-    /// The placement driver.
+    /// The coordinator.
     pdpb = "pdpb";
     /// Requests to a store and its answers.
     kvrpcpb = "kvrpcpb";
@@ -61,7 +61,7 @@ packages! {
     raft_serverpb = "raft_serverpb";
     /// Keyspaces.
     keyspacepb = "keyspacepb";
-    /// The placement driver's key-value store.
+    /// The coordinator's key-value store.
     meta_storagepb = "meta_storagepb";
     /// The two etcd calls that transactional clients make.
     etcdserverpb = "etcdserverpb";

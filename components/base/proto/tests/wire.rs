@@ -101,7 +101,7 @@ fn raw_put_request() {
     assert_wire(message, &[encoded]);
 }
 
-/// In literal bytes, so that the helpers above are not the only witness.
+/// In literal bytes, so that the helpers above are not the only evidence.
 #[test]
 fn a_small_message_in_literal_bytes() {
     let message = kvrpcpb::RawGetRequest { context: None, key: Bytes::from_static(b"key"), cf: "write".to_owned() };
@@ -220,7 +220,7 @@ fn scan_regions_response() {
     );
 }
 
-/// Our own fields lie far behind those of the protocol, where nobody else looks.
+/// Our own fields lie far behind those of the protocol, where other programs have none.
 #[test]
 fn bounds_in_store_heartbeats() {
     let bounds = Some(coordinator::Bounds { ids: 300, timestamps_ms: 4 });

@@ -82,7 +82,7 @@ impl ManualClock {
 
     /// Moves the clock on, and returns what it shows then.
     pub fn advance(&self, by: Duration) -> Instant {
-        let by = u64::try_from(by.as_nanos()).expect("nobody advances a clock by 584 years");
+        let by = u64::try_from(by.as_nanos()).expect("no clock is advanced by 584 years");
         Instant(self.nanos.fetch_add(by, Ordering::SeqCst) + by)
     }
 }

@@ -66,7 +66,7 @@ impl<J> Jobs<J> {
     /// # Panics
     /// When the capacity is zero: no job could ever wait.
     pub fn new(capacity: usize, metrics: QueueMetrics) -> Self {
-        assert!(capacity > 0, "a queue without room takes no jobs");
+        assert!(capacity > 0, "a queue without capacity takes no jobs");
         let inner = Inner { waiting: VecDeque::new(), idle: 0, is_waking: false, is_stopped: false };
         Self { inner: Mutex::new(inner), has_jobs: Condvar::new(), capacity, metrics }
     }

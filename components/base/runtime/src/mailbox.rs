@@ -29,7 +29,7 @@ struct Inner<A: Actor> {
 
 /// An actor with the queue of messages that wait for it.
 ///
-/// State and queue change under one short lock, so that the release race has no room: a message is either in the queue
+/// State and queue change under one short lock, so that there is no race at the release: a message is either in the queue
 /// when the actor is given back, or its sender finds the actor idle.
 ///
 /// Nothing that belongs to the user is dropped under the lock: a destructor may send.
@@ -68,7 +68,7 @@ impl<A: Actor> Mailbox<A> {
         self.push(message, self.capacity, true)
     }
 
-    /// Queues a message whatever the length of the queue.
+    /// Queues a message regardless of the length of the queue.
     pub(crate) fn force_send(&self, message: A::Message) -> Result<Notify, SendError<A::Message>> {
         self.push(message, usize::MAX, true)
     }

@@ -14,7 +14,7 @@ pub trait Spawner: Send + Sync + 'static {
     /// Starts a thread that does `work`.
     ///
     /// # Errors
-    /// The operating system's, when it has no room for another thread.
+    /// The operating system's, when it cannot start another thread.
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<Box<dyn Joinable>>;
 }
 

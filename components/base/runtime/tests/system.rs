@@ -405,7 +405,7 @@ fn no_lock_is_held_while_messages_are_dropped() {
     system.stop();
 }
 
-/// A spawner that has no room for a second thread.
+/// A spawner that cannot start a second thread.
 struct Narrow(AtomicUsize);
 
 impl runtime::Spawner for Narrow {
@@ -441,7 +441,7 @@ impl Handler<Sink> for Sink {
     fn end(&mut self, _: &mut [Box<Sink>]) {}
 }
 
-/// Actors come and go under senders and pollers; whatever was accepted is handled or dropped, and nothing is kept.
+/// Actors come and go under senders and pollers; each accepted message is handled or dropped, and nothing is kept.
 #[test]
 fn nothing_is_kept_when_actors_come_and_go() {
     const ROUNDS: usize = 5_000;

@@ -33,18 +33,19 @@ pub struct Capacities {
     pub deferred_entries: usize,
     /// Changes in a batch of apply. Changes cost memory even when their keys are short.
     pub batch_changes: usize,
-    /// Rounds that wait for the log writer's thread. A poller waits for room behind them.
+    /// Rounds that wait for the log writer's thread. A poller waits while there are so many.
     pub queued_rounds: usize,
     /// Messages for unknown peers that wait for the lifecycle. Further ones are dropped, and their senders repeat them.
     pub strangers: usize,
     /// Vote requests that wait for the split that creates their receiver. A further one replaces the oldest.
     pub early_votes: usize,
-    /// Questions in one beat (Q4), at most as many as a beat may hold. The asker of a further one asks again.
-    pub beat_questions: usize,
+    /// Questions in one liveness heartbeat (Q4), at most as many as one may hold. The asker of a
+    /// further one asks again.
+    pub liveness_questions: usize,
     /// Spare ticks fill the pollers' queue up to so many regions (Q5). So a request never waits behind a flood of elections.
     pub spare_ticks: usize,
-    /// Slow ticks in one tick of a store that writes. With more dozing regions each one dozes longer, and more likely gets its
-    /// next write before it has paid for falling asleep.
+    /// Slow ticks in one tick of a store that writes. With more idle regions each one stays idle longer, and more
+    /// likely gets its next write before it has paid for falling asleep.
     pub slow_ticks: usize,
     /// Regions that one pass of the split checker measures.
     pub split_looks: usize,
@@ -76,7 +77,7 @@ impl Capacities {
         queued_rounds: 16,
         strangers: 256,
         early_votes: 128,
-        beat_questions: 2048,
+        liveness_questions: 2048,
         spare_ticks: 1024,
         slow_ticks: 128,
         split_looks: 256,

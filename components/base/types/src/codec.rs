@@ -65,7 +65,7 @@ pub struct Writer(Vec<u8>);
 impl Writer {
     /// A record that begins with its version.
     pub fn record(version: u8) -> Self {
-        // Room for the records that each write has: a hard state, or an apply state.
+        // Space for the records that each write has: a hard state, or an apply state.
         Self(Vec::with_capacity(48)).u8(version)
     }
 

@@ -100,8 +100,8 @@ impl RegionDescriptor {
         self.peers.iter().any(|peer| matches!(peer.role, PeerRole::IncomingVoter | PeerRole::DemotingVoter))
     }
 
-    /// Whether there are members that can be a region's: each with an id and a store of its own, and a voter in whichever
-    /// configuration holds. What other stores send may say anything.
+    /// Whether there are members that can be a region's: each with an id and a store of its own, and a voter in each
+    /// configuration. What other stores send may say anything.
     pub fn has_sound_members(&self) -> bool {
         let ids: BTreeSet<PeerId> = self.peers.iter().map(|peer| peer.id).collect();
         let stores: BTreeSet<StoreId> = self.peers.iter().map(|peer| peer.store_id).collect();

@@ -94,7 +94,7 @@ mod tests {
 
     const NOW: RegionEpoch = RegionEpoch { conf_ver: 3, version: 9 };
 
-    /// The table of the module's documentation, once more as a test: nobody changes it by accident.
+    /// The table of the module's documentation, once more as a test: so it is not changed by accident.
     #[test]
     fn the_frozen_table() {
         let other_conf_ver = [2, 4].map(|conf_ver| RegionEpoch { conf_ver, ..NOW });

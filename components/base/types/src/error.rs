@@ -92,7 +92,7 @@ pub enum RequestError {
     },
     /// Too many members of the region have full disks for the region to grow. It takes deletes.
     #[error(
-        "region {region} takes no more data, since the disks of these stores are full: {}; delete data, or make room on those \
+        "region {region} takes no more data, since the disks of these stores are full: {}; delete data, or free space on those \
          disks",
         listed(.stores)
     )]
@@ -119,7 +119,7 @@ pub enum RequestError {
     /// The request may or may not take effect, or have taken effect.
     #[error("outcome unknown: {reason}")]
     Undetermined {
-        /// Why nobody knows.
+        /// Why the outcome is unknown.
         reason: &'static str,
     },
 }

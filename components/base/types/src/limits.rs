@@ -1,6 +1,6 @@
 //! Bounds that every layer agrees on. What an operator may tune is in the configuration; these are fixed.
 
-/// Longest user key, in bytes. RocksDB takes more; nobody needs more, and descriptors carry keys.
+/// Longest user key, in bytes. RocksDB takes more, but descriptors carry keys.
 pub const MAX_KEY_BYTES: usize = 16 << 10;
 
 /// Largest raft entry, in bytes, unless a setting says otherwise.
@@ -10,7 +10,7 @@ pub const MAX_ENTRY_BYTES: usize = 8 << 20;
 /// the message's addresses.
 pub const MAX_APPEND_BYTES: usize = (32 << 20) - 1024;
 
-/// Largest value, in bytes: an entry has room for it beside a short key.
+/// Largest value, in bytes: an entry has space for it beside a short key.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - 1024;
 
 /// Most operations in one batch.
@@ -20,7 +20,7 @@ pub const MAX_BATCH_OPERATIONS: usize = 64 << 10;
 pub const MAX_SCAN_PAIRS: u32 = 10_240;
 
 /// Index and term at which the log of a region that was born by bootstrap or split begins, so that an empty
-/// newcomer needs a snapshot.
+/// new peer needs a snapshot.
 pub const INITIAL_LOG_INDEX: u64 = 5;
 
 /// See [`INITIAL_LOG_INDEX`].

@@ -17,9 +17,9 @@ use crate::id::{PeerId, StoreId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum MemberChangeKind {
-    /// It votes: a newcomer, or a learner that is promoted.
+    /// It votes: a new peer, or a learner that is promoted.
     Vote = 0,
-    /// It learns: a newcomer, or a voter that is demoted.
+    /// It learns: a new peer, or a voter that is demoted.
     Learn = 1,
     /// It leaves.
     Remove = 2,
@@ -150,7 +150,7 @@ impl RegionDescriptor {
             if kind == MemberChangeKind::Remove {
                 return refuse("is not a member of the region");
             }
-            // Raft takes 0 for nobody: it would leave such a member out without a word.
+            // Raft takes 0 for no peer: it would leave such a member out silently.
             if id == PeerId(0) || store == StoreId(0) {
                 return refuse(&format!("on store {store} cannot join: no id is 0"));
             }

@@ -76,7 +76,7 @@ impl RangeChanges {
         self.ended.iter().any(|ended| ended.region == region)
     }
 
-    /// The gap of a peer that knows nothing but this list, which has room for `most` regions.
+    /// The gap of a peer that knows nothing but this list, which has space for `most` regions.
     pub fn gap(&self, most: usize) -> Gap {
         let version = self.ended.first().filter(|_| self.ended.len() >= most).map_or(0, |oldest| oldest.version);
         Gap { own: version, all: version }

@@ -39,7 +39,7 @@ pub type WriteResult = Result<WriteOutput, RequestError>;
 /// Whom to tell how a write ended.
 pub type WriteResponder = Responder<WriteResult>;
 
-/// An answer that can stand for "nobody will ever know".
+/// An answer that can stand for "the outcome is unknown".
 pub trait Unanswered {
     /// The answer given when a [`Responder`] is dropped.
     fn unanswered() -> Self;
@@ -59,7 +59,7 @@ impl<T> Unanswered for Option<T> {
 
 /// Answers one request, exactly once: by [`Responder::respond`], or as *unknown* when it is dropped.
 ///
-/// The answer is delivered on the thread that gives it; whoever makes a responder keeps its function short and
+/// The answer is delivered on the thread that gives it; the maker of a responder keeps its function short and
 /// never blocks in it.
 pub struct Responder<T: Unanswered>(Option<Box<dyn FnOnce(T) + Send>>);
 

@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn what_does_not_fit_the_region_is_refused() {
         let few = NewRegion { peers: vec![PeerId(21)], ..new("c", 2) };
-        let nobody = NewRegion { peers: vec![PeerId(21), PeerId(0)], ..new("c", 2) };
+        let without_id = NewRegion { peers: vec![PeerId(21), PeerId(0)], ..new("c", 2) };
         let known = NewRegion { peers: vec![PeerId(21), PeerId(11)], ..new("c", 2) };
         let cases = [
             (vec![], "no key"),
@@ -191,7 +191,7 @@ mod tests {
             (vec![new("c", 2), new("d", 2)], "twice"),
             (vec![known], "twice"),
             (vec![NewRegion { id: RegionId(0), ..new("c", 2) }], "id 0"),
-            (vec![nobody], "id 0"),
+            (vec![without_id], "id 0"),
         ];
         for (regions, reason) in cases {
             let plan = SplitPlan { regions, right_derive: true };

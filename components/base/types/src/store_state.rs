@@ -1,6 +1,6 @@
 //! Where a store is in its life.
 
-/// Where a store is in its life, by the word of the coordinator.
+/// Where a store is in its life, according to the coordinator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum StoreState {

@@ -48,8 +48,8 @@ impl Upkeep {
         self.count_queues();
         self.disk.refresh();
         let is_short = self.disk.status().is_full;
-        self.env.engines.log.set_short_of_room(is_short);
-        self.env.engines.state.set_short_of_room(is_short);
+        self.env.engines.log.set_low_on_space(is_short);
+        self.env.engines.state.set_low_on_space(is_short);
         self.snapshots.expire(now);
         if self.must_flush(now) {
             self.flush()?;

@@ -96,7 +96,7 @@ pub(crate) fn entry_key(region: RegionId, index: LogIndex) -> [u8; 17] {
     key
 }
 
-/// The first key behind an entry's, whatever its index: the entry's key and a zero byte.
+/// The first key behind an entry's, regardless of its index: the entry's key and a zero byte.
 pub(crate) fn behind_entry(region: RegionId, index: LogIndex) -> [u8; 18] {
     let mut key = [0; 18];
     key[..17].copy_from_slice(&entry_key(region, index));

@@ -49,7 +49,7 @@ pub(crate) fn database(background_jobs: u32, file_system: FileSystem, logger: &L
 /// Files of the first level that are compacted together.
 pub(crate) const COMPACTION_TRIGGER: i32 = 4;
 
-/// Has compactions begin early, or as usual again. While the disk is short of room, each file of the first level is compacted at
+/// Has compactions begin early, or as usual again. While the disk is low on space, each file of the first level is compacted at
 /// once: what it deletes then counts in the size of its level, and sinks until it has met what it hides.
 pub(crate) fn hurry_compactions<'a>(
     db: &DB,

@@ -1,4 +1,4 @@
-//! Compaction by hand gives the room of what was deleted back.
+//! Compaction by hand gives the space of what was deleted back.
 
 use engine::conformance::sample::{all_entries, append, entry_with, noise, write};
 use engine::{Family, LogEngine, LogOp, StateBatch, StateEngine, StateRead};
@@ -60,7 +60,7 @@ fn the_log_engine_gives_back_the_room_of_regions_that_have_left() {
             log = open();
         }
         log.reclaim().unwrap();
-        until("the room", || (log.statistics().disk_bytes < 2 * LOG_BYTES).then_some(()));
+        until("the space", || (log.statistics().disk_bytes < 2 * LOG_BYTES).then_some(()));
         assert_eq!(all_entries(&log, 1, 1), entries(1));
     }
 }

@@ -96,7 +96,7 @@ fn a_database_without_its_log_is_refused() {
     assert!(refused.to_string().contains("not one file of its write-ahead log"), "{refused}");
 }
 
-/// Somebody makes room by hand, or rotates the log as if people read it.
+/// A person frees space by hand, or rotates the log as if people read it.
 #[test]
 fn an_emptied_or_missing_newest_file_is_refused() {
     let directory = TempDir::new().unwrap();
@@ -160,7 +160,7 @@ fn records(bytes: &[u8], block: usize) -> Vec<usize> {
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;
 
-/// Whichever bit it is, of checksum, length, type or data, in a full block or in the last one.
+/// For any bit of checksum, length, type or data, in a full block or in the last one.
 #[test]
 fn no_bad_bit_loses_a_synced_write_without_a_word() {
     let directory = TempDir::new().unwrap();

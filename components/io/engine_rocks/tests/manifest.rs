@@ -120,7 +120,7 @@ fn the_log_engine_loses_no_flush_in_front_of_an_empty_log() {
     // So does a clean-up on a full disk.
     let log = open_log(directory.path());
     (2..=3).for_each(|index| append_entry(&log, index, 10));
-    log.set_short_of_room(true);
+    log.set_low_on_space(true);
     let delete = LogOp::DeleteTo { region: RegionId(1), peer: PeerId(1), end: LogIndex(2) };
     log.write(LogBatch { ops: vec![delete] }, Durability::Buffered).unwrap();
     drop(log);
@@ -203,7 +203,7 @@ fn a_power_cut_in_a_flush_is_no_damage() {
     let log = open_log(after.path());
     (1..=3).for_each(|index| append_entry(&log, index, 10));
     copy(after.path(), before.path());
-    log.set_short_of_room(true);
+    log.set_low_on_space(true);
     log.write(LogBatch { ops: vec![append(2, 1, Vec::new())] }, Durability::Buffered).unwrap();
     drop(log);
     half_synced_changes_open(before.path(), after.path(), count_entries, [3, 3]);

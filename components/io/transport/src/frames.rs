@@ -327,7 +327,7 @@ impl Frames {
                 }
             }
             written = poll_fn(|cx| outlet.with(|out| out.poll_write(cx))), if is_sending => {
-                // With more to send than the operating system holds, room for it is a sign of the other side: a large frame on a slow
+                // With more to send than the operating system holds, space for it is a sign of the other side: a large frame on a slow
                 // network may take longer than a probe, which waits behind it.
                 if written.map_err(broken)? == Written::InPart
                     && let Some(probes) = probes

@@ -6,7 +6,7 @@ use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use types::reserved::{BEHIND_RESERVED, RESERVED_FAMILY, RESERVED_KEY, is_reserved};
 use types::{ColumnFamily, KeyRange, RequestError, successor};
 
-/// Why a command can never be applied, whatever the region.
+/// Why a command can never be applied, in any region.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CommandError(pub String);
@@ -21,7 +21,7 @@ impl From<CommandError> for RequestError {
 ///
 /// Returns the smallest range that holds all of its keys, by which the region checks that they are its own. The end
 /// of a single key is the key with a zero byte behind it. A delete-range with an empty end makes the whole range
-/// unbounded: only the last region takes it as it is, so whoever means "to the end of this region" says where that is.
+/// unbounded: only the last region takes it as it is, so a caller that means "to the end of this region" says where that is.
 ///
 /// # Errors
 /// When a key is the store's own, a key or value is too long, there are no operations or too many, a column family does not exist, a part of
@@ -181,7 +181,7 @@ impl<'a> Enclosing<'a> {
         let end = match self.last_key {
             // An end above the key is at or above the key's successor: nothing lies between a key and its successor.
             Some(key) if self.end.is_none_or(|end| !end.is_empty() && end <= key) => successor(key),
-            _ => self.end.expect("whatever set the start set a key or an end").clone(),
+            _ => self.end.expect("a key or an end was set with the start").clone(),
         };
         KeyRange { start, end }
     }

@@ -31,7 +31,7 @@ impl Shape {
             queued_rounds: draw(1, 3, usual.queued_rounds),
             strangers: draw(1, 4, usual.strangers),
             early_votes: draw(1, 2, usual.early_votes),
-            beat_questions: draw(share, 2 * share, usual.beat_questions),
+            liveness_questions: draw(share, 2 * share, usual.liveness_questions),
             spare_ticks: draw(2 * share, 4 * share, usual.spare_ticks),
             slow_ticks: draw(1, 4, usual.slow_ticks),
             split_looks: draw(1, 4, usual.split_looks),

@@ -26,20 +26,20 @@ use crate::{LogEngine, StateEngine};
 
 /// One disk with a log engine.
 pub trait LogFixture {
-    /// Opens the engine; the first time on an empty disk, later on whatever is there. Called once between crashes.
+    /// Opens the engine; the first time on an empty disk, later on what the disk holds. Called once between crashes.
     fn open(&mut self) -> Arc<dyn LogEngine>;
 
-    /// Lets the process that opened the engine die without a word. What it wrote without waiting for the disk may be
+    /// Lets the process that opened the engine die suddenly. What it wrote without waiting for the disk may be
     /// lost or not, as the implementation can arrange.
     fn crash(&mut self);
 }
 
 /// One disk with a state engine.
 pub trait StateFixture {
-    /// Opens the engine; the first time on an empty disk, later on whatever is there. Called once between crashes.
+    /// Opens the engine; the first time on an empty disk, later on what the disk holds. Called once between crashes.
     fn open(&mut self) -> Arc<dyn StateEngine>;
 
-    /// Lets the process that opened the engine die without a word, and without a flush.
+    /// Lets the process that opened the engine die suddenly, and without a flush.
     fn crash(&mut self);
 
     /// A directory in which the engine can write files for its ingest.

@@ -213,7 +213,7 @@ impl MemDisk {
         self.shared.log.lock().content().instances()
     }
 
-    /// What the log engine remembers of the coordinator's words; as [`peek_log`](Self::peek_log).
+    /// What the log engine remembers of the coordinator's answers; as [`peek_log`](Self::peek_log).
     pub fn peek_told(&self) -> Option<Told> {
         self.shared.log.lock().content().told()
     }
@@ -256,7 +256,7 @@ impl MemDisk {
 
 impl Disk for MemDisk {
     fn space(&self) -> Option<DiskSpace> {
-        self.shared.space.room()
+        self.shared.space.space()
     }
 
     fn reserved(&self) -> u64 {

@@ -71,7 +71,7 @@ impl FaultPoint {
 pub enum Fault {
     /// It fails with an IO error.
     Io,
-    /// It fails for want of space, whatever the disk's capacity.
+    /// It fails for lack of space, regardless of the disk's capacity.
     DiskFull,
     /// It takes long: the hook runs on the caller's thread before the call takes effect, with no lock held, and the call
     /// goes on when the hook returns. A stepped driver notes in the hook that the completion is to come late by its

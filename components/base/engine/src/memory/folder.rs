@@ -69,7 +69,7 @@ impl MemFolder {
         Ok(())
     }
 
-    /// Gives a file a second name, which nobody may have.
+    /// Gives a file a second name, which no other file may have.
     pub fn link(&self, from: &str, to: &str) -> Result<()> {
         self.process.check(FaultPoint::FileWrite)?;
         self.process.shared.files.lock().link(&self.path(from), &self.path(to))

@@ -206,7 +206,7 @@ impl LogEngine for MemLogEngine {
     /// When entries have a gap among them or to the log's end; nothing is written then. Raft numbers entries without a
     /// gap, so the caller has a bug that no error could be answered with.
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()> {
-        // Faults strike with no lock held, so that a stall stops nobody else.
+        // Faults strike with no lock held, so that a stall stops no other thread.
         let reached = self.process.reach(FaultPoint::LogWrite);
         let shared = &self.process.shared;
         let mut disk = self.lock(FaultPoint::LogWrite)?;

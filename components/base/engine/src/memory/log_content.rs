@@ -62,7 +62,7 @@ impl RegionRecord {
         }
     }
 
-    /// The entries of an index range that are there, whatever is not.
+    /// The entries of an index range that are there, even with gaps.
     fn slice(&self, low: LogIndex, high: LogIndex) -> impl Iterator<Item = &Entry> {
         let first = self.bounds().map_or(0, |(first, _)| first);
         let offset = |index: LogIndex| usize::try_from(index.0.saturating_sub(first)).unwrap_or(usize::MAX);

@@ -33,7 +33,7 @@ impl Space {
     }
 
     /// What [`Disk::space`](crate::Disk::space) tells.
-    pub(super) fn room(&self) -> Option<DiskSpace> {
+    pub(super) fn space(&self) -> Option<DiskSpace> {
         let capacity = self.capacity.load(Ordering::Acquire);
         let available = capacity.saturating_sub(self.used() + self.reserved());
         (capacity != u64::MAX).then_some(DiskSpace { capacity, available })

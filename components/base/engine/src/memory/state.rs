@@ -23,7 +23,7 @@ use crate::{
 /// A state engine that lives in memory, on a [`MemDisk`](super::MemDisk).
 ///
 /// A flush that fails changes nothing and may be tried again: memory still holds everything. Dropping the handle ends
-/// its process at its last flush, since nothing more is promised; whoever wants the rest kept flushes first.
+/// its process at its last flush, since nothing more is promised; a caller that needs the rest flushes first.
 pub struct MemStateEngine {
     process: Process,
 }
@@ -222,7 +222,7 @@ impl MemIterator {
         Ok(self.at.is_some())
     }
 
-    fn standing(&self) -> &Arc<Node> {
+    fn current(&self) -> &Arc<Node> {
         self.at.as_ref().expect("the caller moves and reads an iterator only while it stands on a key")
     }
 }
@@ -251,20 +251,20 @@ impl StateIterator for MemIterator {
     }
 
     fn next(&mut self) -> Result<bool> {
-        let from = Arc::clone(self.standing());
+        let from = Arc::clone(self.current());
         self.place_forward(Bound::Excluded(&from.key))
     }
 
     fn prev(&mut self) -> Result<bool> {
-        let from = Arc::clone(self.standing());
+        let from = Arc::clone(self.current());
         self.place_backward(Bound::Excluded(&from.key))
     }
 
     fn key(&self) -> &[u8] {
-        &self.standing().key
+        &self.current().key
     }
 
     fn value(&self) -> &[u8] {
-        if self.range.key_only { &[] } else { &self.standing().value }
+        if self.range.key_only { &[] } else { &self.current().value }
     }
 }

@@ -6,7 +6,7 @@ use types::StoreId;
 use super::store;
 use crate::registry::Registry;
 
-/// The metrics of a port's connections. The default counts for nobody to see.
+/// The metrics of a port's connections. The default is in no registry.
 #[derive(Clone, Debug)]
 pub struct ConnectionMetrics {
     /// Connections that stand.

@@ -31,7 +31,7 @@ labels! {
         ChangeRefused = "change_refused",
         /// It is wrong in itself.
         Invalid = "invalid",
-        /// Nobody knows its outcome.
+        /// Its outcome is unknown.
         Undetermined = "undetermined",
     }
 }

@@ -29,7 +29,7 @@ labels! {
         Sent = "sent",
         /// It was received and is whole.
         Received = "received",
-        /// Nobody wanted it any more.
+        /// It was cancelled.
         Cancelled = "cancelled",
         /// It could not be built, sent or received.
         Failed = "failed",

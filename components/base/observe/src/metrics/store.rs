@@ -83,7 +83,7 @@ labels! {
         Started = "started",
         /// It leads now.
         Won = "won",
-        /// Another peer leads now, or nobody.
+        /// Another peer leads now, or none.
         Lost = "lost",
     }
 }

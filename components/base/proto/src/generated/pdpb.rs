@@ -45,7 +45,7 @@ pub struct GetMembersResponse {
         Member,
     >,
 }
-/// A member of the placement driver. client_urls carry a scheme.
+/// A member of the coordinator. client_urls carry a scheme.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
     #[prost(string, tag = "1")]

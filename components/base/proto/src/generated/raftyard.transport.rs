@@ -29,7 +29,8 @@ pub struct Hello {
     /// 1.
     #[prost(uint32, tag = "5")]
     pub version: u32,
-    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: beats. 8: urgent connections.
+    /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: liveness
+    /// heartbeats. 8: urgent connections.
     #[prost(uint64, tag = "6")]
     pub features: u64,
 }
@@ -56,13 +57,14 @@ pub struct Call {
 pub struct Batch {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<RegionMessage>,
-    /// Only for a store that understands beats. The receiver takes both before the messages.
+    /// Only for a store that understands liveness heartbeats. The receiver takes both before the messages.
     #[prost(message, optional, tag = "2")]
     pub beat: ::core::option::Option<Beat>,
     #[prost(message, optional, tag = "3")]
     pub echo: ::core::option::Option<Echo>,
 }
-/// Says that the sender works, and asks for a promise: the receiver's followers shall not help to replace the sender's leaders.
+/// A liveness heartbeat. It says that the sender works, and asks for a promise:
+/// the receiver's followers shall not help to replace the sender's leaders.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Beat {
     /// A random number that stands for the sender's process.
@@ -71,7 +73,7 @@ pub struct Beat {
     /// The sender's clock, in nanoseconds. The receiver only returns the value.
     #[prost(uint64, tag = "2")]
     pub sent: u64,
-    /// Whether a beat of the receiver has arrived lately.
+    /// Whether a liveness heartbeat of the receiver has arrived lately.
     #[prost(bool, tag = "3")]
     pub hears_you: bool,
     /// Whether a region of the sender has a member on the receiver.
@@ -81,7 +83,7 @@ pub struct Beat {
     #[prost(message, repeated, tag = "5")]
     pub questions: ::prost::alloc::vec::Vec<Question>,
 }
-/// The answer to a beat, with the beat's life and time.
+/// The response to a liveness heartbeat, with the heartbeat's life and time.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Echo {
     #[prost(fixed64, tag = "1")]
@@ -158,11 +160,12 @@ pub struct RegionMessage {
     /// Whether the disk of the sender's store is full: its leader then sends it nothing that grows, if others suffice.
     #[prost(bool, tag = "10")]
     pub disk_full: bool,
-    /// Beside range_changes, and with the first words to a member: the regions that have ended in this one, ordered by version, 64 at the
-    /// most. Their peers on the receiver's store end with what the receiver does.
+    /// Beside range_changes, and with the first messages to a member: the regions that have ended in this one, ordered by
+    /// version, 64 at the most. Their peers on the receiver's store end with what the receiver does.
     #[prost(message, repeated, tag = "11")]
     pub ended: ::prost::alloc::vec::Vec<EndedRegion>,
-    /// With an answer to the leader: the number of the promise under which the sender follows that leader; 0 for none.
+    /// Fortification, in an answer to the leader: the number of the promise under which the sender follows that leader; 0
+    /// for none.
     #[prost(fixed64, tag = "12")]
     pub word: u64,
 }
@@ -301,7 +304,7 @@ pub struct SnapshotOffer {
 /// Consecutive bytes of one file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotChunk {
-    /// The file's place in the manifest.
+    /// The file's index in the manifest.
     #[prost(uint32, tag = "1")]
     pub place: u32,
     /// 0 default, 1 lock, 2 write.

@@ -49,7 +49,7 @@ impl Liveness {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
             router: Arc::clone(router),
-            neighbours: Arc::new(Neighbours::new(life, timing).asking_at_most(config.capacities.beat_questions)),
+            neighbours: Arc::new(Neighbours::new(life, timing).asking_at_most(config.capacities.liveness_questions)),
             ticks: Ticks::new(&config.capacities),
             delays: Delays::default(),
             swept: Mutex::default(),

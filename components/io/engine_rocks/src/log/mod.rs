@@ -71,7 +71,7 @@ pub struct RocksLogEngine {
     poison: OnceLock<String>,
     /// About how many bytes of deleted entries may still be on disk.
     dead_bytes: AtomicU64,
-    is_short_of_room: AtomicBool,
+    is_low_on_space: AtomicBool,
     logger: Logger,
 }
 
@@ -104,7 +104,7 @@ impl RocksLogEngine {
         let synced_to = AtomicU64::new(db.latest_sequence_number());
         let (synced, buffered) = (options::synced(), WriteOptions::default());
         let (regions_in_use, poison) = (RwLock::default(), OnceLock::new());
-        let is_short_of_room = AtomicBool::new(false);
+        let is_low_on_space = AtomicBool::new(false);
         Ok(Self {
             db,
             options,
@@ -118,7 +118,7 @@ impl RocksLogEngine {
             regions_in_use,
             poison,
             dead_bytes,
-            is_short_of_room,
+            is_low_on_space,
             logger,
         })
     }
@@ -136,7 +136,7 @@ impl RocksLogEngine {
         }
     }
 
-    /// Whatever failed, the write-ahead log may hold a part of it, and trying again could succeed over a hole.
+    /// The write-ahead log may hold a part of a failed write, and trying again could succeed over a hole.
     fn poison(&self, error: rocksdb::Error) -> EngineError {
         let cause = error.to_string();
         slog::crit!(self.logger, "log engine takes no more writes"; "cause" => &cause);
@@ -144,7 +144,7 @@ impl RocksLogEngine {
         Engine::Log.error("write", error)
     }
 
-    /// Deleted entries keep their room until their deletion is in a table. The write-ahead log that holds them too goes with
+    /// Deleted entries keep their space until their deletion is in a table. The write-ahead log that holds them too goes with
     /// the memtable.
     fn flush(&self) -> Result<()> {
         let families: Vec<_> = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).into_iter().collect();
@@ -164,7 +164,7 @@ impl RocksLogEngine {
 impl LogEngine for RocksLogEngine {
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()> {
         self.check_poison()?;
-        let makes_room = durability == Durability::Buffered && self.is_short_of_room.load(Ordering::Acquire);
+        let frees_space = durability == Durability::Buffered && self.is_low_on_space.load(Ordering::Acquire);
         let regions = RegionsInUse::by(&batch, durability, &self.regions_in_use);
         let mark = Mark { database: self.database, synced: self.synced_to.load(Ordering::Acquire) };
         let Staged { batch, records } = stage::stage(batch, &self.table, mark)?;
@@ -182,7 +182,7 @@ impl LogEngine for RocksLogEngine {
         }
         self.dead_bytes.fetch_add(self.table.publish(records), Ordering::Relaxed);
         drop(regions);
-        if makes_room { self.flush() } else { Ok(()) }
+        if frees_space { self.flush() } else { Ok(()) }
     }
 
     fn ident(&self) -> Result<Option<StoreIdent>> {
@@ -274,9 +274,9 @@ impl LogEngine for RocksLogEngine {
         Ok(span.map_or(0, |span| span.bytes_between(low, high)))
     }
 
-    fn set_short_of_room(&self, is_short: bool) {
+    fn set_low_on_space(&self, is_short: bool) {
         let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
-        if self.is_short_of_room.swap(is_short, Ordering::AcqRel) != is_short
+        if self.is_low_on_space.swap(is_short, Ordering::AcqRel) != is_short
             && let Err(error) = hurry_compactions(&self.db, family, is_short)
         {
             warn!(self.logger, "compactions of the log engine go on as before"; "cause" => %error);

@@ -18,7 +18,7 @@ pub(crate) fn database(config: &LogEngineConfig, path: &Path, logger: &Logger) -
     let mut options = options::database(config.background_jobs, FileSystem::of(path), logger);
     // D15: an unfinished record at the end of the log was never acknowledged; damage before it stops the store.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-    // D15: with recycled files one bad byte in the middle ends the recovery there, without a word.
+    // D15: with recycled files one bad byte in the middle ends the recovery there, silently.
     options.set_recycle_log_file_num(0);
     // The manifest then knows how long each finished file of the log is: a missing or shortened one is noticed.
     options.set_track_and_verify_wals_in_manifest(true);

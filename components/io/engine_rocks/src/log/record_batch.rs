@@ -23,7 +23,7 @@ pub(crate) struct RecordBatch {
 }
 
 impl RecordBatch {
-    /// A batch with nothing but its mark, and room for as many bytes of records.
+    /// A batch with nothing but its mark, and space for as many bytes of records.
     pub(crate) fn with_capacity(bytes: usize, mark: Mark) -> Self {
         let mut batch = Vec::with_capacity(HEADER_BYTES + Mark::BYTES + bytes);
         batch.resize(HEADER_BYTES, 0);

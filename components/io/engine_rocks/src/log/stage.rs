@@ -122,7 +122,7 @@ impl RegionStage<'_> {
     }
 
     /// # Panics
-    /// When the entries have a gap between them or to the log: raft would skip what is missing without a word (D8).
+    /// When the entries have a gap between them or to the log: raft would silently skip what is missing (D8).
     fn append(&mut self, entries: &[Entry]) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let (first, last) = (LogIndex(first.index), LogIndex(last.index));

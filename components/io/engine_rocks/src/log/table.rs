@@ -29,7 +29,7 @@ impl RegionRecord {
         self.span.map_or(0, |span| span.bytes)
     }
 
-    /// Checks whose log it is (D7). A region without a state belongs to nobody yet.
+    /// Checks whose log it is (D7). A region without a state belongs to no peer yet.
     pub(crate) fn check_peer(&self, region: RegionId, requested: PeerId) -> Result<()> {
         match self.state {
             Some(state) if state.peer != requested => {

@@ -1,7 +1,7 @@
 //! The records that RocksDB's logs are made of: write-ahead logs and manifests.
 //!
 //! The file is a row of blocks of 32 KiB. A block holds records, each behind a header of `checksum: u32 | length: u16 |
-//! type: u8`, little-endian; less than a header's room at its end is left empty. The checksum is a masked CRC-32C of the type
+//! type: u8`, little-endian; less than a header's space at its end is left empty. The checksum is a masked CRC-32C of the type
 //! and what follows. A write that does not fit into its block goes on in the next one, as the first thing there.
 
 mod crc32c;
@@ -157,12 +157,12 @@ const fn unmasked(checksum: u32) -> u32 {
 pub(crate) fn append(log: &mut Vec<u8>, mut write: &[u8]) {
     let mut number_of = [1, 2];
     loop {
-        let room = BLOCK_BYTES - log.len() % BLOCK_BYTES;
-        if room < HEADER_BYTES {
-            log.resize(log.len() + room, 0);
+        let left = BLOCK_BYTES - log.len() % BLOCK_BYTES;
+        if left < HEADER_BYTES {
+            log.resize(log.len() + left, 0);
             continue;
         }
-        let (body, rest) = write.split_at(write.len().min(room - HEADER_BYTES));
+        let (body, rest) = write.split_at(write.len().min(left - HEADER_BYTES));
         let typed = [&[number_of[usize::from(!rest.is_empty())]], body].concat();
         log.extend_from_slice(&masked(crc32c(&typed)).to_le_bytes());
         log.extend_from_slice(&(body.len() as u16).to_le_bytes());

@@ -28,7 +28,7 @@ pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<(
         if take(options::ingest_without_flush()).is_ok() {
             continue;
         }
-        // Once: nobody else writes to what is ingested (D6), and each flush is one more file of the first level.
+        // Once: no other writer writes to what is ingested (D6), and each flush is one more file of the first level.
         if !std::mem::replace(&mut is_flushed, true) {
             flush()?;
             if take(options::ingest_without_flush()).is_ok() {
@@ -59,7 +59,7 @@ pub(super) fn approximate_bytes(db: &DB, of: Family, range: &KeyRange) -> Result
 }
 
 fn file_bytes(db: &DB, of: Family, range: &KeyRange) -> u64 {
-    // Keys that begin with sixteen bytes of FF would be left out: nobody has them, and this is an estimate.
+    // Keys that begin with sixteen bytes of FF would be left out: they are rare, and this is an estimate.
     let end = range.end_bound().unwrap_or(&[0xFF; 16]);
     let sizes = db.get_approximate_sizes_cf(family(db, of), &[Range::new(&range.start, end)]);
     sizes.first().copied().unwrap_or(0)

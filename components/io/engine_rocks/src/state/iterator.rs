@@ -45,7 +45,7 @@ impl<'a> RocksIterator<'a> {
     }
 }
 
-const STANDING: &str = "the iterator stands on a key";
+const ON_KEY: &str = "the iterator stands on a key";
 
 impl StateIterator for RocksIterator<'_> {
     fn seek_to_first(&mut self) -> Result<bool> {
@@ -69,26 +69,26 @@ impl StateIterator for RocksIterator<'_> {
     }
 
     fn next(&mut self) -> Result<bool> {
-        assert!(self.iter.valid(), "{STANDING}");
+        assert!(self.iter.valid(), "{ON_KEY}");
         self.iter.next();
         self.placed()
     }
 
     fn prev(&mut self) -> Result<bool> {
-        assert!(self.iter.valid(), "{STANDING}");
+        assert!(self.iter.valid(), "{ON_KEY}");
         self.iter.prev();
         self.placed()
     }
 
     fn key(&self) -> &[u8] {
-        self.iter.key().expect(STANDING)
+        self.iter.key().expect(ON_KEY)
     }
 
     fn value(&self) -> &[u8] {
         if self.key_only {
             return &[];
         }
-        self.iter.value().expect(STANDING)
+        self.iter.value().expect(ON_KEY)
     }
 }
 

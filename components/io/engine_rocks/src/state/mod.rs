@@ -51,7 +51,7 @@ pub struct RocksStateEngine {
     file_list: FileList,
     manifest: ManifestNotes,
     flushing: Mutex<()>,
-    is_short_of_room: AtomicBool,
+    is_low_on_space: AtomicBool,
     logger: Logger,
 }
 
@@ -81,7 +81,7 @@ impl RocksStateEngine {
             file_list: FileList::default(),
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
-            is_short_of_room: AtomicBool::new(false),
+            is_low_on_space: AtomicBool::new(false),
             logger,
         })
     }
@@ -193,8 +193,8 @@ impl StateEngine for RocksStateEngine {
         files::compact(&self.db, range);
     }
 
-    fn set_short_of_room(&self, is_short: bool) {
-        if self.is_short_of_room.swap(is_short, Ordering::AcqRel) != is_short
+    fn set_low_on_space(&self, is_short: bool) {
+        if self.is_low_on_space.swap(is_short, Ordering::AcqRel) != is_short
             && let Err(error) = hurry_compactions(&self.db, self.families(), is_short)
         {
             warn!(self.logger, "compactions of the state engine go on as before"; "cause" => %error);

@@ -24,13 +24,13 @@ const MEMTABLE_RANGE_DELETIONS: u32 = 2_000;
 const CROWDED_DELETIONS: usize = 10_000;
 const CROWDED_NEIGHBOURS: usize = 2 * CROWDED_DELETIONS;
 
-/// Files in level 0 of a column family from which on nobody should bring many more: RocksDB slows writes down at 20.
+/// Files in level 0 of a column family from which on few more should be added: RocksDB slows writes down at 20.
 pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 
 /// Options of the database.
 pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger) -> Options {
     let mut options = options::database(config.background_jobs, FileSystem::of(path), logger);
-    // D2: whatever causes a flush, all column families fall together, and come back together after a crash.
+    // D2: in each flush, all column families fall together, and come back together after a crash.
     options.set_atomic_flush(true);
     // D3: with it, a flush could persist a writer's round before an older batch of the same writer.
     options.set_unordered_write(false);
@@ -150,7 +150,7 @@ mod tests {
         assert!((1..=u64::from(MEMTABLE_RANGE_DELETIONS)).contains(&in_memtable), "{in_memtable}");
     }
 
-    /// Whatever else a read brings into the cache pushes data out of it.
+    /// All else that a read brings into the cache pushes data out of it.
     #[test]
     fn a_read_takes_little_of_filters_and_indexes_into_the_cache() {
         let directory = tempfile::tempdir().unwrap();
@@ -168,11 +168,11 @@ mod tests {
         assert!(taken[0] + taken[1] < 32 << 10, "a filter of 125,000 bytes, and an index: {taken:?}");
     }
 
-    /// What is flushed while somebody compacts by hand must not pile up until writes stand still.
+    /// What is flushed during a compaction by hand must not pile up until writes stand still.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a compaction by hand takes the thread that asks for it")]
     fn a_compaction_by_hand_does_not_stop_the_others() {
-        const PATIENCE: Duration = Duration::from_secs(60);
+        const TIMEOUT: Duration = Duration::from_secs(60);
         let directory = tempfile::tempdir().unwrap();
         let (holds, (seen, sees), (release, released)) =
             (Arc::new(AtomicBool::default()), mpsc::channel(), mpsc::channel());
@@ -183,7 +183,7 @@ mod tests {
             if is_held.load(Ordering::Acquire) {
                 let _ = seen.send(key.to_vec());
                 if key == b"by hand" {
-                    let _ = released.lock().unwrap().recv_timeout(PATIENCE);
+                    let _ = released.lock().unwrap().recv_timeout(TIMEOUT);
                 }
             }
             CompactionDecision::Keep
@@ -201,9 +201,9 @@ mod tests {
         holds.store(true, Ordering::Release);
         thread::scope(|scope| {
             scope.spawn(by_hand);
-            assert_eq!(sees.recv_timeout(PATIENCE).unwrap(), b"by hand");
+            assert_eq!(sees.recv_timeout(TIMEOUT).unwrap(), b"by hand");
             (0..3 * options::COMPACTION_TRIGGER).for_each(|_| put("flushed"));
-            let other = sees.recv_timeout(PATIENCE / 2);
+            let other = sees.recv_timeout(TIMEOUT / 2);
             release.send(()).unwrap();
             assert_eq!(other.expect("no other compaction has begun"), b"flushed");
         });

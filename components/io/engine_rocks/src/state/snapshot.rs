@@ -11,7 +11,7 @@ use super::{family, read_error, user_read};
 
 /// Everything as it was at one moment.
 pub(super) struct RocksSnapshot {
-    /// Borrows from `db`, whatever its lifetime says. Declared first, so that it is dropped first.
+    /// Borrows from `db`, although its lifetime says otherwise. Declared first, so that it is dropped first.
     snapshot: Snapshot<'static>,
     db: Arc<DB>,
 }

@@ -11,7 +11,7 @@ use crate::format::sync_directory;
 
 /// One file being written.
 pub(super) struct RocksSstWriter {
-    /// Borrows from `_options`, whatever its lifetime says. Declared first, so that it is dropped first.
+    /// Borrows from `_options`, although its lifetime says otherwise. Declared first, so that it is dropped first.
     writer: SstFileWriter<'static>,
     _options: Arc<Options>,
     path: PathBuf,

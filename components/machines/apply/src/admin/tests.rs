@@ -127,7 +127,7 @@ fn a_split_writes_all_of_its_regions_with_the_parents_apply_state() {
     assert_eq!(bench.arbiter.births.lock()[..], births);
 }
 
-/// Whoever lists them must not miss those that no batch has written yet.
+/// A list of them must not miss those that no batch has written yet.
 #[test]
 fn the_last_changes_of_range_are_listed_also_within_a_round() {
     let mut bench = Bench::new();

@@ -36,7 +36,7 @@ impl Bench {
         self.round.apply(&mut self.applier, task(entries, vec![]))
     }
 
-    /// Applies the commands as one entry, somebody waiting for each.
+    /// Applies the commands as one entry, a caller waiting for each.
     fn apply_commands(&mut self, index: u64, commands: Vec<Command>) {
         let waiting = vec![(index, self.answers.responders(0..commands.len()))];
         self.round.apply(&mut self.applier, task(vec![entry(index, commands)], waiting)).unwrap();

@@ -163,7 +163,7 @@ fn a_full_disk_takes_no_flush_and_no_file() {
 #[test]
 fn a_reserve_takes_room_until_a_start_needs_it() {
     let (disk, log, _state) = open();
-    assert_eq!(disk.space(), None, "a disk without an end has no room to tell of");
+    assert_eq!(disk.space(), None, "a disk without an end has no space to tell of");
     disk.set_capacity(disk.used_bytes() + 3_000);
     assert!(disk.reserve(3_001).is_err());
     assert_eq!(disk.reserved(), 0);
@@ -233,7 +233,7 @@ fn a_crash_while_a_sync_stalls_may_keep_the_batch_or_lose_it() {
             power.crash_at(CrashPoint { log_writes: kept, ..CrashPoint::OLDEST });
         };
         disk.inject(FaultPoint::LogSync, 1, Fault::Stall(Box::new(cut)));
-        assert!(is_io(try_append(&log, 7, 9, Durability::Synced)), "nobody hears that it is durable");
+        assert!(is_io(try_append(&log, 7, 9, Durability::Synced)), "the caller does not hear that it is durable");
         assert_eq!(bounds(&disk.open_log().unwrap(), 1), Some((6, last)));
     }
 }

@@ -59,7 +59,7 @@ fn an_ingest_flushes_nothing() {
     assert_eq!((keys(&state, DATA), keys(&state, LOCK)), ("1 2".into(), String::new()));
 }
 
-/// Whatever happened, all batches surviving is the same as no crash.
+/// After any history, all batches surviving is the same as no crash.
 #[test]
 fn a_crash_that_takes_nothing_changes_nothing() {
     let mut rng = Rng::new(11);

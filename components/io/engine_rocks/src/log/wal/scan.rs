@@ -59,11 +59,11 @@ impl Scan {
     pub(super) fn block(&mut self, block: &[u8]) {
         let mut at = 0;
         while at < block.len() {
-            let has_room = block.len() - at >= HEADER_BYTES;
+            let has_space = block.len() - at >= HEADER_BYTES;
             if let Some((part, body)) = sound_record(block, at) {
                 self.part(self.place + at as u64, part, body);
                 at += HEADER_BYTES + body.len();
-            } else if has_room || block.len() < BLOCK_BYTES {
+            } else if has_space || block.len() < BLOCK_BYTES {
                 self.break_off(block, at);
                 at = next_beginning(block, at + 1, is_likely).unwrap_or(block.len());
             } else {
