@@ -209,8 +209,7 @@ async fn heartbeats_beyond_the_queue_are_dropped() {
     let client = connect(PdConfig { heartbeat_queue: 3, ..config(&[&member]) }).await.unwrap();
     member.server.kill();
     let heartbeats = client.region_heartbeats();
-    let sender = heartbeats.sender();
-    eventually("one is dropped", || !sender.send(pdpb::RegionHeartbeatRequest::default())).await;
+    eventually("one is dropped", || !heartbeats.send(pdpb::RegionHeartbeatRequest::default())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

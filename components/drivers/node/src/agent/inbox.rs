@@ -11,7 +11,7 @@ use types::{RegionDescriptor, RegionId, Responder};
 
 use super::differing::Differing;
 use super::operators::Progress;
-use super::reports::Measurements;
+use super::reports::{EngineFigures, Measurements};
 use super::splits::IdRequest;
 
 /// Holds what has happened in the store until the agent's next step; clones are the same.
@@ -43,6 +43,8 @@ pub(super) enum Event {
     Inspected(Vec<RegionStatus>),
     /// Their sizes are measured.
     Measured(Measurements),
+    /// The engines have given their figures for the store's heartbeat.
+    EnginesRead(EngineFigures),
     /// The answer to the store's heartbeat is on disk.
     Remembered,
     /// The operator step of a region can go on.

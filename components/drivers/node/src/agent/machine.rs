@@ -104,6 +104,7 @@ impl Agent {
         match event {
             Event::Inspected(statuses) => self.region_reports.inspected(now, around, statuses, out),
             Event::Measured(sizes) => self.region_reports.measured(now, around, sizes, out),
+            Event::EnginesRead(figures) => self.store_reports.engines_read(around, figures, out),
             Event::Remembered => self.store_reports.remembered(),
             Event::Operator(region, progress) => self.operators.go_on(now, around, region, progress, out),
             Event::IdsWanted(request) => self.id_calls.ask(around, request, out),

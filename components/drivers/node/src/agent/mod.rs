@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - The machines start no thread, read no monotonic clock, and never wait. A wait is a [deadline](Agent::deadline), and work that
-//!   needs the disk is a [`Job`]. One exception: the store's heartbeat reads the engines' statistics and one record within a step.
+//!   needs the disk is a [`Job`].
 //! - The store's threads only post to the [`Inbox`]. They never wait for the agent or the coordinator.
 //! - An operator step is for one epoch and one leader. So a step that comes late or twice does no harm.
 //! - The heartbeats of a region leave in the order in which the region had these states.

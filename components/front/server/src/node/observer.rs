@@ -1,5 +1,9 @@
 //! From the store's threads to the agent, the log and the process.
 
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures::FutureExt;
 use node::agent::Inbox;
 use region::Inconsistency;
 use slog::{Logger, error};
@@ -19,6 +23,14 @@ impl NodeObserver {
     pub(super) fn new(inbox: Inbox, logger: Logger) -> (Self, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
         (Self { inbox, failure, logger }, failed)
+    }
+
+    /// Runs the agent's task. A panic there is a failure of the store, which would otherwise serve on without reports and splits.
+    pub(super) async fn supervise(self: Arc<Self>, agent: impl Future<Output = ()>) {
+        if AssertUnwindSafe(agent).catch_unwind().await.is_err() {
+            let cause = "the agent has failed, with the message that stands above".to_owned();
+            self.store_failed(&StoreError::Panic { region: RegionId(0), cause });
+        }
     }
 }
 
@@ -46,5 +58,17 @@ impl StoreObserver for NodeObserver {
 
     fn store_failed(&self, error: &StoreError) {
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_of_the_agent_fails_the_store() {
+        let (observer, failed) = NodeObserver::new(Inbox::new(|| {}), observe::discard_logger());
+        Arc::new(observer).supervise(async { panic!("a bug") }).await;
+        assert!(failed.borrow().as_ref().is_some_and(|failure| failure.contains("RY-STORE-005")));
     }
 }

@@ -183,11 +183,12 @@ async fn start(
         move || news.notify_one()
     });
     let (observer, failed) = NodeObserver::new(inbox.clone(), logger.clone());
+    let observer = Arc::new(observer);
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
     let around = Surroundings {
         outbox: transport.clone(),
         carrier: transport.clone(),
-        observer: Arc::new(observer),
+        observer: observer.clone(),
         clock: Arc::clone(&clock),
         metrics: store_metrics.clone(),
         logger: store_logger,
@@ -247,7 +248,7 @@ async fn start(
     runtime.spawn(readiness.clone().watch());
     status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
-    runtime.spawn(drive(agent, news, pd, clock));
+    runtime.spawn(observer.supervise(drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok(Started { running, address: main.advertised, status_address: side.advertised, failed, logger })
 }

@@ -46,11 +46,6 @@ impl RegionHeartbeats {
         self.heartbeats.try_send(heartbeat).is_ok()
     }
 
-    /// A handle that only sends, for other tasks and threads.
-    pub fn sender(&self) -> HeartbeatSender {
-        HeartbeatSender(self.heartbeats.clone())
-    }
-
     /// The next event. Loses nothing when it is cancelled.
     pub async fn next(&mut self) -> HeartbeatEvent {
         let event = self.events.recv().await;
@@ -61,17 +56,6 @@ impl RegionHeartbeats {
 impl Drop for RegionHeartbeats {
     fn drop(&mut self) {
         self.task.abort();
-    }
-}
-
-/// Sends region heartbeats; see [`RegionHeartbeats::sender`].
-#[derive(Clone)]
-pub struct HeartbeatSender(mpsc::Sender<RegionHeartbeatRequest>);
-
-impl HeartbeatSender {
-    /// See [`RegionHeartbeats::send`].
-    pub fn send(&self, heartbeat: RegionHeartbeatRequest) -> bool {
-        self.0.try_send(heartbeat).is_ok()
     }
 }
 

@@ -13,4 +13,4 @@ mod store;
 
 pub(super) use self::regions::RegionReports;
 pub(super) use self::sizes::Measurements;
-pub(super) use self::store::StoreReports;
+pub(super) use self::store::{EngineFigures, StoreReports};

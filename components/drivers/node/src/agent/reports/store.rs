@@ -47,6 +47,8 @@ pub(in crate::agent) struct StoreReports {
 /// What the last heartbeat waits for.
 enum Stage {
     Idle,
+    /// The figures of the engines.
+    Reading,
     /// The answer.
     Sent(Box<StoreStats>),
     /// The answer to the refusal of a recovery. `told` is written afterwards.
@@ -57,6 +59,22 @@ enum Stage {
     },
     /// The write of the answer. The store allows only one such write at a time.
     Remembering,
+}
+
+/// The part of a heartbeat that may wait for the disk. Operator steps go on meanwhile: they take the leaders from a slow store.
+#[derive(Default)]
+pub(in crate::agent) struct EngineFigures {
+    used_bytes: u64,
+    /// `None` when the record cannot be read.
+    told: Option<Told>,
+}
+
+impl EngineFigures {
+    fn read(store: &StoreHandle) -> Self {
+        let engines = store.engines();
+        let used_bytes = engines.log.statistics().disk_bytes + engines.state.statistics().disk_bytes;
+        Self { used_bytes, told: store.told().ok().map(Option::unwrap_or_default) }
+    }
 }
 
 /// The traffic of regions at a moment.
@@ -83,16 +101,30 @@ impl StoreReports {
         matches!(self.stage, Stage::Idle).then(|| self.timer.deadline())
     }
 
-    /// Sends a heartbeat, if one is due.
+    /// Begins a heartbeat, if one is due.
     pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
         if !matches!(self.stage, Stage::Idle) || !self.timer.fire(now) {
             return;
         }
+        let store = around.store.clone();
+        let done = around.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
+        out.push(Output::job(move || done.respond(Some(EngineFigures::read(&store)))));
+        self.stage = Stage::Reading;
+    }
+
+    /// Sends the heartbeat.
+    pub(in crate::agent) fn engines_read(
+        &mut self,
+        around: &Surroundings,
+        figures: EngineFigures,
+        out: &mut Vec<Output>,
+    ) {
+        assert!(matches!(self.stage, Stage::Reading), "no heartbeat waited for the engines");
         let (store, metrics) = (&around.store, &around.store_metrics);
         self.latest.unix_s = around.unix_seconds();
         self.latest.regions.extend(new_traffic(store));
         let slow_score = self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
-        let stats = Box::new(StoreStats { slow_score, ..self.stats(around) });
+        let stats = Box::new(StoreStats { slow_score, ..self.stats(around, figures) });
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
@@ -144,7 +176,7 @@ impl StoreReports {
                 warn!(logger, "the refusal is not delivered"; "reason" => %error);
                 remember(around, told, out)
             }
-            (Stage::Idle | Stage::Remembering, _) => unreachable!("a call has one outcome"),
+            (Stage::Idle | Stage::Reading | Stage::Remembering, _) => unreachable!("a call has one outcome"),
         };
     }
 
@@ -162,9 +194,8 @@ impl StoreReports {
         }
     }
 
-    fn stats(&self, around: &Surroundings) -> StoreStats {
+    fn stats(&self, around: &Surroundings, figures: EngineFigures) -> StoreStats {
         let (store, split) = (&around.store, &self.config.split);
-        let engines = store.engines();
         // The reserved space is not for data: a full disk has nothing left, and gets no replica.
         let DiskStatus { capacity, available, .. } = store.disk();
         let state = store.state();
@@ -187,7 +218,7 @@ impl StoreReports {
             store_id: store.ident().store.0,
             capacity,
             available,
-            used_size: engines.log.statistics().disk_bytes + engines.state.statistics().disk_bytes,
+            used_size: figures.used_bytes,
             // A leaving store is gone when this is zero, so removed peers count until they are deleted.
             region_count: store.counts().peers as u32,
             sending_snap_count: snapshots.sending,
@@ -206,7 +237,7 @@ impl StoreReports {
             peer_stats: busiest(passed),
             damaged_regions_id: around.inbox.differing().findings().iter().map(|found| found.descriptor.id.0).collect(),
             interval: Some(interval(self.reported.unix_s, self.latest.unix_s)),
-            known_bounds: store.told().ok().map(|told| told.unwrap_or_default().bounds.into()),
+            known_bounds: figures.told.map(|told| told.bounds.into()),
             merges: Some(Merges {
                 max_region_bytes: split.max_region_bytes,
                 max_region_keys: split.max_region_keys,
