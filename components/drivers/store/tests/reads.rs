@@ -30,7 +30,7 @@ fn ask(cluster: &mut Cluster, query: Query, deadline: Option<types::Instant>) ->
         assert!(slot.lock().unwrap().replace(read).is_none(), "answered twice");
     });
     let header = cluster.header("key0000");
-    cluster.handle(leader).query(ReadRequest { replica_read: false, header, query, deadline, room: None }, responder);
+    cluster.handle(leader).query(ReadRequest { replica_read: false, header, query, deadline, budget: None }, responder);
     cluster.settle();
     answer
 }

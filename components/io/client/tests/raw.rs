@@ -103,6 +103,14 @@ async fn a_reverse_scan_finds_its_regions_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reverse_scan_ends_at_the_empty_key() {
+    let (_cluster, client) = filled(ClientConfig { scan_page: 1, ..Default::default() }).await;
+    client.put("", "first").await.unwrap();
+    let pairs = client.scan(range("", "c"), 9, ScanOptions { reverse: true, key_only: false }).await.unwrap();
+    assert_eq!((keys(&pairs).as_str(), pairs.len()), ("ba", 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_alone() {
     let (_cluster, client) = filled(ClientConfig::default()).await;
     let options = ScanOptions { key_only: true, reverse: false };

@@ -2,10 +2,8 @@
 
 use bytes::Bytes;
 use coordinator::Timestamp;
-use proto::log::Command;
-use types::{
-    ColumnFamily, CommandOutput, Instant, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, StoreId,
-};
+use node::serve::{Request, Response};
+use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
 
 /// One of the simulated clients; they are counted from zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,40 +16,6 @@ pub struct CallId(pub u64);
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
 
-/// What is asked of a region's leader.
-#[derive(Clone, Debug)]
-pub enum RegionCall {
-    /// Apply a command.
-    Write(Command),
-    /// Read the value of a key.
-    Get {
-        /// Where to look.
-        family: ColumnFamily,
-        /// The key.
-        key: Bytes,
-    },
-    /// Read the pairs of a range in order; what lies outside of the region is left out.
-    Scan {
-        /// Where to look.
-        family: ColumnFamily,
-        /// Which keys.
-        range: KeyRange,
-        /// The most pairs to return.
-        limit: usize,
-    },
-}
-
-/// What a region's leader answers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RegionReply {
-    /// A command was applied.
-    Written(CommandOutput),
-    /// A key's value, if it has one.
-    Value(Option<Bytes>),
-    /// Pairs in order, and the region's range at that moment.
-    Pairs(Vec<Pair>, KeyRange),
-}
-
 /// A call on its way over the simulated network.
 #[derive(Clone, Debug)]
 pub enum Call {
@@ -62,7 +26,7 @@ pub enum Call {
         /// What the client knows of the region.
         header: RequestHeader,
         /// What it wants.
-        call: RegionCall,
+        request: Request,
         /// Whether a follower may serve a read.
         replica_read: bool,
     },
@@ -96,7 +60,7 @@ pub struct Route {
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// Of a region's leader, or of a store that refuses.
-    Region(Result<RegionReply, RequestError>),
+    Region(Result<Response, RequestError>),
     /// Where a key lives.
     Route(Option<Route>),
     /// The largest of a batch of timestamps.

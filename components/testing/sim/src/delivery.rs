@@ -4,23 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lease::Signal;
+use node::serve;
 use region::RegionMessage;
-use store::{AnswerResponder, Found, Query, ReadAnswer, ReadRequest, Scan};
-use types::{InstanceId, RequestError, RequestHeader, StoreId, WriteResponder, WriteResult};
+use types::{InstanceId, StoreId};
 
-use crate::call::{Call, CallId, RegionCall, RegionReply, Reply};
-use crate::cell::{Life, Outgoing, note_of};
+use crate::call::{Call, CallId};
+use crate::cell::note_of;
 use crate::coordinator_node;
 use crate::guests::Host;
-use crate::node::Process;
 use crate::observation::Event;
 use crate::session::{BREAK_AFTER, CONNECT_TIMEOUT, Step};
 use crate::simulation::{Due, Happening, Simulation, Wrong};
 use crate::trace::Kind;
 use crate::wire::{Cargo, Ends, Packet, Place};
 
-const CALLED: Kind = Kind { name: "call", numbers: "id request region" };
-const ANSWERED: Kind = Kind { name: "answer", numbers: "request applied" };
 const REPLIED: Kind = Kind { name: "reply", numbers: "id" };
 
 impl Simulation {
@@ -230,87 +227,13 @@ impl Simulation {
     }
 
     fn called(&mut self, at: usize, id: CallId, call: Call) -> Result<(), Wrong> {
-        let Call::Region { header, call, replica_read, .. } = call else {
+        let Call::Region { header, request, replica_read, .. } = call else {
             return self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
                     coordinator_node::call(coordinator, &running.life, id, call);
                 }
             });
         };
-        if !matches!(self.nodes[at].process, Process::Running(_)) {
-            return Ok(());
-        }
-        let number = self.recorder.number_request();
-        self.recorder.note(at as u64 + 1, CALLED, &[id.0, number, header.region_id.0]);
-        self.run(at, true, |running, _| {
-            let request = Request { life: running.life.clone(), id, number, replica_read };
-            let handle = running.stepper.handle();
-            request.ask(&handle, header, call);
-        })
-    }
-}
-
-/// A client's call at the store that it reached.
-struct Request {
-    life: Life,
-    id: CallId,
-    number: u64,
-    replica_read: bool,
-}
-
-impl Request {
-    fn ask(self, handle: &store::StoreHandle, header: RequestHeader, call: RegionCall) {
-        let (number, region) = (self.number, header.region_id);
-        match call {
-            RegionCall::Write(command) => {
-                let written = Arc::new(command.clone());
-                self.life.observe(|| Event::Asked { number, region, command: Some(written) });
-                let responder = WriteResponder::new(move |result: WriteResult| {
-                    self.answer(result.map(RegionReply::Written), true);
-                });
-                handle.write(header, command, responder);
-            }
-            RegionCall::Get { family, key } => {
-                self.read(handle, header, Query::Get { family, key }, |read| {
-                    RegionReply::Value(read.found.into_value())
-                });
-            }
-            RegionCall::Scan { family, range, limit } => {
-                let (ranges, max_bytes) = (vec![range], usize::MAX);
-                let scan =
-                    Scan { family, ranges, limit, max_bytes, reverse: false, key_only: false, skip_cache: false };
-                self.read(handle, header, Query::Scan(scan), |read| {
-                    RegionReply::Pairs(read.found.into_pairs().0, read.region.range.clone())
-                });
-            }
-        }
-    }
-
-    fn read(
-        self,
-        handle: &store::StoreHandle,
-        header: RequestHeader,
-        query: Query,
-        reply: fn(ReadAnswer) -> RegionReply,
-    ) {
-        self.life.observe(|| Event::Asked { number: self.number, region: header.region_id, command: None });
-        self.life.observe_lease(handle, header.region_id);
-        let request = ReadRequest { replica_read: self.replica_read, ..ReadRequest::new(header, query) };
-        let responder = AnswerResponder::new(move |result: Result<ReadAnswer, RequestError>| {
-            if let Ok(ReadAnswer { region, found: Found::Value(_) }) = &result {
-                self.life.observe(|| Event::KeyRead { region: Arc::clone(region) });
-            }
-            self.answer(result.map(reply), false);
-        });
-        handle.query(request, responder);
-    }
-
-    fn answer(self, reply: Result<RegionReply, RequestError>, is_write: bool) {
-        let Self { life, id, number, .. } = self;
-        // Whatever a process that is gone would still have said, nobody hears it.
-        let applied = is_write && reply.is_ok() && life.is_alive();
-        life.cell.recorder.note(life.cell.number, ANSWERED, &[number, u64::from(applied)]);
-        life.cell.recorder.observe(life.cell.store, Event::Answered { number, applied });
-        life.give(Outgoing::Reply(id, Reply::Region(reply)));
+        self.serve_call(at, id, serve::Call { replica_read, ..serve::Call::new(header, request) })
     }
 }

@@ -12,8 +12,8 @@
 //! from the seed, starts no thread, and iterates over no unordered map.
 //!
 //! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, work and end), `joining`,
-//! `agent` and `coordinator_node` (stores and their coordinator), `delivery`
-//! and `wire` (the network), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
+//! `agent` and `coordinator_node` (stores and their coordinator), `delivery` and `wire` (the network), `serving` (the calls
+//! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
 //! `static_mode` for members without a coordinator, and [`cluster`] for tests of programs that embed a store.
 
@@ -49,6 +49,7 @@ mod recorder;
 mod reports;
 pub mod run;
 mod schedule;
+mod serving;
 mod session;
 mod settle;
 pub mod shape;

@@ -20,6 +20,7 @@ use crate::cell::{Cell, Life};
 use crate::chance::Dice;
 use crate::clock::Timepiece;
 use crate::coordinator_node::{CoordinatorObserver, WatchedJournal};
+use crate::serving::StalledReads;
 use crate::session::Session;
 use crate::streams::Streams;
 
@@ -61,6 +62,7 @@ pub(crate) struct Running {
     pub(crate) apply: Vec<Turn>,
     pub(crate) writer: Turn,
     pub(crate) reads: Turn,
+    pub(crate) stalled_reads: StalledReads,
     pub(crate) lifecycle: Turn,
     pub(crate) snapshots: Turn,
     pub(crate) streams: Streams,
@@ -237,6 +239,7 @@ impl Running {
             apply: vec![Turn::default(); stepper.apply_pollers()],
             writer: Turn::default(),
             reads: Turn::default(),
+            stalled_reads: StalledReads::new(),
             lifecycle: Turn::default(),
             snapshots: Turn::default(),
             streams: Streams::default(),

@@ -179,7 +179,7 @@ pub enum Event {
         /// What is to be written; `None` for a read.
         command: Option<Arc<Command>>,
     },
-    /// It has read a key of a user, from its state engine as it is at this moment.
+    /// Its read of a user's key passes the check of the range guard at this moment.
     KeyRead {
         /// The region, as the client is told.
         region: Arc<RegionDescriptor>,

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use node::serve::{Request, Response};
+use store::{Found, Query, ReadAnswer};
 use types::{ColumnFamily, RegionDescriptor, RequestHeader};
 
-use crate::call::{Call, CallId, RegionCall, RegionReply, Reply};
+use crate::call::{Call, CallId, Reply};
 use crate::run::LIVENESS_BOUND;
 use crate::simulation::{FIRST_PROBE, Simulation, Wrong};
 
@@ -87,13 +89,13 @@ impl Simulation {
         let to = self.nodes.iter().filter(leads).max_by_key(term)?.store;
         let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
         let (family, key) = (ColumnFamily::Lock, probe_key(region));
-        let call = match probe {
-            Probe::Put => RegionCall::Write(apply::build::batch(vec![apply::build::put(family, key, PROBE_VALUE)])),
-            Probe::Get => RegionCall::Get { family, key },
-            Probe::Delete => RegionCall::Write(apply::build::batch(vec![apply::build::delete(family, key)])),
+        let request = match probe {
+            Probe::Put => Request::Write(apply::build::batch(vec![apply::build::put(family, key, PROBE_VALUE)])),
+            Probe::Get => Request::Read(Query::Get { family, key }),
+            Probe::Delete => Request::Write(apply::build::batch(vec![apply::build::delete(family, key)])),
             Probe::Done => return None,
         };
-        Some(Call::Region { to, header, call, replica_read: false })
+        Some(Call::Region { to, header, request, replica_read: false })
     }
 }
 
@@ -110,12 +112,16 @@ impl Probe {
     fn after(self, region: &RegionDescriptor, reply: Reply) -> Result<Option<Self>, Wrong> {
         let Reply::Region(Ok(reply)) = reply else { return Ok(None) };
         Ok(match (self, reply) {
-            (Self::Put, RegionReply::Written(_)) => Some(Self::Get),
-            (Self::Get, RegionReply::Value(Some(value))) if value == PROBE_VALUE => Some(Self::Delete),
-            (Self::Get, RegionReply::Value(value)) => {
+            (Self::Put, Response::Written(_)) => Some(Self::Get),
+            (Self::Get, Response::Read(ReadAnswer { found: Found::Value(Some(value)), .. }))
+                if value == PROBE_VALUE =>
+            {
+                Some(Self::Delete)
+            }
+            (Self::Get, Response::Read(ReadAnswer { found: Found::Value(value), .. })) => {
                 return Err(format!("region {} answered {value:?} for what was just written to it", region.id));
             }
-            (Self::Delete, RegionReply::Written(_)) => Some(Self::Done),
+            (Self::Delete, Response::Written(_)) => Some(Self::Done),
             _ => None,
         })
     }

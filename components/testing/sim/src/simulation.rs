@@ -71,6 +71,10 @@ pub(crate) enum Due {
     },
     /// Reads that were confirmed are served.
     Reads,
+    /// The thread of a fast read has stood still, and goes on.
+    FastRead {
+        number: u64,
+    },
     /// The lifecycle's queue, and what it waits for.
     Lifecycle,
     /// The snapshots that are built and looked through.
@@ -438,6 +442,7 @@ impl Simulation {
                 self.lose_connection(at, to)
             }
             Due::Reads => self.serve_reads(at),
+            Due::FastRead { number } => self.resume_fast_read(at, number),
             Due::Lifecycle => self.lifecycle_step(at),
             Due::Snapshots => self.snapshots_step(at),
             Due::OpenStream { shipment } => self.open_stream(at, life, shipment),

@@ -4,7 +4,7 @@
 //! requested wake-up, and transports messages through [`Wires`]. A workload reads no clock, and takes random numbers
 //! only from the seed.
 //!
-//! Clients behave like real ones. Each has a cache of the regions, and asks the coordinator if the cache does not help.
+//! Clients behave like real ones. Each has the gRPC client's cache of regions, and asks the coordinator if the cache does not help.
 //! It repeats a request only if the request certainly had no effect. A write without an answer in time, or with an
 //! unknown outcome, stays unknown. If the answer comes later, the client still records it.
 //!
@@ -14,16 +14,16 @@
 //!
 //! The memory of a run is bounded: a register with enough operations is checked, forgotten and replaced by a new one.
 
-mod ask;
 mod client;
 mod config;
-mod desk;
-mod errand;
 mod layout;
-mod notes;
 mod pick;
+mod record;
 mod report;
-mod routes;
+mod requests;
+mod required;
+mod retry;
+mod shared;
 mod task;
 mod value;
 mod verdict;
@@ -33,9 +33,9 @@ use types::{Instant, KeyRange};
 pub use config::WorkloadConfig;
 pub use report::{ProbeReport, Report, Tally};
 
-use client::{Client, Scene};
-use desk::{Desk, Mode};
-use errand::Errand;
+use client::{Client, Context};
+use required::RequiredTask;
+use shared::{Mode, Shared};
 use task::Task;
 
 use crate::call::{CallId, ClientId, Reply, Wires};
@@ -47,7 +47,7 @@ use crate::history::History;
 #[derive(Debug)]
 pub struct Workload {
     clients: Vec<Client>,
-    desk: Desk,
+    shared: Shared,
 }
 
 impl Workload {
@@ -58,82 +58,82 @@ impl Workload {
     pub fn new(config: WorkloadConfig, seed: u64) -> Self {
         assert!(config.clients > 0, "a workload needs clients");
         let count = config.clients;
-        let desk = Desk::new(config);
-        let clients = (0..count).map(|number| Client::new(ClientId(number), seed, &desk)).collect();
-        Self { clients, desk }
+        let shared = Shared::new(config);
+        let clients = (0..count).map(|number| Client::new(ClientId(number), seed, &shared)).collect();
+        Self { clients, shared }
     }
 
     /// Lets the clients work, for the first time or again.
     pub fn start(&mut self, now: Instant, wires: &mut dyn Wires) {
-        self.desk.mode = Mode::Work;
-        self.desk.errands.clear();
-        self.rouse(now, wires);
+        self.shared.mode = Mode::Work;
+        self.shared.required.clear();
+        self.start_idle(now, wires);
     }
 
     /// An answer came over the network.
     pub fn on_reply(&mut self, now: Instant, id: CallId, reply: Reply, wires: &mut dyn Wires) {
-        let Some(pending) = self.desk.answered(id) else { return };
+        let Some(pending) = self.shared.answered(id) else { return };
         let client = &mut self.clients[pending.client.0 as usize];
         if client.waits_for(id) {
-            client.answered(id, &pending, reply, &mut Scene { now, desk: &mut self.desk, wires });
+            client.answered(id, &pending, reply, &mut Context { now, shared: &mut self.shared, wires });
         } else {
-            self.desk.late(id, &pending, &reply, now);
+            self.shared.late(id, &pending, &reply, now);
         }
     }
 
     /// A client is woken. One that did not ask for it, or asked for a later moment, does not mind.
     pub fn on_wake(&mut self, now: Instant, client: ClientId, wires: &mut dyn Wires) {
-        self.clients[client.0 as usize].wake(&mut Scene { now, desk: &mut self.desk, wires });
+        self.clients[client.0 as usize].wake(&mut Context { now, shared: &mut self.shared, wires });
     }
 
-    /// Lets the clients end what they are at, and begin nothing else.
+    /// Lets the clients finish their present tasks, and begin nothing else.
     ///
     /// They need answers and wake-ups for that, until [`is_idle`](Self::is_idle).
     pub fn stop(&mut self) {
-        self.desk.mode = Mode::Rest;
-        self.desk.errands.clear();
+        self.shared.mode = Mode::Rest;
+        self.shared.required.clear();
     }
 
     /// Whether no client has anything to do.
     pub fn is_idle(&self) -> bool {
-        self.desk.errands.is_empty() && self.clients.iter().all(Client::is_idle)
+        self.shared.required.is_empty() && self.clients.iter().all(Client::is_idle)
     }
 
     /// Writes a key in each of these ranges, and reads it, again and again until it succeeds or the clients are stopped.
     /// [`probe_report`](Self::probe_report) tells how it goes.
     pub fn probe(&mut self, now: Instant, regions: &[KeyRange], wires: &mut dyn Wires) {
-        self.desk.begin_probe(regions);
-        self.rouse(now, wires);
+        self.shared.begin_probe(regions);
+        self.start_idle(now, wires);
     }
 
     /// Which of the probed regions have served.
     pub fn probe_report(&self) -> ProbeReport {
-        self.desk.probe_report()
+        self.shared.probe_report()
     }
 
     /// Reads every key of every register that is in use, again and again until it succeeds or the clients are stopped.
     pub fn read_back(&mut self, now: Instant, wires: &mut dyn Wires) {
-        self.desk.mode = Mode::Errands;
-        for (id, register) in self.desk.history.live() {
+        self.shared.mode = Mode::Required;
+        for (id, register) in self.shared.history.live() {
             let reads = (0..register.keys.len()).map(|key| Task::Get { register: id, key });
-            self.desk.errands.extend(reads.map(|task| Errand { task, probe: None }));
+            self.shared.required.extend(reads.map(|task| RequiredTask { task, probe: None }));
         }
-        self.rouse(now, wires);
+        self.start_idle(now, wires);
     }
 
     /// The first thing that was found wrong so far. It costs nothing to ask after each step.
     pub fn violation(&self) -> Option<&Violation> {
-        self.desk.found()
+        self.shared.found()
     }
 
     /// What clients did and heard so far.
     pub const fn tally(&self) -> &Tally {
-        &self.desk.tally
+        &self.shared.tally
     }
 
     /// What clients saw, as far as it is remembered.
     pub const fn history(&self) -> &History {
-        &self.desk.history
+        &self.shared.history
     }
 
     /// Judges everything that was seen.
@@ -141,13 +141,13 @@ impl Workload {
     /// # Errors
     /// The first thing that was found wrong during the run, or else the first register or scan that no order explains.
     pub fn check(&self) -> Result<Report, Violation> {
-        if let Some(violation) = self.desk.found() {
+        if let Some(violation) = self.shared.found() {
             return Err(violation.clone());
         }
-        let history = &self.desk.history;
+        let history = &self.shared.history;
         let mut report = Report {
-            tally: self.desk.tally,
-            calls: self.desk.calls(),
+            tally: self.shared.tally,
+            calls: self.shared.calls(),
             snapshots: history.snapshots().len(),
             ..Report::default()
         };
@@ -161,10 +161,10 @@ impl Workload {
         Ok(report)
     }
 
-    /// Sends those off who have nothing to do.
-    fn rouse(&mut self, now: Instant, wires: &mut dyn Wires) {
+    /// Starts the idle clients.
+    fn start_idle(&mut self, now: Instant, wires: &mut dyn Wires) {
         for client in self.clients.iter_mut().filter(|client| client.is_idle()) {
-            client.rest(&mut Scene { now, desk: &mut self.desk, wires: &mut *wires });
+            client.rest(&mut Context { now, shared: &mut self.shared, wires: &mut *wires });
         }
     }
 }

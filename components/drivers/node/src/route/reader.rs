@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use types::{ColumnFamily, KeyRange, RegionDescriptor, successor};
+use routes::{RangeWalk, Seek};
+use types::{ColumnFamily, KeyRange, RegionDescriptor};
 
 use super::operation::Operation;
-use super::routing::{Place, Routing, Unknown, unexpected};
+use super::routing::{OnUnknown, Routing, unexpected};
 use super::snapshot::Snapshot;
 use crate::serve::request::{Pair, RegionRequest, RegionResponse};
 
@@ -61,7 +62,7 @@ impl Reader {
             }
             let build = |_: &RegionDescriptor| Ok(RegionRequest::Get { family, key: key.clone() });
             // In a box of its own, so that a read under a lease does not pay for this large future.
-            match Box::pin(routing.request(Place::At(&key), routing.deadline(), Unknown::Ask, build)).await? {
+            match Box::pin(routing.request(Seek::At(&key), routing.deadline(), OnUnknown::RetryRead, build)).await? {
                 (_, RegionResponse::Value(value)) => Ok(value),
                 (_, other) => Err(unexpected(&other)),
             }
@@ -72,22 +73,18 @@ impl Reader {
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let (deadline, mut pairs, mut left) = (routing.deadline(), Vec::new(), range);
-            while pairs.len() < options.limit && !left.is_empty() {
-                let limit = SCAN_PIECE.min(options.limit - pairs.len());
-                let ScanOptions { family, reverse, key_only, .. } = options;
-                let build = |_: &RegionDescriptor| {
-                    Ok(RegionRequest::Scan { family, range: left.clone(), limit, reverse, key_only })
+            let ScanOptions { family, limit, reverse, key_only } = options;
+            let (deadline, mut pairs, mut walk) = (routing.deadline(), Vec::new(), RangeWalk::new(range, reverse));
+            while let Some(seek) = walk.seek().filter(|_| pairs.len() < limit) {
+                let limit = SCAN_PIECE.min(limit - pairs.len());
+                let build = |region: &RegionDescriptor| {
+                    Ok(RegionRequest::Scan { family, range: walk.piece(&region.range), limit, reverse, key_only })
                 };
-                let place = if reverse { Place::EndOf(&left) } else { Place::At(&left.start) };
-                let (region, response) = routing.request(place, deadline, Unknown::Ask, build).await?;
+                let (region, response) = routing.request(seek, deadline, OnUnknown::RetryRead, build).await?;
                 let RegionResponse::Pairs { pairs: piece, exhausted } = response else {
                     return Err(unexpected(&response));
                 };
-                match rest(left, &region, piece.last(), exhausted, options.reverse) {
-                    Some(rest) => left = rest,
-                    None => left = KeyRange::new("\0", "\0"),
-                }
+                walk.advance(&region.range, piece.last().filter(|_| !exhausted).map(|(key, _)| key));
                 pairs.extend(piece);
             }
             Ok(pairs)
@@ -114,25 +111,4 @@ async fn share_thread() {
         Poll::Pending
     })
     .await;
-}
-
-/// What is left of a range behind a piece; `None` when nothing is.
-fn rest(
-    left: KeyRange,
-    region: &RegionDescriptor,
-    last: Option<&Pair>,
-    exhausted: bool,
-    reverse: bool,
-) -> Option<KeyRange> {
-    let rest = match (reverse, exhausted, last) {
-        (false, false, Some((key, _))) => KeyRange { start: successor(key), ..left },
-        (true, false, Some((key, _))) => KeyRange { end: key.clone(), ..left },
-        (false, ..) if region.range.end.is_empty() => return None,
-        (false, ..) => KeyRange { start: region.range.end.clone(), ..left },
-        (true, ..) if region.range.start.is_empty() => return None,
-        (true, ..) => KeyRange { end: region.range.start.clone(), ..left },
-    };
-    // An empty end means "no upper bound": a reverse scan that has arrived at the first key is over.
-    let is_over = rest.is_empty() || (reverse && rest.end.is_empty());
-    (!is_over).then_some(rest)
 }

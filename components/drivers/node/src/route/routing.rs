@@ -1,4 +1,6 @@
-//! Carrying one request to the leader of its region, again when that is sure to be harmless.
+//! Takes one request to the leader of its region, and retries it when that is harmless.
+//!
+//! Unlike the gRPC client, a member needs no cache of regions: it reads its store's own table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,19 +9,21 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use store::{Query, ReadAnswer, ReadRequest, ReadResponder, RegionView, StoreHandle, StoreState};
-use types::{Instant, KeyRange, Peer, RegionDescriptor, RequestError, Responder};
+use routes::Seek;
+use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
+use types::{Instant, Peer, RegionDescriptor, RequestError, Responder};
 
 use super::timers::{RESOLUTION, Timers};
 use crate::error::Error;
 use crate::members::{MemberStatus, Network, Sealed};
-use crate::serve::request::{Reading, RegionRequest, RegionResponse, execute_with, header};
+use crate::serve::request::{RegionRequest, RegionResponse, execute_call, header};
+use crate::serve::{Call, Request, serve};
 
 /// How long a request waits before it is tried again.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How long a request is tried again while disks are full: what a store can clear up by itself it has cleared up by then.
-const FULL_DISK_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a request is tried again while disks are full. By then a store has freed all the space that it can.
+const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Knows the way to every region's leader.
 #[derive(Clone)]
@@ -33,24 +37,15 @@ pub(crate) struct Routing {
     pub(crate) replica_read: bool,
 }
 
-/// Which region a request is for. It is looked up for each try: regions split while requests are under way.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Place<'a> {
-    /// The one that holds a key.
-    At(&'a Bytes),
-    /// The one that holds the upper end of a range.
-    EndOf(&'a KeyRange),
-}
-
-/// What is done about an outcome that nobody knows.
+/// What happens after a try with an unknown outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unknown {
-    /// The request changes nothing: it is asked again.
-    Ask,
-    /// The request changes something, and doing it twice is the same as doing it once: it is made again.
-    Repeat,
-    /// Whoever made the request is told.
-    Tell,
+pub(crate) enum OnUnknown {
+    /// The request changes nothing, so it is tried again.
+    RetryRead,
+    /// The request is idempotent, so it is tried again.
+    RetryChange,
+    /// The operation ends with `Undetermined`.
+    Report,
 }
 
 /// How one try ended, when it brought no answer.
@@ -66,46 +61,39 @@ impl Routing {
         self.timers.now() + self.timeout
     }
 
-    /// The region of a place, as this store knows it. In static mode every member has every region; while one is split, a
-    /// part of it may be missing for a moment.
-    fn find(&self, place: Place<'_>) -> Option<RegionView> {
-        match place {
-            Place::At(key) => self.store.region_at(key),
-            Place::EndOf(range) => {
-                let reaches =
-                    |region: &KeyRange| region.end.is_empty() || (!range.end.is_empty() && range.end <= region.end);
-                let last = self.store.region_before(&range.end).filter(|view| view.descriptor.range.overlaps(range));
-                last.filter(|view| reaches(&view.descriptor.range))
-            }
+    /// The wanted region, from this store's own table. In static mode every member has every region. During a split, a part of
+    /// the range may be missing for a moment.
+    fn find(&self, seek: Seek<'_>) -> Option<RegionView> {
+        match seek {
+            Seek::At(key) => self.store.region_at(key),
+            Seek::Before(end) => self.store.region_before(end).filter(|view| seek.fits(&view.descriptor.range)),
         }
     }
 
     /// Has a request carried out by the leader of a region. `build` makes the request for the region as it is at that
-    /// try. Returns that region, too: what it answered goes for the range that it had.
+    /// try. Also returns that region, because the answer covers only this region's range.
     pub(crate) async fn request(
         &self,
-        place: Place<'_>,
+        seek: Seek<'_>,
         deadline: Instant,
-        unknown: Unknown,
+        unknown: OnUnknown,
         build: impl Fn(&RegionDescriptor) -> Result<RegionRequest, Error>,
     ) -> Result<(Arc<RegionDescriptor>, RegionResponse), Error> {
         let ask = |view: &RegionView, leader: Peer, responder| {
             let (header, request) = (header(view, leader), build(&view.descriptor)?);
             if leader.store_id == self.store.ident().store {
-                let within = Some(deadline.since(self.timers.now()));
-                execute_with(
-                    &self.store,
-                    header,
-                    request,
-                    Reading { within, replica_read: self.replica_read },
-                    responder,
-                );
+                let mut call = Call { replica_read: self.replica_read, ..Call::new(header, request.into()) };
+                // Only a read is dropped at its deadline. The timers and the store may have different clocks.
+                if matches!(call.request, Request::Read(_)) {
+                    call.deadline = Some(self.store.now() + deadline.since(self.timers.now()));
+                }
+                execute_call(&self.store, call, responder);
             } else {
                 self.network.call(leader.store_id, self.seal((header, request)), responder);
             }
             Ok(())
         };
-        self.retry(place, deadline, unknown, true, ask).await
+        self.retry(seek, deadline, unknown, true, ask).await
     }
 
     /// Takes a snapshot of the region that holds `key`.
@@ -113,16 +101,17 @@ impl Routing {
         let ask = |view: &RegionView, leader: Peer, responder: ReadResponder| {
             let header = header(view, leader);
             if leader.store_id == self.store.ident().store {
-                let request =
-                    ReadRequest { replica_read: self.replica_read, ..ReadRequest::new(header, Query::Snapshot) };
-                let give = |read: Result<ReadAnswer, _>| responder.respond(read.map(|read| read.found.into_snapshot()));
-                self.store.query(request, Responder::new(give));
+                let call =
+                    Call { replica_read: self.replica_read, ..Call::new(header, Request::Read(Query::Snapshot)) };
+                serve(&self.store, call, |result| {
+                    responder.respond(result.map(|response| response.into_found().into_snapshot()));
+                });
             } else {
                 self.network.snapshot(leader.store_id, self.seal(header), responder);
             }
             Ok(())
         };
-        Ok(self.retry(Place::At(key), deadline, Unknown::Ask, false, ask).await?.1)
+        Ok(self.retry(Seek::At(key), deadline, OnUnknown::RetryRead, false, ask).await?.1)
     }
 
     fn seal<T>(&self, content: T) -> Sealed<T> {
@@ -131,25 +120,25 @@ impl Routing {
 
     async fn retry<T: Send + 'static>(
         &self,
-        place: Place<'_>,
+        seek: Seek<'_>,
         deadline: Instant,
-        unknown: Unknown,
+        unknown: OnUnknown,
         leader_can_serve: bool,
         ask: impl Fn(&RegionView, Peer, Responder<Result<T, RequestError>>) -> Result<(), Error>,
     ) -> Result<(Arc<RegionDescriptor>, T), Error> {
-        let full_until = deadline.min(self.timers.now() + FULL_DISK_PATIENCE);
+        let full_until = deadline.min(self.timers.now() + FULL_DISK_TIMEOUT);
         let mut asks_replica = self.replica_read;
         loop {
             if let Some(refusal) = self.status.refusal() {
                 return Err(refusal);
             }
-            let view = self.find(place);
+            let view = self.find(seek);
             let region = view.as_ref().map(|view| view.descriptor.id);
             let refusal = match view.map(|view| (view.leader, view)) {
                 Some((Some(leader), view)) => {
                     let (sender, receiver) = oneshot::channel();
                     let responder = Responder::new(move |answer| {
-                        // Whoever has stopped waiting was told that the outcome is unknown.
+                        // An operation that has stopped waiting has reported an unknown outcome.
                         let _ = sender.send(answer);
                     });
                     ask(&view, if asks_replica { view.peer } else { leader }, responder)?;
@@ -165,7 +154,7 @@ impl Routing {
                 None => RequestError::ServerIsBusy { reason: "no region is known to hold the keys" },
             };
             if let Some(region) = region {
-                // This store's peer may sleep, and know of no trouble.
+                // This store's peer may sleep, and not know that its leader is gone.
                 self.store.miss_leader(region);
             }
             if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) {
@@ -188,20 +177,20 @@ impl Routing {
         &self,
         receiver: oneshot::Receiver<Result<T, RequestError>>,
         deadline: Instant,
-        unknown: Unknown,
+        unknown: OnUnknown,
     ) -> Result<T, Miss> {
         let lost = "the answer did not come in time".to_owned();
         match select(receiver, self.timers.sleep_until(deadline + RESOLUTION)).await {
             Either::Left((Ok(Ok(answer)), _)) => Ok(answer),
-            Either::Left((Ok(Err(RequestError::Undetermined { reason })), _)) if unknown == Unknown::Tell => {
+            Either::Left((Ok(Err(RequestError::Undetermined { reason })), _)) if unknown == OnUnknown::Report => {
                 Err(Miss::Over(Error::Undetermined(reason.to_owned())))
             }
             Either::Left((Ok(Err(error @ RequestError::Undetermined { .. })), _)) => Err(Miss::Again(error)),
             Either::Left((Ok(Err(error)), _)) if error.is_retryable() => Err(Miss::Again(error)),
             Either::Left((Ok(Err(error)), _)) => Err(Miss::Over(Error::Refused(error))),
             Either::Left((Err(_), _)) | Either::Right(_) => Err(Miss::Over(match unknown {
-                Unknown::Ask => Error::TimedOut { last: lost },
-                Unknown::Repeat | Unknown::Tell => Error::Undetermined(lost),
+                OnUnknown::RetryRead => Error::TimedOut { last: lost },
+                OnUnknown::RetryChange | OnUnknown::Report => Error::Undetermined(lost),
             })),
         }
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::log::{Command, Operation as KeyOperation};
+use routes::{RangeWalk, Seek};
 use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
 
 use super::operation::Operation;
-use super::routing::{Place, Routing, Unknown, unexpected};
+use super::routing::{OnUnknown, Routing, unexpected};
 use crate::error::Error;
 use crate::serve::request::{RegionRequest, RegionResponse};
 
@@ -105,7 +106,7 @@ impl Writer {
         Operation::new(async move {
             let command = apply::build::compare_and_swap(ColumnFamily::Default, key.clone(), expected, value);
             let build = |_: &RegionDescriptor| Ok(RegionRequest::Write(command.clone()));
-            match routing.request(Place::At(&key), routing.deadline(), Unknown::Tell, build).await? {
+            match routing.request(Seek::At(&key), routing.deadline(), OnUnknown::Report, build).await? {
                 (_, RegionResponse::Written(CommandOutput::Compared { swapped, previous })) => {
                     Ok(Swap { swapped, previous })
                 }
@@ -118,20 +119,15 @@ impl Writer {
     pub fn delete_range(&self, family: ColumnFamily, range: KeyRange) -> Operation<()> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let (deadline, mut left) = (routing.deadline(), range);
-            while !left.is_empty() {
+            let (deadline, mut walk) = (routing.deadline(), RangeWalk::new(range, false));
+            while let Some(seek) = walk.seek() {
                 let build = |region: &RegionDescriptor| {
-                    let part = left.intersect(&region.range);
-                    let command = apply::build::batch(vec![apply::build::delete_range(family, part)]);
-                    Ok(RegionRequest::Write(command))
+                    let delete = apply::build::delete_range(family, walk.piece(&region.range));
+                    Ok(RegionRequest::Write(apply::build::batch(vec![delete])))
                 };
-                let place = Place::At(&left.start);
-                let (region, response) = routing.request(place, deadline, Unknown::Tell, build).await?;
+                let (region, response) = routing.request(seek, deadline, OnUnknown::Report, build).await?;
                 expect_written(response)?;
-                if region.range.end.is_empty() {
-                    break;
-                }
-                left.start = region.range.end.clone();
+                walk.advance(&region.range, None);
             }
             Ok(())
         })
@@ -150,7 +146,8 @@ impl Writer {
                     inside.take(KEYS_PER_SPLIT).cloned().collect()
                 };
                 let build = |region: &RegionDescriptor| Ok(RegionRequest::Split { keys: chosen(region) });
-                let (region, response) = routing.request(Place::At(&first), deadline, Unknown::Repeat, build).await?;
+                let (region, response) =
+                    routing.request(Seek::At(&first), deadline, OnUnknown::RetryChange, build).await?;
                 let RegionResponse::Split(_) = response else { return Err(unexpected(&response)) };
                 for key in chosen(&region) {
                     left.remove(&key);
@@ -164,20 +161,17 @@ impl Writer {
     pub fn replace(&self, from: StoreId, to: StoreId) -> Operation<()> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let mut next = Bytes::new();
-            loop {
+            let mut walk = RangeWalk::new(KeyRange::all(), false);
+            while let Some(seek) = walk.seek() {
                 let build = |_: &RegionDescriptor| Ok(RegionRequest::Replace { from, to });
-                let asked = routing.request(Place::At(&next), routing.deadline(), Unknown::Repeat, build).await?;
-                let (_, RegionResponse::Replaced(region)) = asked else { return Err(unexpected(&asked.1)) };
+                let (_, response) = routing.request(seek, routing.deadline(), OnUnknown::RetryChange, build).await?;
+                let RegionResponse::Replaced(region) = response else { return Err(unexpected(&response)) };
                 // The answer has the range of the region after the change. A part that was split off before is still to do.
-                if !region.range.contains(&next) {
-                    continue;
+                if seek.fits(&region.range) {
+                    walk.advance(&region.range, None);
                 }
-                if region.range.end.is_empty() {
-                    return Ok(());
-                }
-                next = region.range.end.clone();
             }
+            Ok(())
         })
     }
 
@@ -187,7 +181,7 @@ impl Writer {
         Operation::new(async move {
             let (sender, receiver) = futures::channel::oneshot::channel();
             let responder = Responder::new(move |result| {
-                // Whoever dropped the operation does not want to know.
+                // The caller may have dropped the operation.
                 let _ = sender.send(result);
             });
             routing.store.transfer_leader(region, to, responder);
@@ -201,7 +195,7 @@ impl Writer {
         Operation::new(async move {
             let command = apply::build::batch(vec![operation]);
             let build = |_: &RegionDescriptor| Ok(RegionRequest::Write(command.clone()));
-            expect_written(routing.request(Place::At(&key), routing.deadline(), Unknown::Tell, build).await?.1)
+            expect_written(routing.request(Seek::At(&key), routing.deadline(), OnUnknown::Report, build).await?.1)
         })
     }
 }
@@ -214,7 +208,7 @@ async fn propose(routing: &Routing, mut command: Command) -> Result<CommandOutpu
         check_enclosed(routing, region, &keys)?;
         Ok(RegionRequest::Write(command.clone()))
     };
-    match routing.request(Place::At(&keys.start), routing.deadline(), Unknown::Tell, build).await? {
+    match routing.request(Seek::At(&keys.start), routing.deadline(), OnUnknown::Report, build).await? {
         (_, RegionResponse::Written(output)) => Ok(output),
         (_, other) => Err(unexpected(&other)),
     }

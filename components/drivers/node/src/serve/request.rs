@@ -1,14 +1,14 @@
-//! Requests to one region as values, so that they can be carried to the store that leads it.
-
-use std::time::Duration;
+//! The requests of embedded stores, in the public form that travels to the store of the leader.
 
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
 use proto::log::Command;
-use store::{Found, Query, ReadAnswer, ReadRequest, RegionView, Scan, StoreHandle};
+use store::{Found, Query, RegionView, Scan, StoreHandle};
 use types::{
     ColumnFamily, CommandOutput, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
 };
+
+use super::{Admin, Call, Request, Response, serve};
 
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
@@ -74,7 +74,7 @@ pub enum RegionResponse {
     Pairs {
         /// In the order asked for.
         pairs: Vec<Pair>,
-        /// Whether it was seen that there is nothing behind them: the region holds no other pair of the range.
+        /// Whether the scan has reached its end: the region holds no other pair of the range.
         exhausted: bool,
     },
 }
@@ -82,7 +82,7 @@ pub enum RegionResponse {
 /// Bytes of keys and values with which the answer to a [`RegionRequest::Scan`] ends; one pair comes at least.
 pub const MAX_SCAN_BYTES: usize = 4 << 20;
 
-/// Whom to tell.
+/// Gets the result of a request.
 pub type RegionResponder = Responder<Result<RegionResponse, RequestError>>;
 
 /// The header of a request for a peer of a region, as this store sees the region.
@@ -93,93 +93,56 @@ pub(crate) fn header(view: &RegionView, leader: Peer) -> RequestHeader {
 /// Carries out a request at the store that leads the region; answers like [`StoreHandle::write`] and
 /// [`StoreHandle::query`].
 pub fn execute(store: &StoreHandle, header: RequestHeader, request: RegionRequest, responder: RegionResponder) {
-    execute_with(store, header, request, Reading::default(), responder);
+    execute_call(store, Call::new(header, request.into()), responder);
 }
 
-/// How a client at the same store wants its reads served.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Reading {
-    /// How long the client waits.
-    pub(crate) within: Option<Duration>,
-    /// Whether a follower may serve the read.
-    pub(crate) replica_read: bool,
+/// The same for a call that was made from a [`RegionRequest`].
+pub(crate) fn execute_call(store: &StoreHandle, call: Call, responder: RegionResponder) {
+    serve(store, call, |result| responder.respond(result.map(region_response)));
 }
 
-/// The same for a client at this store.
-pub(crate) fn execute_with(
-    store: &StoreHandle,
-    header: RequestHeader,
-    request: RegionRequest,
-    reading: Reading,
-    responder: RegionResponder,
-) {
-    match request {
-        RegionRequest::Write(command) => {
-            let done = move |result: Result<CommandOutput, RequestError>| {
-                responder.respond(result.map(RegionResponse::Written));
-            };
-            store.write(header, command, Responder::new(done));
-        }
-        RegionRequest::SwapReserved { expected, value } => {
-            let done = move |result: Result<CommandOutput, RequestError>| {
-                responder.respond(result.map(RegionResponse::Written));
-            };
-            store.swap_reserved(header, expected, value, Responder::new(done));
-        }
-        RegionRequest::Split { keys } => {
-            let done = move |result: Result<Vec<RegionDescriptor>, RequestError>| {
-                responder.respond(result.map(RegionResponse::Split));
-            };
-            store.split_at(header.region_id, header.epoch, keys, Responder::new(done));
-        }
-        RegionRequest::Replace { from, to } => {
-            let done = move |result: Result<RegionDescriptor, RequestError>| {
-                responder.respond(result.map(RegionResponse::Replaced));
-            };
-            store.replace_peer(header.region_id, header.epoch, from, to, Responder::new(done));
-        }
-        RegionRequest::Get { family, key } => {
-            let query = Query::Get { family, key };
-            read(store, header, query, reading, responder, |found| RegionResponse::Value(found.into_value()));
-        }
-        RegionRequest::Scan { family, range, limit, reverse, key_only } => {
-            let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
-            let query = Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false });
-            read(store, header, query, reading, responder, |found| {
-                let (pairs, exhausted) = found.into_pairs();
-                RegionResponse::Pairs { pairs, exhausted }
-            });
+impl From<RegionRequest> for Request {
+    fn from(request: RegionRequest) -> Self {
+        match request {
+            RegionRequest::Write(command) => Self::Write(command),
+            RegionRequest::Get { family, key } => Self::Read(Query::Get { family, key }),
+            RegionRequest::Scan { family, range, limit, reverse, key_only } => {
+                let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
+                Self::Read(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
+            }
+            RegionRequest::Split { keys } => Self::Admin(Admin::Split { keys }),
+            RegionRequest::Replace { from, to } => Self::Admin(Admin::Replace { from, to }),
+            RegionRequest::SwapReserved { expected, value } => Self::Admin(Admin::SwapReserved { expected, value }),
         }
     }
 }
 
-fn read(
-    store: &StoreHandle,
-    header: RequestHeader,
-    query: Query,
-    reading: Reading,
-    responder: RegionResponder,
-    answer: fn(Found) -> RegionResponse,
-) {
-    let Reading { within, replica_read } = reading;
-    let deadline = within.map(|within| store.now() + within);
-    let done = move |read: Result<ReadAnswer, RequestError>| responder.respond(read.map(|read| answer(read.found)));
-    store.query(ReadRequest { header, query, deadline, room: None, replica_read }, Responder::new(done));
+fn region_response(response: Response) -> RegionResponse {
+    match response {
+        Response::Written(output) => RegionResponse::Written(output),
+        Response::Read(read) => match read.found {
+            Found::Value(value) => RegionResponse::Value(value),
+            Found::Pairs { pairs, exhausted } => RegionResponse::Pairs { pairs, exhausted },
+            Found::Checksum(_) | Found::Snapshot(_) => unreachable!("a `RegionRequest` reads only values and pairs"),
+        },
+        Response::Split(regions) => RegionResponse::Split(regions),
+        Response::Replaced(region) => RegionResponse::Replaced(region),
+    }
 }
 
 /// Reads a key of a region.
 ///
 /// # Errors
-/// `KeyNotInRegion`, or `Invalid` with the engine's words when reading fails.
+/// `KeyNotInRegion`, or `Invalid` with the engine's message when reading fails.
 pub fn get(snapshot: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result<Option<Bytes>, RequestError> {
     store::reads::get(snapshot, family, key)
 }
 
 /// Reads at most `limit` pairs of a region, ending with the one that reaches `max_bytes`; the range is cut to the
-/// region's own. Also tells whether it was seen that there is nothing behind them.
+/// region's own. Also tells whether the scan has reached the end of the range.
 ///
 /// # Errors
-/// `Invalid` with the engine's words when reading fails.
+/// `Invalid` with the engine's message when reading fails.
 pub fn scan(
     snapshot: &RegionSnapshot,
     family: ColumnFamily,

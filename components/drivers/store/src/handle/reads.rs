@@ -1,10 +1,13 @@
 //! The functions of a store's handle for reads.
 
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 use types::{ColumnFamily, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use super::StoreHandle;
 use crate::reads::query::{AnswerResponder, Query, ReadAnswer, ReadRequest, ReadResponder};
+use crate::reads::{FastRead, UncheckedRead};
 
 impl StoreHandle {
     /// Reads a region as it is at some moment between the call and its answer.
@@ -31,6 +34,25 @@ impl StoreHandle {
     /// Reads a key on this thread, if this store holds the lease of the key's region. After `None` the caller must use
     /// [`query`](Self::query), which also names all errors.
     pub fn get_leased(&self, family: ColumnFamily, key: &Bytes) -> Option<Option<Bytes>> {
-        self.shared.reads.get_leased(family, key)
+        FastRead::begin(self, family, key)?.read_engine(self).finish(self)
+    }
+}
+
+impl<K: Borrow<Bytes>> FastRead<K> {
+    /// Checks the lease of the key's region. `None` when the lease does not hold, or this thread may not read.
+    pub fn begin(store: &StoreHandle, family: ColumnFamily, key: K) -> Option<Self> {
+        store.shared.reads.begin_fast(family, key)
+    }
+
+    /// Reads the engine.
+    pub fn read_engine(self, store: &StoreHandle) -> UncheckedRead<K> {
+        store.shared.reads.read_fast(self)
+    }
+}
+
+impl<K: Borrow<Bytes>> UncheckedRead<K> {
+    /// Checks the range guard, and counts the read. `None` when the guard has ended or the engine has failed.
+    pub fn finish(self, store: &StoreHandle) -> Option<Option<Bytes>> {
+        store.shared.reads.finish_fast(self)
     }
 }

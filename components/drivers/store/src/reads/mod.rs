@@ -5,26 +5,31 @@
 //! 1. The read gets a [grant](region::ReadGrant). A valid lease gives the grant at once (`local`). Otherwise the region's
 //!    machine asks a quorum, or as a follower its leader, and waits until it has applied all entries that the read must
 //!    see. The machine does not know what will be read, and pollers read no user data (V5).
-//! 2. Under a lease, the calling thread does this stage for a few keys.
-//!    Otherwise a **quick worker** reads for a very short time, and then checks whether the region's extent has ended (V1, V2).
-//!    If it has, the request goes back to the machine once, which knows the region's present range. Most reads end in
-//!    this stage.
+//! 2. A **quick worker** reads one key or takes a snapshot, checks the region's range guard, and reads a short first slice.
+//!    Under a lease, the calling thread does this for a few keys. If the guard has ended, the request goes back to the machine
+//!    once, which knows the region's present range. Most reads end in this stage.
 //! 3. A **long worker** continues an unfinished read at its position, on the same snapshot. So a get waits only for
 //!    other short reads, however many scans must pass deleted keys.
 //!
-//! Both kinds of workers have a bounded queue. When it is full, the answer is "busy". Under [`Stepper`](crate::Stepper)
-//! the driver of the store does the workers' jobs, one at a time.
+//! A [`FastRead`] is the first two stages for one key, without a request. Under [`Stepper`](crate::Stepper) the driver of the
+//! store does the workers' jobs, one at a time.
 //!
-//! Reading order: [`query`], `local` with `read_leases`, `worker`, `look` with `pairs`, `walk`.
+//! Invariants:
+//! - No user data leave the store before the check of the range guard (V1). `unchecked` is the one place of this rule.
+//! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
+//!
+//! Reading order: [`query`], `unchecked`, `local` with `read_leases`, `fast`, `worker`, `cursor` with `pairs`, `scanner`.
 
 mod checksum;
+mod cursor;
 mod error;
+mod fast;
 mod local;
-mod look;
 mod pairs;
 pub mod query;
 mod read_leases;
-mod walk;
+mod scanner;
+mod unchecked;
 mod worker;
 
 use std::sync::Arc;
@@ -37,21 +42,22 @@ use region::{Completion, ReadLog};
 use runtime::jobs::{Jobs, PushError};
 use types::{ColumnFamily, RegionId, RequestError};
 
+use self::cursor::Cursor;
 use self::local::Detour;
-use self::look::Look;
 use self::pairs::AnswerBudget;
 use self::query::{AnswerResponder, Pair, ReadRequest, Scan};
-use self::walk::Slice;
-use self::worker::{Asked, Granted, Unfinished};
+use self::scanner::Slice;
+use self::worker::{Granted, PendingRead, Unfinished};
 use crate::env::{Env, catch};
 use crate::error::StoreError;
 use crate::peer::Router;
 use crate::regions::Regions;
 
 pub use self::checksum::Checksum;
+pub use self::fast::{FastRead, UncheckedRead};
 pub use crate::config::ReadConfig;
 
-/// What is over in a blink, or begins with one.
+/// The job of a quick worker.
 enum Quick {
     /// Users' data.
     Data(Granted),
@@ -89,21 +95,21 @@ impl Reads {
 
     /// See [`StoreHandle::query`](crate::StoreHandle::query).
     pub(crate) fn query(&self, request: ReadRequest, responder: AnswerResponder) {
-        let ReadRequest { header, query, deadline, room, replica_read } = request;
+        let ReadRequest { header, query, deadline, budget, replica_read } = request;
         if let Some(error) = self.env.status.refusal() {
             return responder.respond(Err(error));
         }
-        let mut asked = Asked::new(self, header, deadline, room, replica_read, responder);
-        let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(asked, query) };
+        let mut pending = PendingRead::new(self, header, deadline, budget, replica_read, responder);
+        let Some(leased) = self.leased_for(&header) else { return self.ask_for_grant(pending, query) };
         let grant = leased.read_lease.grant();
-        asked.counters = Some(Arc::clone(&leased.counters));
+        pending.counters = Some(Arc::clone(&leased.counters));
         self.env.metrics.lease_reads.inc();
-        let (detour, began) = (&self.detour, asked.since);
+        let (detour, began) = (&self.detour, pending.since);
         if self.is_short(&query) && detour.is_over(began) {
-            Granted { asked, query, grant }.begin(self);
+            Granted { pending, query, grant }.begin(self);
             detour.note_read(began, self.env.clock.now());
         } else {
-            Granted { asked, query, grant }.queue(&self.queues);
+            Granted { pending, query, grant }.queue(&self.queues);
         }
     }
 
@@ -119,7 +125,7 @@ impl Reads {
         self.queues.quick.len() + self.queues.long.len()
     }
 
-    /// Does what waits first, the quick ones before the others. False when nothing does. A panic goes to `fail`.
+    /// Does the oldest job, quick jobs first. False when no job waits. A panic goes to `fail`.
     pub(crate) fn step(&self, fail: impl Fn(StoreError)) -> bool {
         if let Some(read) = self.queues.quick.take() {
             guarded(&fail, || self.begin(read));
@@ -174,15 +180,15 @@ fn guarded(fail: &impl Fn(StoreError), read: impl FnOnce()) {
 /// # Errors
 /// `KeyNotInRegion`, or `Invalid` with the engine's words when reading fails.
 pub fn get(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result<Option<Bytes>, RequestError> {
-    Ok(look::value(region, family, key)?)
+    Ok(cursor::value(region, family, key)?)
 }
 
-/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was seen that there are no others.
+/// Reads pairs of a snapshot, on this thread, however many they are. Also tells whether it was stats that there are no others.
 ///
 /// # Errors
 /// `Invalid` with the engine's words when reading fails.
 pub fn scan(region: &RegionSnapshot, scan: Scan) -> Result<(Vec<Pair>, bool), RequestError> {
-    let mut look = Look::at_pairs(scan, AnswerBudget::Endless);
-    while !look.go_on(region, Slice::LONG)? {}
-    Ok(look.end().0.into_pairs())
+    let mut cursor = Cursor::scan(scan, AnswerBudget::Endless);
+    while !cursor.advance(region, Slice::LONG)? {}
+    Ok(cursor.end().0.into_pairs())
 }

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use types::{KeyRange, RequestError};
 
-use super::look::Seen;
+use super::cursor::ReadStats;
 use super::query::{MemoryBudget, Pair};
 
-/// Most bytes of keys and values in an answer whose client sees to its room.
+/// Most bytes of keys and values in an answer without a shared memory budget.
 const MAX_OWN_BYTES: usize = 64 << 20;
 
 /// Most bytes in any other. No message of gRPC holds more than four times as many.
 const MAX_SHARED_BYTES: usize = 1 << 30;
 
-/// What is small: so many bytes of an answer take no shared room.
+/// So many bytes of an answer take nothing from a shared budget.
 const SMALL_BYTES: usize = 64 << 10;
 
-/// Room is taken in steps of so many bytes.
+/// The budget is taken in steps of so many bytes.
 const STEP_BYTES: usize = 1 << 20;
 
-/// The room for an answer.
+/// The memory budget of an answer.
 #[derive(Clone, Debug)]
 pub(super) enum AnswerBudget {
     /// Without a bound.
@@ -41,10 +41,10 @@ impl AnswerBudget {
         }
     }
 
-    /// Takes room for an answer that is there as a whole.
+    /// Takes the budget for an answer that is complete.
     pub(super) fn take_at_once(&self, bytes: usize) -> Result<(), RequestError> {
         match self {
-            Self::Shared(room) if bytes > SMALL_BYTES => room.take(bytes),
+            Self::Shared(budget) if bytes > SMALL_BYTES => budget.take(bytes),
             _ => Ok(()),
         }
     }
@@ -55,30 +55,30 @@ impl AnswerBudget {
 pub(super) struct Pairs {
     pairs: Vec<Pair>,
     bytes: usize,
-    /// For how many there is room.
+    /// The bytes that the budget has granted.
     taken: usize,
-    room: AnswerBudget,
+    budget: AnswerBudget,
 }
 
 impl Pairs {
-    pub(super) fn within(room: AnswerBudget) -> Self {
-        Self { pairs: Vec::new(), bytes: 0, taken: SMALL_BYTES, room }
+    pub(super) fn within(budget: AnswerBudget) -> Self {
+        Self { pairs: Vec::new(), bytes: 0, taken: SMALL_BYTES, budget }
     }
 
     /// # Errors
-    /// `Invalid` when no answer has room for it: cutting the answer short would lie. Otherwise the error of the shared room.
+    /// `Invalid` when the answer gets too large: a client would take a cut answer for complete. Otherwise the shared budget's error.
     pub(super) fn add(&mut self, key: Bytes, value: Bytes) -> Result<(), RequestError> {
         self.bytes += key.len() + value.len();
-        let most = self.room.most();
+        let most = self.budget.most();
         if self.bytes > most {
             let reason = format!("the answer would be larger than {most} bytes: ask for fewer pairs");
             return Err(RequestError::Invalid { reason });
         }
-        if let AnswerBudget::Shared(room) = &self.room
+        if let AnswerBudget::Shared(budget) = &self.budget
             && self.bytes > self.taken
         {
             let step = (self.bytes - self.taken).max(STEP_BYTES);
-            room.take(step)?;
+            budget.take(step)?;
             self.taken += step;
         }
         self.pairs.push((key, value));
@@ -101,8 +101,8 @@ impl Pairs {
         self.pairs
     }
 
-    pub(super) fn seen(&self, range: KeyRange) -> Seen {
-        Seen { range, keys: self.pairs.len() as u64, bytes: self.bytes as u64 }
+    pub(super) fn stats(&self, range: KeyRange) -> ReadStats {
+        ReadStats { range, keys: self.pairs.len() as u64, bytes: self.bytes as u64 }
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
 
     use super::*;
 
-    /// Room for so many bytes.
+    /// A budget of so many bytes.
     #[derive(Debug)]
     struct Bounded(Mutex<usize>);
 
@@ -136,16 +136,16 @@ mod tests {
 
     #[test]
     fn small_answers_take_no_shared_room_and_large_ones_take_enough() {
-        let room = Arc::new(Bounded(Mutex::new(2 * STEP_BYTES)));
-        let shared = || AnswerBudget::Shared(room.clone());
+        let budget = Arc::new(Bounded(Mutex::new(2 * STEP_BYTES)));
+        let shared = || AnswerBudget::Shared(budget.clone());
         Pairs::within(shared()).add("".into(), vec![0; SMALL_BYTES].into()).unwrap();
         shared().take_at_once(SMALL_BYTES).unwrap();
-        assert_eq!(*room.0.lock(), 2 * STEP_BYTES);
+        assert_eq!(*budget.0.lock(), 2 * STEP_BYTES);
         let mut found = Pairs::within(shared());
         found.add("".into(), vec![0; SMALL_BYTES + 1].into()).unwrap();
-        assert_eq!(*room.0.lock(), STEP_BYTES);
+        assert_eq!(*budget.0.lock(), STEP_BYTES);
         found.add("".into(), vec![0; STEP_BYTES].into()).unwrap();
-        assert_eq!(*room.0.lock(), 0);
+        assert_eq!(*budget.0.lock(), 0);
         assert!(matches!(found.add("".into(), vec![0; STEP_BYTES].into()), Err(RequestError::ServerIsBusy { .. })));
         assert!(shared().take_at_once(SMALL_BYTES + 1).is_err());
     }

@@ -21,25 +21,25 @@ pub struct ReadRequest {
     pub query: Query,
     /// When the client stops waiting for the answer, by [the store's clock](crate::StoreHandle::now).
     pub deadline: Option<Instant>,
-    /// Where there is room for a large answer; `None` where the client sees to that.
-    pub room: Option<Arc<dyn MemoryBudget>>,
+    /// The memory for a large answer; `None` when the caller bounds its own memory.
+    pub budget: Option<Arc<dyn MemoryBudget>>,
     /// Whether a follower or a learner may serve the read. The read is linearizable all the same.
     pub replica_read: bool,
 }
 
-/// Room for an answer, in memory that many answers share.
+/// Memory that many answers share.
 pub trait MemoryBudget: std::fmt::Debug + Send + Sync {
     /// Takes so many bytes more. Small answers take none.
     ///
     /// # Errors
-    /// What the client is told when there is no room.
+    /// What the client is told when the budget is spent.
     fn take(&self, bytes: usize) -> Result<(), RequestError>;
 }
 
 impl ReadRequest {
     /// A read for a client that waits as long as it takes.
     pub fn new(header: RequestHeader, query: Query) -> Self {
-        Self { header, query, deadline: None, room: None, replica_read: false }
+        Self { header, query, deadline: None, budget: None, replica_read: false }
     }
 }
 
@@ -179,7 +179,7 @@ impl Found {
         }
     }
 
-    /// Behind this no answer can be trusted.
+    /// After this no answer can be trusted.
     fn confused(&self, wanted: &str) -> ! {
         panic!("{wanted} was asked for, and the answer is {self:?}");
     }

@@ -1,62 +1,63 @@
-//! The workers that read.
+//! A read from its request to its answer: it waits for a grant, reads a first slice, and goes on if that was not all.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{RegionSnapshot, StateRead};
+use engine::RegionSnapshot;
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
 use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
 use slog::error;
-use types::{Instant, RegionDescriptor, RequestError, RequestHeader, planted};
+use types::{Instant, RegionDescriptor, RequestError, RequestHeader};
 
+use super::cursor::{Cursor, ReadStats, check_key, stats_of_key};
 use super::error::ReadError;
-use super::look::{Look, Seen, seen_key, value};
 use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
-use super::walk::Slice;
+use super::scanner::Slice;
+use super::unchecked::{self, Value};
 use super::{Queues, Quick, Reads};
 use crate::env::metrics;
 use crate::regions::RequestKind;
 use crate::regions::flow::Counters;
 
-/// Who asked for a read, and what the metrics count.
-pub(super) struct Asked {
+/// A read that is not answered yet: its client, and its metrics.
+pub(super) struct PendingRead {
     header: RequestHeader,
     deadline: Option<Instant>,
-    room: AnswerBudget,
+    budget: AnswerBudget,
     replica_read: bool,
     /// The kind under which the read is counted, once the read has begun.
     kind: Option<RequestKind>,
     pub(super) since: Instant,
-    /// The region's counters, if they came with a permit.
+    /// The region's counters, if they came with a read lease.
     pub(super) counters: Option<Arc<Counters>>,
-    /// Whether an extent has ended under it.
+    /// Whether a range guard has ended under the read.
     is_repeated: bool,
     responder: AnswerResponder,
     metrics: Arc<StoreMetrics>,
     clock: Arc<dyn Clock>,
 }
 
-impl Asked {
+impl PendingRead {
     pub(super) fn new(
         reads: &Reads,
         header: RequestHeader,
         deadline: Option<Instant>,
-        room: Option<Arc<dyn MemoryBudget>>,
+        budget: Option<Arc<dyn MemoryBudget>>,
         replica_read: bool,
         responder: AnswerResponder,
     ) -> Self {
         let (metrics, clock) = (Arc::clone(&reads.env.metrics), Arc::clone(&reads.env.clock));
         metrics.proposals[ProposalKind::Read].inc();
         let since = clock.now();
-        let room = room.map_or(AnswerBudget::Own, AnswerBudget::Shared);
+        let budget = budget.map_or(AnswerBudget::Own, AnswerBudget::Shared);
         Self {
             header,
             deadline,
-            room,
+            budget,
             replica_read,
             kind: None,
             since,
@@ -85,16 +86,31 @@ impl Asked {
     }
 
     /// The workers do not serve it.
-    fn turn_away(self, reason: &'static str) {
+    fn refuse_as_busy(self, reason: &'static str) {
         let error = RequestError::ServerIsBusy { reason };
         metrics::refused(&self.metrics, &error);
         self.refuse(error);
     }
 
-    fn answer(mut self, reads: &Reads, region: Arc<RegionDescriptor>, found: Found, seen: &Seen) {
+    fn answer(mut self, reads: &Reads, region: Arc<RegionDescriptor>, found: Found, stats: &ReadStats) {
         let counters = self.counters.take().unwrap_or_else(|| reads.regions.flows().open(region.id));
-        counters.note_read(self.kind, || seen.range.clone(), seen.keys, seen.bytes);
+        counters.note_read(self.kind, || stats.range.clone(), stats.keys, stats.bytes);
         self.respond(Ok(ReadAnswer { region, found }));
+    }
+
+    fn answer_get(self, reads: &Reads, region: Arc<RegionDescriptor>, key: &Bytes, value: Value) {
+        let value = check_key(&region, key).and_then(|()| {
+            let value = value?;
+            self.budget.take_at_once(value.as_ref().map_or(0, Bytes::len))?;
+            Ok(value)
+        });
+        match value {
+            Ok(value) => {
+                let stats = stats_of_key(key, value.as_ref());
+                self.answer(reads, region, Found::Value(value), &stats);
+            }
+            Err(error) => self.fail(reads, error),
+        }
     }
 
     fn fail(self, reads: &Reads, error: ReadError) {
@@ -108,7 +124,7 @@ impl Asked {
     /// The region has changed under the read: its machine knows what it is now, or soon will.
     fn ask_again(mut self, reads: &Reads, query: Query) {
         if std::mem::replace(&mut self.is_repeated, true) {
-            return self.turn_away("the region changes faster than it can be read");
+            return self.refuse_as_busy("the region changes faster than it can be read");
         }
         reads.ask_for_grant(self, query);
     }
@@ -116,7 +132,7 @@ impl Asked {
 
 /// A read that its region has confirmed.
 pub(super) struct Granted {
-    pub(super) asked: Asked,
+    pub(super) pending: PendingRead,
     pub(super) query: Query,
     pub(super) grant: ReadGrant,
 }
@@ -130,80 +146,66 @@ impl Granted {
             Err(PushError::Stopped(read)) => (STOPPED, read),
         };
         if let Quick::Data(read) = refused {
-            read.asked.turn_away(reason);
+            read.pending.refuse_as_busy(reason);
         }
     }
 
-    /// Reads for a blink. Most reads are over then.
+    /// Reads the first slice. Most reads are over then.
     pub(super) fn begin(self, reads: &Reads) {
-        let Self { mut asked, query, grant: ReadGrant { range_guard, applied } } = self;
-        asked.kind = query.kind();
-        if asked.is_late() {
-            return asked.turn_away(LATE);
+        let Self { mut pending, query, grant } = self;
+        pending.kind = query.kind();
+        if pending.is_late() {
+            return pending.refuse_as_busy(LATE);
         }
-        let (state, descriptor) = (&reads.env.engines.state, Arc::clone(&range_guard.descriptor));
-        if let Query::Get { family, key } = query {
-            // Without a snapshot, which would take a lock that all of the engine's readers and writers share.
-            let data: Arc<dyn StateRead> = state.clone();
-            let region = RegionSnapshot { descriptor, applied, data };
-            let read = value(&region, family, &key).and_then(|value| {
-                asked.room.take_at_once(value.as_ref().map_or(0, Bytes::len))?;
-                Ok(value)
-            });
-            if range_guard.has_ended() && !planted!("clock-before-read") {
-                return asked.ask_again(reads, Query::Get { family, key });
-            }
-            return match read {
-                Ok(value) => {
-                    let seen = seen_key(&key, value.as_ref());
-                    asked.answer(reads, region.descriptor, Found::Value(value), &seen);
-                }
-                Err(error) => asked.fail(reads, error),
+        let state = &*reads.env.engines.state;
+        if let Query::Get { family, key } = &query {
+            return match unchecked::get(grant, state, *family, key).check() {
+                Some((grant, value)) => pending.answer_get(reads, grant.range_guard.descriptor, key, value),
+                None => pending.ask_again(reads, query),
             };
         }
-        let region = RegionSnapshot { descriptor, applied, data: state.snapshot() };
-        // Behind the snapshot (V1): later changes of the region are not in the snapshot.
-        if range_guard.has_ended() {
-            return asked.ask_again(reads, query);
-        }
-        let look = match query {
-            Query::Get { .. } => unreachable!("it was answered"),
+        let Some((grant, data)) = unchecked::snapshot(grant, state).check() else {
+            return pending.ask_again(reads, query);
+        };
+        let region = RegionSnapshot { descriptor: grant.range_guard.descriptor, applied: grant.applied, data };
+        let cursor = match query {
+            Query::Get { .. } => unreachable!("a get is answered above"),
             Query::Snapshot => {
                 let descriptor = Arc::clone(&region.descriptor);
                 // What the caller reads is unknown. But the region is in use, and must not count as quiet.
-                let seen = Seen { range: descriptor.range.clone(), keys: 0, bytes: 0 };
-                return asked.answer(reads, descriptor, Found::Snapshot(region), &seen);
+                let stats = ReadStats { range: descriptor.range.clone(), keys: 0, bytes: 0 };
+                return pending.answer(reads, descriptor, Found::Snapshot(region), &stats);
             }
-            Query::MultiGet { family, keys } => Look::at_keys(family, keys, asked.room.clone()),
-            Query::Scan(scan) => Look::at_pairs(scan, asked.room.clone()),
-            Query::Checksum { ranges } => Look::at_everything(ranges),
+            Query::MultiGet { family, keys } => Cursor::multi_get(family, keys, pending.budget.clone()),
+            Query::Scan(scan) => Cursor::scan(scan, pending.budget.clone()),
+            Query::Checksum { ranges } => Cursor::checksum(ranges),
         };
-        let Some(unfinished) = (Unfinished { asked, region, look }).go_on(reads, Slice::QUICK) else { return };
+        let Some(unfinished) = (Unfinished { pending, region, cursor }).advance(reads, Slice::QUICK) else { return };
         match reads.queues.long.push(unfinished) {
             Ok(()) => {}
-            Err(PushError::Full(read)) => read.asked.turn_away("too many long reads wait"),
-            Err(PushError::Stopped(read)) => read.asked.turn_away(STOPPED),
+            Err(PushError::Full(read)) => read.pending.refuse_as_busy("too many long reads wait"),
+            Err(PushError::Stopped(read)) => read.pending.refuse_as_busy(STOPPED),
         }
     }
 }
 
 /// A read that goes on, on the snapshot on which it began.
 pub(super) struct Unfinished {
-    asked: Asked,
+    pending: PendingRead,
     region: RegionSnapshot,
-    look: Look,
+    cursor: Cursor,
 }
 
 impl Unfinished {
     /// Reads for a slice, and answers if that was the last one.
-    fn go_on(mut self, reads: &Reads, slice: Slice) -> Option<Self> {
-        match self.look.go_on(&self.region, slice) {
+    fn advance(mut self, reads: &Reads, slice: Slice) -> Option<Self> {
+        match self.cursor.advance(&self.region, slice) {
             Ok(false) => return Some(self),
             Ok(true) => {
-                let (found, seen) = self.look.end();
-                self.asked.answer(reads, self.region.descriptor, found, &seen);
+                let (found, stats) = self.cursor.end();
+                self.pending.answer(reads, self.region.descriptor, found, &stats);
             }
-            Err(error) => self.asked.fail(reads, error),
+            Err(error) => self.pending.fail(reads, error),
         }
         None
     }
@@ -211,13 +213,13 @@ impl Unfinished {
     /// Reads to the end, unless the client waits no more or the store stops.
     pub(super) fn finish(mut self, reads: &Reads) {
         loop {
-            if self.asked.is_late() {
-                return self.asked.turn_away(LATE);
+            if self.pending.is_late() {
+                return self.pending.refuse_as_busy(LATE);
             }
             if reads.queues.long.is_stopped() {
-                return self.asked.turn_away(STOPPED);
+                return self.pending.refuse_as_busy(STOPPED);
             }
-            match self.go_on(reads, Slice::LONG) {
+            match self.advance(reads, Slice::LONG) {
                 Some(unfinished) => self = unfinished,
                 None => return,
             }
@@ -230,17 +232,17 @@ const STOPPED: &str = "the store is stopping";
 
 impl Reads {
     /// Asks a region's machine to confirm a read, which then goes to a worker.
-    pub(super) fn ask_for_grant(&self, asked: Asked, query: Query) {
-        let (header, metrics) = (asked.header, Arc::clone(&asked.metrics));
-        let request = if asked.replica_read { Request::ReplicaRead } else { Request::Read };
+    pub(super) fn ask_for_grant(&self, pending: PendingRead, query: Query) {
+        let (header, metrics) = (pending.header, Arc::clone(&pending.metrics));
+        let request = if pending.replica_read { Request::ReplicaRead } else { Request::Read };
         metrics.read_index_pending.inc();
         // Not the store itself: a read that waits must not keep it open.
         let queues = Arc::clone(&self.queues);
         let responder = GrantResponder::new(move |granted| {
             metrics.read_index_pending.dec();
             match granted {
-                Ok(grant) => Granted { asked, query, grant }.queue(&queues),
-                Err(error) => asked.refuse(error),
+                Ok(grant) => Granted { pending, query, grant }.queue(&queues),
+                Err(error) => pending.refuse(error),
             }
         });
         self.router.ask(header.region_id, Input::Request(request(Read { header, responder })));

@@ -16,7 +16,7 @@ pub(super) struct Admission {
     bytes: AtomicUsize,
 }
 
-/// A request's place; given back when it is dropped.
+/// A request's share of the bounds; given back when it is dropped.
 #[derive(Debug)]
 pub(super) struct Ticket {
     admission: Arc<Admission>,
@@ -38,8 +38,8 @@ impl Admission {
     /// # Errors
     /// `ServerIsBusy`.
     pub(super) fn admit(self: &Arc<Self>, bytes: usize) -> Result<Ticket, RequestError> {
-        // The counts guard no memory of their own, so their order among threads does not matter; a thread may meet a
-        // place that another is about to give back, and a bound is then met a little early.
+        // The counts guard no memory of their own, so their order among threads does not matter; a thread may count a
+        // ticket that another is about to give back, and a bound is then met a little early.
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let ticket = Ticket { admission: Arc::clone(self), bytes };

@@ -1,7 +1,7 @@
 //! Large answers in memory: one bound for those of all clients, from the first bytes that are read until the last ones have left.
 //!
-//! A client that reads slowly keeps its answer here. While others find room that does not matter. When they find none, the answers
-//! go of which nothing was taken for a while.
+//! A client that reads slowly keeps its answer here. When the budget is spent, the answers of clients that have stopped reading are
+//! dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,62 +12,62 @@ use parking_lot::Mutex;
 use store::MemoryBudget;
 use types::RequestError;
 
-/// How long a client may take nothing of its answer while others wait for the room.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a client may take nothing of its answer while others wait for the memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What leaves in one piece. What was handed to the connection cannot be taken back.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The room for the answers of all clients.
+/// The memory budget for the answers of all clients.
 #[derive(Debug)]
 pub(super) struct Answers {
     max_bytes: usize,
     bytes: AtomicUsize,
     /// What waits for its client.
-    parcels: Mutex<Vec<Arc<Parcel>>>,
+    unsent: Mutex<Vec<Arc<Unsent>>>,
 }
 
 impl Answers {
     pub(super) fn new(max_bytes: usize) -> Arc<Self> {
-        Arc::new(Self { max_bytes, bytes: AtomicUsize::new(0), parcels: Mutex::default() })
+        Arc::new(Self { max_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
     }
 
-    /// A place for one answer.
-    pub(super) fn place(self: &Arc<Self>) -> Arc<Place> {
-        Arc::new(Place { answers: Arc::clone(self), bytes: AtomicUsize::new(0) })
+    /// An empty reservation for one answer.
+    pub(super) fn reserve(self: &Arc<Self>) -> Arc<Reservation> {
+        Arc::new(Reservation { answers: Arc::clone(self), bytes: AtomicUsize::new(0) })
     }
 
-    /// An encoded message on its way to its client, which holds the answers with these places.
-    pub(super) fn send(self: &Arc<Self>, message: Bytes, places: Vec<Arc<Place>>) -> Sending {
-        let contents = Mutex::new(Some(Contents { message, _places: places, since: Instant::now() }));
-        let parcel = Arc::new(Parcel { contents });
-        self.parcels.lock().push(Arc::clone(&parcel));
-        Sending { parcel, answers: Arc::clone(self) }
+    /// An encoded message on its way to its client, which holds the answers with these reservations.
+    pub(super) fn send(self: &Arc<Self>, message: Bytes, reservations: Vec<Arc<Reservation>>) -> Sending {
+        let contents = Mutex::new(Some(Contents { message, _reservations: reservations, since: Instant::now() }));
+        let entry = Arc::new(Unsent { contents });
+        self.unsent.lock().push(Arc::clone(&entry));
+        Sending { entry, answers: Arc::clone(self) }
     }
 
     /// Gives up the answers of clients that have stopped reading. False when there are none.
-    fn make_room(&self, now: Instant) -> bool {
-        let parcels = self.parcels.lock();
-        parcels.iter().filter(|parcel| parcel.give_up(now)).count() > 0
+    fn drop_stalled(&self, now: Instant) -> bool {
+        let unsent = self.unsent.lock();
+        unsent.iter().filter(|entry| entry.give_up(now)).count() > 0
     }
 }
 
-/// The room that one answer takes; given back when it is dropped.
+/// The memory that one answer takes; given back when it is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Reservation {
     answers: Arc<Answers>,
     bytes: AtomicUsize,
 }
 
-impl Place {
+impl Reservation {
     /// Whether the answer is large enough to count.
     pub(super) fn is_taken(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) > 0
     }
 }
 
-impl MemoryBudget for Place {
-    /// An answer that is alone always finds room. Others begin while half of the room is free, so that those that have begun can
+impl MemoryBudget for Reservation {
+    /// An answer that is alone always fits. Others begin while half of the budget is free, so that those that have begun can
     /// be read to their end.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let (answers, own) = (&self.answers, self.bytes.load(Ordering::Relaxed));
@@ -75,7 +75,7 @@ impl MemoryBudget for Place {
         // The counts guard no memory of their own, so that their order among threads does not matter.
         let fits = |held: usize| (held <= own || held + bytes <= most).then_some(held + bytes);
         while answers.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err() {
-            if !answers.make_room(Instant::now()) {
+            if !answers.drop_stalled(Instant::now()) {
                 return Err(RequestError::ServerIsBusy {
                     reason: "the answers of slow clients take up the memory for them",
                 });
@@ -86,7 +86,7 @@ impl MemoryBudget for Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.answers.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
     }
@@ -94,7 +94,7 @@ impl Drop for Place {
 
 /// A message that waits for its client; empty once it has left or was given up.
 #[derive(Debug)]
-struct Parcel {
+struct Unsent {
     contents: Mutex<Option<Contents>>,
 }
 
@@ -102,38 +102,38 @@ struct Parcel {
 struct Contents {
     /// What is left of it.
     message: Bytes,
-    _places: Vec<Arc<Place>>,
+    _reservations: Vec<Arc<Reservation>>,
     /// When the client took something last.
     since: Instant,
 }
 
-impl Parcel {
+impl Unsent {
     fn give_up(&self, now: Instant) -> bool {
         let mut contents = self.contents.lock();
-        contents.take_if(|contents| now.saturating_duration_since(contents.since) >= PATIENCE).is_some()
+        contents.take_if(|contents| now.saturating_duration_since(contents.since) >= STALL_TIMEOUT).is_some()
     }
 }
 
 /// Takes a message apart for its connection.
 pub(super) struct Sending {
-    parcel: Arc<Parcel>,
+    entry: Arc<Unsent>,
     answers: Arc<Answers>,
 }
 
-/// The client took nothing of its answer, and others needed the room.
+/// The client took nothing of its answer, and others needed the memory.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GivenUp;
 
 impl Sending {
     /// The next piece, and whether it is the last one.
     pub(super) fn next(&mut self) -> Result<(Bytes, bool), GivenUp> {
-        let mut place = self.parcel.contents.lock();
-        let contents = place.as_mut().ok_or(GivenUp)?;
+        let mut slot = self.entry.contents.lock();
+        let contents = slot.as_mut().ok_or(GivenUp)?;
         let piece = contents.message.split_to(contents.message.len().min(PIECE_BYTES));
         contents.since = Instant::now();
         let is_last = contents.message.is_empty();
         if is_last {
-            *place = None;
+            *slot = None;
         }
         Ok((piece, is_last))
     }
@@ -141,7 +141,7 @@ impl Sending {
 
 impl Drop for Sending {
     fn drop(&mut self) {
-        self.answers.parcels.lock().retain(|parcel| !Arc::ptr_eq(parcel, &self.parcel));
+        self.answers.unsent.lock().retain(|entry| !Arc::ptr_eq(entry, &self.entry));
     }
 }
 
@@ -153,10 +153,10 @@ mod tests {
     #[test]
     fn one_bound_holds_for_all_answers() {
         let answers = Answers::new(100);
-        let (first, second) = (answers.place(), answers.place());
+        let (first, second) = (answers.reserve(), answers.reserve());
         first.take(40).unwrap();
         second.take(10).unwrap();
-        assert!(answers.place().take(1).is_err(), "none begins in the second half");
+        assert!(answers.reserve().take(1).is_err(), "none begins in the second half");
         first.take(20).unwrap();
         second.take(30).unwrap();
         assert!(matches!(second.take(1), Err(RequestError::ServerIsBusy { .. })));
@@ -164,7 +164,7 @@ mod tests {
         second.take(60).unwrap();
         // Alone it may take more.
         second.take(500).unwrap();
-        assert!(answers.place().take(1).is_err());
+        assert!(answers.reserve().take(1).is_err());
         drop(second);
         assert_eq!(answers.bytes.load(Ordering::Relaxed), 0);
     }
@@ -172,29 +172,29 @@ mod tests {
     #[test]
     fn a_message_leaves_in_pieces_and_then_makes_room() {
         let answers = Answers::new(100);
-        let place = answers.place();
-        place.take(80).unwrap();
+        let reservation = answers.reserve();
+        reservation.take(80).unwrap();
         let message = Bytes::from(vec![7; PIECE_BYTES + 1]);
-        let mut sending = answers.send(message, vec![place]);
+        let mut sending = answers.send(message, vec![reservation]);
         assert_eq!(sending.next().map(|(piece, is_last)| (piece.len(), is_last)), Ok((PIECE_BYTES, false)));
-        assert!(answers.place().take(1).is_err());
+        assert!(answers.reserve().take(1).is_err());
         assert_eq!(sending.next().map(|(piece, is_last)| (piece.len(), is_last)), Ok((1, true)));
-        answers.place().take(80).unwrap();
+        answers.reserve().take(80).unwrap();
         drop(sending);
-        assert!(answers.parcels.lock().is_empty());
+        assert!(answers.unsent.lock().is_empty());
     }
 
     #[test]
     fn a_client_that_stopped_reading_makes_way() {
         let answers = Answers::new(100);
-        let place = answers.place();
-        place.take(80).unwrap();
-        let mut sending = answers.send(Bytes::from(vec![7; PIECE_BYTES + 1]), vec![place]);
+        let reservation = answers.reserve();
+        reservation.take(80).unwrap();
+        let mut sending = answers.send(Bytes::from(vec![7; PIECE_BYTES + 1]), vec![reservation]);
         sending.next().unwrap();
         let now = Instant::now();
-        assert!(!answers.make_room(now));
-        assert!(answers.make_room(now + PATIENCE));
+        assert!(!answers.drop_stalled(now));
+        assert!(answers.drop_stalled(now + STALL_TIMEOUT));
         assert_eq!(sending.next(), Err(GivenUp));
-        answers.place().take(80).unwrap();
+        answers.reserve().take(80).unwrap();
     }
 }

@@ -27,10 +27,10 @@ use proto::tikvpb::{
 };
 use tonic::Status;
 
-use super::answers::Place;
+use super::answers::Reservation;
 use super::evaluate::Evaluator;
 use super::header::WrongCluster;
-use super::outgoing::Places;
+use super::outgoing::Reservations;
 use super::plan::RawRequest;
 use super::service::HealthFeedbacks;
 use super::unsupported;
@@ -44,11 +44,11 @@ const FULL_MESSAGE_BYTES: usize = 1 << 20;
 /// Longest delay that an empty request may ask for.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// Most requests that are begun before it is looked for answers.
+/// Most requests that are begun before the stream collects answers.
 const MAX_BEGUN_AT_ONCE: usize = 1024;
 
-/// The answer to a request, and its place if it is large.
-type Answer = (u64, Option<Reply>, Option<Arc<Place>>);
+/// The answer to a request, and its reservation if it is large.
+type Answer = (u64, Option<Reply>, Option<Arc<Reservation>>);
 
 /// Answers that the store's threads have given, until the stream takes them.
 #[derive(Default)]
@@ -84,8 +84,8 @@ pub(super) struct BatchStream<S> {
     inbox: Arc<Inbox>,
     /// Answers taken out of the inbox.
     answers: std::vec::IntoIter<Answer>,
-    /// The places of the answers that leave.
-    places: Places,
+    /// The reservations of the answers that leave.
+    reservations: Reservations,
     /// Delayed answers. They end with the stream.
     delayed: FuturesUnordered<BoxFuture<'static, (u64, Option<Reply>)>>,
     ended: bool,
@@ -103,15 +103,15 @@ impl<S> BatchStream<S> {
             in_flight: 0,
             inbox: Arc::default(),
             answers: Vec::new().into_iter(),
-            places: Places::default(),
+            reservations: Reservations::default(),
             delayed: FuturesUnordered::new(),
             ended: false,
         }
     }
 
-    /// Where the places of the answers go that the stream gives.
-    pub(super) fn places(&self) -> Places {
-        self.places.clone()
+    /// Gets the reservations of the stream's answers.
+    pub(super) fn reservations(&self) -> Reservations {
+        self.reservations.clone()
     }
 
     /// Begins one request.
@@ -164,7 +164,7 @@ impl<S> BatchStream<S> {
         wrap: fn(C::Response) -> Option<Reply>,
     ) -> Result<(), WrongCluster> {
         let inbox = Arc::clone(&self.inbox);
-        self.evaluator.evaluate(request, None, wrap, move |reply, place| inbox.put((id, reply, place)))
+        self.evaluator.evaluate(request, None, wrap, move |reply, reservation| inbox.put((id, reply, reservation)))
     }
 
     fn unserved(&self, id: u64, reply: Option<Reply>) {
@@ -185,8 +185,8 @@ impl<S> BatchStream<S> {
     fn collect(&mut self, cx: &mut Context<'_>) -> BatchCommandsResponse {
         let (mut message, mut bytes) = (BatchCommandsResponse::default(), 0);
         while message.request_ids.len() < MAX_ANSWERS_PER_MESSAGE && bytes < FULL_MESSAGE_BYTES {
-            let Some((id, reply, place)) = self.next_answer(cx) else { break };
-            self.places.add(place);
+            let Some((id, reply, reservation)) = self.next_answer(cx) else { break };
+            self.reservations.add(reservation);
             let response = Response { cmd: reply };
             bytes += response.encoded_len();
             message.request_ids.push(id);
@@ -267,7 +267,7 @@ where
         if this.ended {
             return Poll::Ready(None);
         }
-        // Before looking for answers: one that comes behind the look must wake the stream.
+        // Before `collect`: an answer that comes after it must wake the stream.
         this.inbox.waker.register(cx.waker());
         if let Err(status) = runtime::wakes::together(|| this.begin_requests(cx)) {
             this.ended = true;

@@ -1,18 +1,19 @@
-//! Carries out what a request comes to, for single calls and for streams alike.
+//! Admits raw requests and hands them to the store, for single calls and for streams alike.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node::serve::{Call, Request, Response, serve};
 use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
-use store::{MemoryBudget, ReadAnswer, ReadRequest, StoreHandle, StoreState};
-use types::{ClusterId, RegionId, RequestError, RequestHeader, Responder, StoreId};
+use store::{MemoryBudget, StoreHandle, StoreState};
+use types::{ClusterId, RegionId, RequestError, RequestHeader, StoreId};
 
 use super::KvConfig;
 use super::admission::{Admission, Ticket};
-use super::answers::{Answers, Place};
+use super::answers::{Answers, Reservation};
 use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
 use super::plan::{Plan, RawRequest, RawResponse, Target};
@@ -42,8 +43,8 @@ impl Evaluator {
         }
     }
 
-    /// Sets a request going, whose client waits so long for it. `deliver` gets its answer, wrapped, once: at once, or later on a
-    /// thread of the store. With it comes the place of a large answer, to be kept until that has left.
+    /// Starts a request whose client waits for the time `left`. `deliver` gets the wrapped answer once: at once, or later on a
+    /// thread of the store. The answer to a read comes with its reservation, which must live until the answer has left.
     ///
     /// # Errors
     /// When the request is for another cluster; `deliver` is not called then.
@@ -52,54 +53,43 @@ impl Evaluator {
         request: C,
         left: Option<Duration>,
         wrap: fn(C::Response) -> T,
-        deliver: impl FnOnce(T, Option<Arc<Place>>) + Send + 'static,
+        deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         self.check_cluster(request.context())?;
-        let left = patience(request.context()).into_iter().chain(left).min();
+        let left = client_timeout(request.context()).into_iter().chain(left).min();
         let replica_read = request.context().is_some_and(|context| context.replica_read);
-        let mut asked = Asked::new(self, C::KIND);
-        let (header, plan) = match self.prepare(request) {
+        let mut in_flight = InFlight::new(self, C::KIND);
+        let (header, Plan { request, answer }) = match self.prepare(request) {
             Ok((header, plan, ticket)) => {
-                asked.ticket = Some(ticket);
+                in_flight.ticket = Some(ticket);
                 (header, plan)
             }
             Err(error) => {
-                deliver(wrap(asked.refuse(&error)), None);
+                deliver(wrap(in_flight.refuse(&error)), None);
                 return Ok(());
             }
         };
         let deadline = left.map(|left| self.store.now() + left);
-        match plan {
-            Plan::Write(command, answer) => {
-                let responder = Responder::new(move |result: types::WriteResult| {
-                    let response = match result {
-                        Ok(output) => asked.served(answer(output)),
-                        Err(error) => {
-                            let error = asked.evaluator.send_away(header.region_id, error);
-                            asked.refuse(&error)
-                        }
-                    };
-                    deliver(wrap(response), None);
-                });
-                self.store.write_by(header, command, deadline, responder);
-            }
-            Plan::Read(query, answer) => {
-                let place = self.answers.place();
-                let room: Arc<dyn MemoryBudget> = place.clone();
-                let entry = EntryKey::of(&query);
-                let responder = Responder::new(move |result: Result<ReadAnswer, RequestError>| {
-                    // Only the answer has the range under which the data were read.
-                    let result =
-                        result.and_then(|read| entry.map_or(Ok(()), |key| key.check(&read.region)).map(|()| read));
-                    let response = match result {
-                        Ok(read) => asked.served(answer(read.found)),
-                        Err(error) => asked.refuse(&read_elsewhere(header.region_id, error)),
-                    };
-                    deliver(wrap(response), Some(place));
-                });
-                self.store.query(ReadRequest { header, query, deadline, room: Some(room), replica_read }, responder);
-            }
-        }
+        let query = if let Request::Read(query) = &request { Some(query) } else { None };
+        let (is_read, entry) = (query.is_some(), query.and_then(EntryKey::of));
+        let reservation = is_read.then(|| self.answers.reserve());
+        let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
+        serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {
+            // Only the response has the range under which the data were read.
+            let result = result.and_then(|response| match (&response, entry) {
+                (Response::Read(read), Some(key)) => key.check(&read.region).map(|()| response),
+                _ => Ok(response),
+            });
+            let response = match result {
+                Ok(response) => in_flight.served(answer(response)),
+                Err(error) if is_read => in_flight.refuse(&read_elsewhere(header.region_id, error)),
+                Err(error) => {
+                    let error = in_flight.evaluator.send_away(header.region_id, error);
+                    in_flight.refuse(&error)
+                }
+            };
+            deliver(wrap(response), reservation);
+        });
         Ok(())
     }
 
@@ -109,10 +99,10 @@ impl Evaluator {
         check_cluster(context, self.cluster_id)
     }
 
-    /// A place among the requests that the store works on.
+    /// Counts one more request against the bound of the store.
     ///
     /// # Errors
-    /// `ServerIsBusy` when there is none.
+    /// `ServerIsBusy` when the bound is reached.
     pub(super) fn admit(&self) -> Result<Ticket, RequestError> {
         self.admission.admit(0)
     }
@@ -137,7 +127,7 @@ impl Evaluator {
         }
     }
 
-    /// How well the store does, from 1 for well to 100, as `HealthFeedback` tells it.
+    /// The store's health, from 1 for healthy to 100, as `HealthFeedback` tells it.
     pub(super) fn slow_score(&self) -> i32 {
         if self.store.state() == StoreState::Serving { 1 } else { 100 }
     }
@@ -148,7 +138,7 @@ impl Evaluator {
 }
 
 /// How long the client says that it waits.
-fn patience(context: Option<&Context>) -> Option<Duration> {
+fn client_timeout(context: Option<&Context>) -> Option<Duration> {
     let longest_ms = context.map_or(0, |context| context.max_execution_duration_ms);
     (longest_ms > 0).then(|| Duration::from_millis(longest_ms))
 }
@@ -162,21 +152,21 @@ fn read_elsewhere(region: RegionId, error: RequestError) -> RequestError {
     }
 }
 
-/// Sends a client elsewhere, without a hint: nobody knows where to.
+/// Sends a client elsewhere, without a hint, because the leader is not known.
 fn not_here(region: RegionId) -> RequestError {
     RequestError::NotLeader { region, leader: None }
 }
 
-/// A request that is not answered yet: its place in the store's bound, and what the metrics count. It ends before the
-/// answer leaves, so that a client who looks at the metrics behind its answer finds the request there.
-struct Asked {
+/// A request that is not answered yet: its ticket and its metrics. It ends before the
+/// answer leaves, so that a client that reads the metrics after its answer finds the request there.
+struct InFlight {
     evaluator: Arc<Evaluator>,
     kind: RequestType,
     since: Instant,
     ticket: Option<Ticket>,
 }
 
-impl Asked {
+impl InFlight {
     fn new(evaluator: &Arc<Evaluator>, kind: RequestType) -> Self {
         evaluator.metrics.in_flight[kind].inc();
         Self { evaluator: Arc::clone(evaluator), kind, since: Instant::now(), ticket: None }
@@ -199,7 +189,7 @@ impl Asked {
     }
 }
 
-impl Drop for Asked {
+impl Drop for InFlight {
     fn drop(&mut self) {
         let metrics = &self.evaluator.metrics;
         metrics.in_flight[self.kind].dec();

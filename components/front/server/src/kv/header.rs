@@ -3,7 +3,7 @@
 use proto::kvrpcpb::{ApiVersion, Context};
 use types::{ClusterId, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader, StoreId, Term};
 
-/// The request was sent to another cluster. Not a region's error: nobody may repeat it here.
+/// The request was sent to another cluster. Not a region's error: the client must not repeat it here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("request for cluster {requested} reached cluster {actual}: check the addresses of the placement driver")]
 pub(super) struct WrongCluster {
@@ -18,7 +18,7 @@ pub(super) fn check_cluster(context: Option<&Context>, actual: ClusterId) -> Res
 }
 
 /// Checks the store, and gives what the region checks in its turn. A request without a context names region 0,
-/// which nobody has.
+/// which does not exist.
 ///
 /// # Errors
 /// `StoreNotMatch`; `Invalid` for another layout of keys than API V1.

@@ -21,11 +21,11 @@ use tonic::codegen::http;
 const HEAD_BYTES: usize = 5;
 
 /// How long a client may stop in the middle of a message.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const ENCODING: &str = "grpc-encoding";
 
-/// The room for the incomplete messages of all clients.
+/// The memory budget for the incomplete messages of all clients.
 #[derive(Debug)]
 pub(super) struct Intake {
     max_bytes: usize,
@@ -45,12 +45,12 @@ impl Intake {
             parts.headers.insert(ENCODING, http::HeaderValue::from_static("identity"));
         }
         let held = Held { intake: Arc::clone(self), bytes: 0 };
-        let messages = if is_packed { Messages::Packed(BytesMut::new()) } else { Messages::Plain(Place::default()) };
+        let messages = if is_packed { Messages::Packed(BytesMut::new()) } else { Messages::Plain(Position::default()) };
         http::Request::from_parts(parts, Body::new(Incoming { body, messages, held, stop: None }))
     }
 }
 
-/// What one request holds of the room.
+/// What one request holds of the budget.
 struct Held {
     intake: Arc<Intake>,
     bytes: usize,
@@ -58,7 +58,7 @@ struct Held {
 
 impl Held {
     /// # Errors
-    /// When there is no room for so many.
+    /// When the budget does not have so many bytes.
     fn set(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes <= self.bytes {
             self.intake.bytes.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
@@ -87,14 +87,14 @@ impl Drop for Held {
 /// Where a request stands in its sequence of messages.
 enum Messages {
     /// They pass as they are.
-    Plain(Place),
+    Plain(Position),
     /// What has come of the next ones. Each may be packed or not.
     Packed(BytesMut),
 }
 
-/// A place in a sequence of messages.
+/// A position in a sequence of messages.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Place {
+struct Position {
     head: [u8; HEAD_BYTES],
     head_bytes: usize,
     /// Bytes of the message that have come, and that are to come.
@@ -102,7 +102,7 @@ struct Place {
     left: usize,
 }
 
-impl Place {
+impl Position {
     fn pass(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.head_bytes < HEAD_BYTES {
@@ -141,9 +141,9 @@ impl Incoming {
     /// What the service gets for what came; nothing when that ends before a packed message does.
     fn take(&mut self, bytes: Bytes) -> Result<Option<Bytes>, Status> {
         match &mut self.messages {
-            Messages::Plain(place) => {
-                place.pass(&bytes);
-                self.held.set(place.came)?;
+            Messages::Plain(position) => {
+                position.pass(&bytes);
+                self.held.set(position.came)?;
                 Ok(Some(bytes))
             }
             Messages::Packed(came) => {
@@ -165,7 +165,7 @@ impl Incoming {
 
     fn is_amid_a_message(&self) -> bool {
         match &self.messages {
-            Messages::Plain(place) => *place != Place::default(),
+            Messages::Plain(position) => *position != Position::default(),
             Messages::Packed(came) => !came.is_empty(),
         }
     }
@@ -213,7 +213,7 @@ impl HttpBody for Incoming {
                 Poll::Ready(Some(Ok(frame))) => frame,
                 Poll::Ready(other) => return Poll::Ready(other),
                 Poll::Pending if self.is_amid_a_message() => {
-                    let stop = self.stop.get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
+                    let stop = self.stop.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
                     let stopped = || Status::deadline_exceeded("a message stopped in its middle");
                     return stop.as_mut().poll(cx).map(|()| Some(Err(stopped())));
                 }
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     fn incoming(intake: &Arc<Intake>, is_packed: bool) -> Incoming {
-        let messages = if is_packed { Messages::Packed(BytesMut::new()) } else { Messages::Plain(Place::default()) };
+        let messages = if is_packed { Messages::Packed(BytesMut::new()) } else { Messages::Plain(Position::default()) };
         Incoming { body: Body::empty(), messages, held: Held { intake: Arc::clone(intake), bytes: 0 }, stop: None }
     }
 
@@ -302,7 +302,7 @@ mod tests {
         let large = Bytes::from(message(&[0; 900], false));
         first.take(large.slice(..700)).unwrap();
         assert_eq!(second.take(large.slice(..700)).unwrap_err().code(), tonic::Code::ResourceExhausted);
-        // The end of the first one makes room.
+        // The end of the first one frees the budget.
         first.take(large.slice(700..)).unwrap();
         let mut third = incoming(&intake, false);
         third.take(large.slice(..700)).unwrap();

@@ -1,11 +1,13 @@
 //! The service of a store, `tikvpb.Tikv`: raw requests, one call at a time or many on one `BatchCommands` stream.
 //!
-//! A request becomes a `plan`: a command for the region's log, or a read. One evaluator carries plans out for both ways in,
-//! and no task is started for a request: a store's thread hands the answer to the call or to the stream that waits for it.
+//! A request becomes a `plan`, which one evaluator hands to [`node::serve`]. No task is started for a request: a store's thread
+//! hands the answer to the call or to the stream that waits for it.
 //!
-//! Invariants: every request is answered exactly once; a request whose outcome nobody knows is never answered by a
-//! region error, because clients repeat it then; a page of a scan is as long as was asked for, unless the region
-//! ends before, or it is refused; everything that waits is bounded ([`KvConfig`]).
+//! Invariants:
+//! - Every request is answered exactly once.
+//! - A request with an unknown outcome never gets a region error, because clients repeat it then.
+//! - A page of a scan has the requested length, unless the region ends before, or the scan is refused.
+//! - Everything that waits is bounded ([`KvConfig`]).
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!

@@ -1,4 +1,4 @@
-//! Answers on their way out of the service: the large ones keep their places until their client has taken them.
+//! Answers on their way out of the service: the large ones keep their reservations until their client has taken them.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
-use super::answers::{Answers, GivenUp, Place, Sending};
+use super::answers::{Answers, GivenUp, Reservation, Sending};
 
-/// The places of the answers that were encoded since the last message left. The service puts them in, the body takes them.
+/// The reservations of the answers that were encoded since the last message left. The service puts them in, the body takes them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Places(Arc<Mutex<Vec<Arc<Place>>>>);
+pub(super) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 
-impl Places {
-    /// Adds the place of an answer that is about to be encoded, if it has one.
-    pub(super) fn add(&self, place: Option<Arc<Place>>) {
-        self.0.lock().extend(place.filter(|place| place.is_taken()));
+impl Reservations {
+    /// Adds the reservation of an answer that is about to be encoded, if it has one.
+    pub(super) fn add(&self, reservation: Option<Arc<Reservation>>) {
+        self.0.lock().extend(reservation.filter(|reservation| reservation.is_taken()));
     }
 
-    fn take(&self) -> Vec<Arc<Place>> {
+    fn take(&self) -> Vec<Arc<Reservation>> {
         std::mem::take(&mut *self.0.lock())
     }
 }
@@ -32,17 +32,19 @@ impl Places {
 pub(super) struct Outgoing {
     body: Body,
     answers: Arc<Answers>,
-    places: Places,
+    reservations: Reservations,
     /// A large message that is leaving.
     sending: Option<Sending>,
 }
 
 impl Outgoing {
-    /// The body of a response whose service says in the response's extensions what has places.
+    /// The body of a response whose service says in the response's extensions what has reservations.
     pub(super) fn wrap(response: http::Response<Body>, answers: &Arc<Answers>) -> http::Response<Body> {
         let (mut parts, body) = response.into_parts();
-        let Some(places) = parts.extensions.remove::<Places>() else { return http::Response::from_parts(parts, body) };
-        let body = Self { body, answers: Arc::clone(answers), places, sending: None };
+        let Some(reservations) = parts.extensions.remove::<Reservations>() else {
+            return http::Response::from_parts(parts, body);
+        };
+        let body = Self { body, answers: Arc::clone(answers), reservations, sending: None };
         http::Response::from_parts(parts, Body::new(body))
     }
 
@@ -66,15 +68,15 @@ impl HttpBody for Outgoing {
             return Poll::Ready(Some(piece));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        let places = self.places.take();
+        let reservations = self.reservations.take();
         let message = match frame {
-            Some(Ok(frame)) if !places.is_empty() => match frame.into_data() {
+            Some(Ok(frame)) if !reservations.is_empty() => match frame.into_data() {
                 Ok(message) => message,
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             },
             other => return Poll::Ready(other),
         };
-        self.sending = Some(self.answers.send(message, places));
+        self.sending = Some(self.answers.send(message, reservations));
         Poll::Ready(self.next_piece())
     }
 

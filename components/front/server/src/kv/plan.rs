@@ -1,11 +1,12 @@
-//! What a raw request comes to: one command for the log, or one read.
+//! How a raw request of the protocol becomes a request to a region.
 
+use node::serve::{Request, Response};
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
 use proto::log::Command;
-use store::{Found, Query, StoreHandle};
-use types::{ColumnFamily, CommandOutput, KeyRange, RequestError, RequestHeader};
+use store::{Query, StoreHandle};
+use types::{ColumnFamily, KeyRange, RequestError, RequestHeader};
 
 /// A raw request of a client.
 pub(super) trait RawRequest: Send + 'static {
@@ -22,7 +23,7 @@ pub(super) trait RawRequest: Send + 'static {
         0
     }
 
-    /// What it comes to.
+    /// The request to the region.
     ///
     /// # Errors
     /// When the request is wrong in itself.
@@ -35,12 +36,20 @@ pub(super) trait RawResponse: Send + 'static {
     fn refused(refusal: Refusal) -> Self;
 }
 
-/// What a request comes to.
-pub(super) enum Plan<R> {
-    /// A command, and how its output is answered.
-    Write(Command, fn(CommandOutput) -> R),
-    /// A read, and how what it found is answered.
-    Read(Query, fn(Found) -> R),
+/// A request for the [entrance](node::serve), and how its response becomes the client's answer.
+pub(super) struct Plan<R> {
+    pub(super) request: Request,
+    pub(super) answer: fn(Response) -> R,
+}
+
+impl<R> Plan<R> {
+    pub(super) fn write(command: Command, answer: fn(Response) -> R) -> Self {
+        Self { request: Request::Write(command), answer }
+    }
+
+    pub(super) fn read(query: Query, answer: fn(Response) -> R) -> Self {
+        Self { request: Request::Read(query), answer }
+    }
 }
 
 /// The region that a request is meant for.

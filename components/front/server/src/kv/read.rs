@@ -1,12 +1,13 @@
 //! Raw requests that read single keys, and the two that this store never serves.
 
 use bytes::Bytes;
+use node::serve::Response;
 use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
     Context, KvPair, RawBatchGetRequest, RawBatchGetResponse, RawCoprocessorRequest, RawCoprocessorResponse,
     RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawGetRequest, RawGetResponse,
 };
-use store::{Found, Query};
+use store::Query;
 use types::RequestError;
 use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES};
 
@@ -23,8 +24,8 @@ impl RawRequest for RawGetRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawGetResponse>, RequestError> {
         let family = column_family(&self.cf)?;
         check_key(&self.key)?;
-        Ok(Plan::Read(Query::Get { family, key: self.key }, |found| {
-            let value = found.into_value();
+        Ok(Plan::read(Query::Get { family, key: self.key }, |response| {
+            let value = response.into_found().into_value();
             let not_found = value.is_none();
             RawGetResponse { value: value.unwrap_or_default(), not_found, ..RawGetResponse::default() }
         }))
@@ -47,16 +48,16 @@ impl RawRequest for RawBatchGetRequest {
             return Err(invalid(format!("{keys} keys are more than the limit of {MAX_BATCH_OPERATIONS}: split them")));
         }
         self.keys.iter().try_for_each(check_key)?;
-        Ok(Plan::Read(Query::MultiGet { family, keys: self.keys }, |found| RawBatchGetResponse {
-            pairs: kv_pairs(found),
+        Ok(Plan::read(Query::MultiGet { family, keys: self.keys }, |response| RawBatchGetResponse {
+            pairs: kv_pairs(response),
             ..RawBatchGetResponse::default()
         }))
     }
 }
 
 /// Pairs as answers have them.
-pub(super) fn kv_pairs(found: Found) -> Vec<KvPair> {
-    let (pairs, _) = found.into_pairs();
+pub(super) fn kv_pairs(response: Response) -> Vec<KvPair> {
+    let (pairs, _) = response.into_found().into_pairs();
     pairs.into_iter().map(|(key, value)| KvPair { key, value, ..KvPair::default() }).collect()
 }
 

@@ -25,7 +25,7 @@ impl RawRequest for RawScanRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawScanResponse>, RequestError> {
         let range = directed(self.start_key, self.end_key, self.reverse);
         let scan = pages(&self.cf, vec![range], self.limit, self.key_only, self.reverse)?;
-        Ok(Plan::Read(scan, |found| RawScanResponse { kvs: kv_pairs(found), ..RawScanResponse::default() }))
+        Ok(Plan::read(scan, |response| RawScanResponse { kvs: kv_pairs(response), ..RawScanResponse::default() }))
     }
 }
 
@@ -49,7 +49,10 @@ impl RawRequest for RawBatchScanRequest {
             directed(range.start_key, end, self.reverse)
         });
         let scan = pages(&self.cf, ranges.collect(), self.each_limit, self.key_only, self.reverse)?;
-        Ok(Plan::Read(scan, |found| RawBatchScanResponse { kvs: kv_pairs(found), ..RawBatchScanResponse::default() }))
+        Ok(Plan::read(scan, |response| RawBatchScanResponse {
+            kvs: kv_pairs(response),
+            ..RawBatchScanResponse::default()
+        }))
     }
 }
 
@@ -67,8 +70,8 @@ impl RawRequest for RawChecksumRequest {
         }
         check_ranges(self.ranges.len())?;
         let ranges = self.ranges.into_iter().map(|range| KeyRange::new(range.start_key, range.end_key)).collect();
-        Ok(Plan::Read(Query::Checksum { ranges }, |found| {
-            let sum = found.into_checksum();
+        Ok(Plan::read(Query::Checksum { ranges }, |response| {
+            let sum = response.into_found().into_checksum();
             RawChecksumResponse {
                 checksum: sum.crc64_xor,
                 total_kvs: sum.pairs,

@@ -18,7 +18,7 @@ use super::evaluate::Evaluator;
 use super::grpc::TikvGrpc;
 use super::header::WrongCluster;
 use super::intake::Intake;
-use super::outgoing::Places;
+use super::outgoing::Reservations;
 use super::plan::RawRequest;
 use super::unsupported::UNSUPPORTED;
 use super::{KvConfig, deadline, split};
@@ -55,22 +55,23 @@ impl TikvService {
     async fn serve<C: RawRequest>(&self, request: Request<C>) -> Result<Response<C::Response>, Status> {
         let left = deadline::left(request.extensions())?;
         let (sender, receiver) = oneshot::channel();
-        self.evaluator.evaluate(request.into_inner(), left, identity, move |response, place| {
-            // The call may have been cancelled: nobody waits for the answer then.
-            let _ = sender.send((response, place));
+        self.evaluator.evaluate(request.into_inner(), left, identity, move |response, reservation| {
+            // The call may have been cancelled: then the answer is dropped.
+            let _ = sender.send((response, reservation));
         })?;
         let answered = receiver.await;
-        let (response, place) = answered.expect("the store answers every request, with `undetermined` if need be");
-        let places = Places::default();
-        places.add(place);
-        Ok(with_places(response, places))
+        let (response, reservation) =
+            answered.expect("the store answers every request, with `undetermined` if need be");
+        let reservations = Reservations::default();
+        reservations.add(reservation);
+        Ok(with_reservations(response, reservations))
     }
 }
 
-/// An answer whose encoded form keeps these places.
-fn with_places<R>(response: R, places: Places) -> Response<R> {
+/// An answer whose encoded form keeps these reservations.
+fn with_reservations<R>(response: R, reservations: Reservations) -> Response<R> {
     let mut response = Response::new(response);
-    response.extensions_mut().insert(places);
+    response.extensions_mut().insert(reservations);
     response
 }
 
@@ -80,7 +81,7 @@ impl From<WrongCluster> for Status {
     }
 }
 
-/// Tells clients how well the store does, each time with a higher number, so that the newest is known.
+/// Tells clients the store's health, each time with a higher number, so that the newest is known.
 #[derive(Clone)]
 pub(super) struct HealthFeedbacks {
     evaluator: Arc<Evaluator>,
@@ -139,8 +140,8 @@ macro_rules! tikv {
                 request: Request<Streaming<BatchCommandsRequest>>,
             ) -> Result<Response<BoxStream<BatchCommandsResponse>>, Status> {
                 let stream = self.open_stream(request.into_inner());
-                let places = stream.places();
-                Ok(with_places(Box::pin(stream), places))
+                let reservations = stream.reservations();
+                Ok(with_reservations(Box::pin(stream), reservations))
             }
         }
     };

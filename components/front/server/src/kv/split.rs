@@ -32,7 +32,7 @@ async fn try_split(
     splits: &Splits,
     request: SplitRegionRequest,
 ) -> Result<Vec<RegionDescriptor>, RequestError> {
-    let _place = evaluator.admit()?;
+    let _ticket = evaluator.admit()?;
     let store = evaluator.store();
     let header = request_header(request.context.as_ref(), store.ident().store)?;
     let view = led(store, &header)?;

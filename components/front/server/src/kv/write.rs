@@ -1,6 +1,7 @@
 //! Raw requests that write: one command each, atomic within its region.
 
 use bytes::Bytes;
+use node::serve::Response;
 use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
     Context, RawBatchDeleteRequest, RawBatchDeleteResponse, RawBatchPutRequest, RawBatchPutResponse, RawCasRequest,
@@ -39,7 +40,7 @@ impl RawRequest for RawPutRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawPutResponse>, RequestError> {
         refuse_ttl(self.ttl)?;
         let put = apply::build::put(column_family(&self.cf)?, self.key, self.value);
-        Ok(Plan::Write(apply::build::batch(vec![put]), |_| RawPutResponse::default()))
+        Ok(Plan::write(apply::build::batch(vec![put]), |_| RawPutResponse::default()))
     }
 }
 
@@ -60,7 +61,7 @@ impl RawRequest for RawBatchPutRequest {
         self.ttls.iter().copied().chain([self.ttl]).try_for_each(refuse_ttl)?;
         let family = column_family(&self.cf)?;
         let puts = self.pairs.into_iter().map(|pair| apply::build::put(family, pair.key, pair.value));
-        Ok(Plan::Write(apply::build::batch(puts.collect()), |_| RawBatchPutResponse::default()))
+        Ok(Plan::write(apply::build::batch(puts.collect()), |_| RawBatchPutResponse::default()))
     }
 }
 
@@ -78,7 +79,7 @@ impl RawRequest for RawDeleteRequest {
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawDeleteResponse>, RequestError> {
         let delete = apply::build::delete(column_family(&self.cf)?, self.key);
-        Ok(Plan::Write(apply::build::batch(vec![delete]), |_| RawDeleteResponse::default()))
+        Ok(Plan::write(apply::build::batch(vec![delete]), |_| RawDeleteResponse::default()))
     }
 }
 
@@ -97,7 +98,7 @@ impl RawRequest for RawBatchDeleteRequest {
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchDeleteResponse>, RequestError> {
         let family = column_family(&self.cf)?;
         let deletes = self.keys.into_iter().map(|key| apply::build::delete(family, key));
-        Ok(Plan::Write(apply::build::batch(deletes.collect()), |_| RawBatchDeleteResponse::default()))
+        Ok(Plan::write(apply::build::batch(deletes.collect()), |_| RawBatchDeleteResponse::default()))
     }
 }
 
@@ -124,7 +125,7 @@ impl RawRequest for RawDeleteRangeRequest {
             range.end = region.end;
         }
         let delete = apply::build::delete_range(family, range);
-        Ok(Plan::Write(apply::build::batch(vec![delete]), |_| RawDeleteRangeResponse::default()))
+        Ok(Plan::write(apply::build::batch(vec![delete]), |_| RawDeleteRangeResponse::default()))
     }
 }
 
@@ -145,15 +146,15 @@ impl RawRequest for RawCasRequest {
         let expected = (!self.previous_not_exist).then_some(self.previous_value);
         let value = (!self.delete).then_some(self.value);
         let command = apply::build::compare_and_swap(column_family(&self.cf)?, self.key, expected, value);
-        Ok(Plan::Write(command, compared))
+        Ok(Plan::write(command, compared))
     }
 }
 
 /// # Panics
 /// When a compare-and-swap was answered as something else, after which no answer can be trusted.
-fn compared(output: CommandOutput) -> RawCasResponse {
-    let CommandOutput::Compared { swapped, previous } = output else {
-        panic!("a compare-and-swap was answered as {output:?}");
+fn compared(response: Response) -> RawCasResponse {
+    let Response::Written(CommandOutput::Compared { swapped, previous }) = response else {
+        panic!("a compare-and-swap was answered as {response:?}");
     };
     RawCasResponse {
         succeed: swapped,

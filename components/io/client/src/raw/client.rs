@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::kvrpcpb;
+use routes::{Route, Seek};
 use slog::Logger;
 use types::ColumnFamily;
 
@@ -11,7 +12,6 @@ use crate::pd::{PdClient, PdConfig};
 use crate::raw::call::Call;
 use crate::raw::config::ClientConfig;
 use crate::raw::error::ClientError;
-use crate::raw::region_cache::{Route, Seek};
 use crate::raw::retry::Retry;
 use crate::raw::router::Router;
 
@@ -118,19 +118,19 @@ impl RawClient {
 
     /// Has a request served by the region that holds a key.
     async fn on_key<C: Call>(&self, key: Bytes, call: C) -> Result<C::Answer, ClientError> {
-        let (_, answer) = self.on_region(Seek::At(key), |_| call.clone()).await?;
+        let (_, answer) = self.on_region(Seek::At(&key), |_| call.clone()).await?;
         Ok(answer)
     }
 
     /// Has a request that is made for a region served by it, and gives that region with the answer.
     pub(crate) async fn on_region<C: Call>(
         &self,
-        seek: Seek,
+        seek: Seek<'_>,
         request: impl Fn(&Route) -> C,
     ) -> Result<(Route, C::Answer), ClientError> {
         let mut retry = Retry::new(C::KIND, &self.config);
         loop {
-            let failure = match self.router.route(&seek, retry.deadline()).await {
+            let failure = match self.router.route(seek, retry.deadline()).await {
                 Ok(route) => match self.router.attempt(&route, request(&route), retry.deadline()).await {
                     Ok(answer) => return Ok((route, answer)),
                     Err(failure) => failure,

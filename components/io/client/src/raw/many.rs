@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use proto::kvrpcpb;
+use routes::{Route, Seek};
 
 use crate::raw::call::Call;
 use crate::raw::client::RawClient;
 use crate::raw::error::ClientError;
-use crate::raw::region_cache::{Route, Seek};
 use crate::raw::retry::{Failure, Retry};
 
 /// Something with a key, and its size in bytes.
@@ -124,7 +124,7 @@ impl RawClient {
         for item in items.iter() {
             let route = match last.take().filter(|route| route.region.range.contains(item.key())) {
                 Some(route) => route,
-                None => self.router.route(&Seek::At(item.key().clone()), retry.deadline()).await?,
+                None => self.router.route(Seek::At(item.key()), retry.deadline()).await?,
             };
             let (_, group) = by_region.entry(route.region.id).or_insert_with(|| (route.clone(), Vec::new()));
             group.push(item.clone());

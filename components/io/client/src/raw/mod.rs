@@ -1,8 +1,8 @@
 //! The client that reads and writes keys.
 //!
-//! Reading order: [`client`] has the calls; `retry` says when a request is sent again, and when nobody may; `router`
-//! makes one attempt and learns from its answer; `region_cache` and `stores` are what it learned; `batch_stream`
-//! multiplexes requests on few streams.
+//! Reading order: [`client`] has the calls for one key, `many` those for many keys, and `pieces` those for ranges. `retry` decides
+//! whether a request is sent again. `router` makes one attempt, and updates the [cache of regions](routes::RegionCache) and
+//! `stores` with the answer. `batch_stream` multiplexes requests on few streams.
 
 pub mod client;
 pub mod config;
@@ -12,7 +12,6 @@ mod batch_stream;
 mod call;
 mod many;
 mod pieces;
-mod region_cache;
 mod retry;
 mod router;
 mod stores;

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use proto::kvrpcpb;
-use types::{KeyRange, successor};
+use routes::{RangeWalk, Route};
+use types::KeyRange;
 
 use crate::raw::client::RawClient;
 use crate::raw::error::ClientError;
-use crate::raw::region_cache::{Route, Seek};
 
 /// How a range is scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,33 +37,22 @@ impl RawClient {
         limit: usize,
         options: ScanOptions,
     ) -> Result<Vec<(Bytes, Bytes)>, ClientError> {
-        let mut rest = range;
-        let mut pairs = Vec::new();
-        while pairs.len() < limit && !rest.is_empty() {
+        let (mut walk, mut pairs) = (RangeWalk::new(range, options.reverse), Vec::new());
+        while let Some(seek) = walk.seek().filter(|_| pairs.len() < limit) {
             let missing = u32::try_from(limit - pairs.len()).unwrap_or(u32::MAX);
             let page = missing.min(self.config.scan_page.max(1));
-            let seek = if options.reverse { Seek::Before(rest.end.clone()) } else { Seek::At(rest.start.clone()) };
-            let (route, answer) = self.on_region(seek, |route| self.page(route, &rest, page, options)).await?;
-            let is_last_page = answer.kvs.len() < page as usize;
+            let request = |route: &Route| self.page(walk.piece(&route.region.range), page, options);
+            let (route, answer) = self.on_region(seek, request).await?;
+            // Only a short page shows that the region has no more pairs.
+            let stopped_at = answer.kvs.last().filter(|_| answer.kvs.len() >= page as usize);
+            walk.advance(&route.region.range, stopped_at.map(|pair| &pair.key));
             pairs.extend(answer.kvs.into_iter().map(|pair| (pair.key, pair.value)));
-            let region = &route.region.range;
-            let next = match pairs.last() {
-                Some((key, _)) if !is_last_page && options.reverse => Some(KeyRange::new(rest.start, key.clone())),
-                Some((key, _)) if !is_last_page => Some(KeyRange::new(successor(key), rest.end)),
-                _ if options.reverse => below(rest, region),
-                _ => above(rest, region),
-            };
-            match next {
-                Some(next) => rest = next,
-                None => break,
-            }
         }
         Ok(pairs)
     }
 
     /// One page's request. In reverse the protocol's start key is the upper bound.
-    fn page(&self, route: &Route, rest: &KeyRange, limit: u32, options: ScanOptions) -> kvrpcpb::RawScanRequest {
-        let piece = rest.intersect(&route.region.range);
+    fn page(&self, piece: KeyRange, limit: u32, options: ScanOptions) -> kvrpcpb::RawScanRequest {
         let (start_key, end_key) = if options.reverse { (piece.end, piece.start) } else { (piece.start, piece.end) };
         let ScanOptions { reverse, key_only } = options;
         kvrpcpb::RawScanRequest { context: None, start_key, limit, key_only, cf: self.cf(), reverse, end_key }
@@ -71,17 +60,14 @@ impl RawClient {
 
     /// Removes all keys of a range, region by region; not atomic beyond one region.
     pub async fn delete_range(&self, range: KeyRange) -> Result<(), ClientError> {
-        let mut rest = range;
-        while !rest.is_empty() {
+        let mut walk = RangeWalk::new(range, false);
+        while let Some(seek) = walk.seek() {
             let request = |route: &Route| {
-                let KeyRange { start, end } = rest.intersect(&route.region.range);
+                let KeyRange { start, end } = walk.piece(&route.region.range);
                 kvrpcpb::RawDeleteRangeRequest { context: None, start_key: start, end_key: end, cf: self.cf() }
             };
-            let (route, _) = self.on_region(Seek::At(rest.start.clone()), request).await?;
-            match above(rest, &route.region.range) {
-                Some(next) => rest = next,
-                None => break,
-            }
+            let (route, _) = self.on_region(seek, request).await?;
+            walk.advance(&route.region.range, None);
         }
         Ok(())
     }
@@ -89,35 +75,20 @@ impl RawClient {
     /// A range's checksum, of the default column family whatever the client's own. Each region's part is linearizable
     /// by itself.
     pub async fn checksum(&self, range: KeyRange) -> Result<Checksum, ClientError> {
-        let mut rest = range;
+        let mut walk = RangeWalk::new(range, false);
         let mut total = Checksum::default();
-        while !rest.is_empty() {
+        while let Some(seek) = walk.seek() {
             let request = |route: &Route| {
-                let KeyRange { start, end } = rest.intersect(&route.region.range);
+                let KeyRange { start, end } = walk.piece(&route.region.range);
                 let ranges = vec![kvrpcpb::KeyRange { start_key: start, end_key: end }];
                 kvrpcpb::RawChecksumRequest { ranges, ..Default::default() }
             };
-            let (route, answer) = self.on_region(Seek::At(rest.start.clone()), request).await?;
+            let (route, answer) = self.on_region(seek, request).await?;
             total.crc64_xor ^= answer.checksum;
             total.pairs += answer.total_kvs;
             total.bytes += answer.total_bytes;
-            match above(rest, &route.region.range) {
-                Some(next) => rest = next,
-                None => break,
-            }
+            walk.advance(&route.region.range, None);
         }
         Ok(total)
     }
-}
-
-/// What is left of a range above a region; `None` when nothing is.
-fn above(rest: KeyRange, region: &KeyRange) -> Option<KeyRange> {
-    let is_done = region.end.is_empty() || !rest.is_below_end(&region.end);
-    (!is_done).then(|| KeyRange::new(region.end.clone(), rest.end))
-}
-
-/// What is left of a range below a region; `None` when nothing is.
-fn below(rest: KeyRange, region: &KeyRange) -> Option<KeyRange> {
-    let is_done = region.start.is_empty() || region.start <= rest.start;
-    (!is_done).then(|| KeyRange::new(rest.start, region.start.clone()))
 }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use proto::convert::UNKNOWN_OUTCOME;
 use proto::errorpb;
 use proto::kvrpcpb::Context;
+use routes::{RegionCache, Route, Seek};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 use types::{Peer, RegionDescriptor};
@@ -16,7 +18,6 @@ use crate::pd::{PdClient, PdError, RegionRoute};
 use crate::raw::call::Call;
 use crate::raw::config::ClientConfig;
 use crate::raw::error::ClientError;
-use crate::raw::region_cache::{RegionCache, Route, Seek};
 use crate::raw::retry::Failure;
 use crate::raw::stores::{SendError, Store, Stores};
 
@@ -24,7 +25,7 @@ use crate::raw::stores::{SendError, Store, Stores};
 const HIGH_KEY: [u8; 64] = [0xFF; 64];
 
 /// Longest wait for the placement driver where its last answer would do.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the placement driver says; while it does not answer, what was known before.
 pub(crate) async fn or_last_known<T>(
@@ -32,7 +33,7 @@ pub(crate) async fn or_last_known<T>(
     last_known: impl FnOnce() -> Option<T>,
 ) -> Result<T, Failure> {
     let mut asking = pin!(asking);
-    match timeout(PATIENCE, &mut asking).await {
+    match timeout(LOOKUP_TIMEOUT, &mut asking).await {
         Ok(Err(Failure::NotServed(cause))) => last_known().ok_or(Failure::NotServed(cause)),
         Ok(answer) => answer,
         Err(_) => match last_known() {
@@ -46,7 +47,7 @@ pub(crate) async fn or_last_known<T>(
 pub(crate) struct Router {
     pd: PdClient,
     config: Arc<ClientConfig>,
-    regions: RegionCache,
+    regions: RwLock<RegionCache>,
     stores: Stores,
     /// Held while a region is looked up, so that one caller of many does it.
     lookup: tokio::sync::Mutex<()>,
@@ -55,19 +56,19 @@ pub(crate) struct Router {
 impl Router {
     pub(crate) fn new(pd: PdClient, config: Arc<ClientConfig>) -> Self {
         let stores = Stores::new(pd.clone(), Arc::clone(&config));
-        Self { pd, config, regions: RegionCache::default(), stores, lookup: tokio::sync::Mutex::default() }
+        Self { pd, config, regions: RwLock::default(), stores, lookup: tokio::sync::Mutex::default() }
     }
 
     /// The region there, and whom to ask for it.
-    pub(crate) async fn route(&self, seek: &Seek, deadline: Instant) -> Result<Route, Failure> {
-        if let Some(route) = self.regions.find(seek) {
+    pub(crate) async fn route(&self, seek: Seek<'_>, deadline: Instant) -> Result<Route, Failure> {
+        if let Some(route) = self.cached(seek) {
             return Ok(route);
         }
         let looking_up = async {
             let _one = self.lookup.lock().await;
-            match self.regions.find(seek) {
+            match self.cached(seek) {
                 Some(route) => Ok(route),
-                None => or_last_known(self.look_up(seek), || self.regions.recall(seek)).await,
+                None => or_last_known(self.look_up(seek), || self.regions.write().recall(seek)).await,
             }
         };
         let no_answer = |_| Err(Failure::NotServed("the region was not found in time".to_owned()));
@@ -75,7 +76,12 @@ impl Router {
         timeout_at(deadline, Box::pin(looking_up)).await.unwrap_or_else(no_answer)
     }
 
-    async fn look_up(&self, seek: &Seek) -> Result<Route, Failure> {
+    /// A function of its own, so that no caller holds the lock while it waits.
+    fn cached(&self, seek: Seek<'_>) -> Option<Route> {
+        self.regions.read().find(seek)
+    }
+
+    async fn look_up(&self, seek: Seek<'_>) -> Result<Route, Failure> {
         let found = match seek {
             Seek::At(key) => self.pd.get_region(key).await,
             Seek::Before(end) if end.is_empty() => self.last_region().await,
@@ -87,8 +93,8 @@ impl Router {
         })?;
         let none = || Failure::NotServed("the placement driver knows no such region yet".to_owned());
         // A merge between two questions gives a region that ends too early. A scan would leave out the keys behind it.
-        let found = found.filter(|found| seek.fits(&found.descriptor.range));
-        self.regions.learn(found.ok_or_else(none)?).ok_or_else(none)
+        let found = found.filter(|found| seek.fits(&found.descriptor.range)).ok_or_else(none)?;
+        self.regions.write().learn(found.descriptor, found.leader).ok_or_else(none)
     }
 
     async fn region_before(&self, end: &Bytes) -> Result<Option<RegionRoute>, PdError> {
@@ -123,7 +129,7 @@ impl Router {
         let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
         let finding = timeout_at(deadline, self.stores.get(route.peer.store_id));
         let store = finding.await.unwrap_or_else(|_| Err(Failure::NotServed("the store was not found in time".into())));
-        let store = store.inspect_err(|_| self.regions.failed(route))?;
+        let store = store.inspect_err(|_| self.regions.write().failed(route))?;
         call.set_context(self.context(route));
         let mut answer = store.send(call, limit).await.map_err(|error| self.not_answered(route, &store, error))?;
         if let Some(error) = C::take_region_error(&mut answer) {
@@ -133,7 +139,9 @@ impl Router {
             Some(reason) if reason.starts_with(UNKNOWN_OUTCOME) => Err(Failure::Unknown(reason)),
             Some(reason) => Err(Failure::Fatal(ClientError::Refused { reason })),
             None => {
-                self.regions.served(route);
+                if self.regions.read().has_failures(route) {
+                    self.regions.write().clear_failures(route);
+                }
                 Ok(answer)
             }
         }
@@ -160,7 +168,7 @@ impl Router {
             }
             SendError::Broken(status) => (status, Failure::Unknown(describe(status))),
         };
-        self.regions.failed(route);
+        self.regions.write().failed(route);
         if status.code() == Code::Unavailable {
             self.stores.forget(store);
         }
@@ -179,11 +187,11 @@ impl Router {
         if let Some(not_leader) = error.not_leader {
             return match not_leader.leader.and_then(|leader| Peer::try_from(leader).ok()) {
                 Some(leader) => {
-                    self.regions.redirect(route, leader);
+                    self.regions.write().redirect(route, leader);
                     Failure::Redirected(message)
                 }
                 None => {
-                    self.regions.failed(route);
+                    self.regions.write().failed(route);
                     Failure::NotServed(message)
                 }
             };
@@ -200,25 +208,16 @@ impl Router {
         if error.store_not_match.is_some() {
             self.stores.forget(store);
         }
-        self.regions.doubt(route);
+        self.regions.write().invalidate(route);
         Failure::NotServed(message)
     }
 
-    /// The store told which regions hold the range now: no need to ask the placement driver, which may not know yet.
+    /// Learns the regions that hold the keys now, if the store has named them.
     fn epoch_error(&self, route: &Route, error: errorpb::EpochNotMatch, message: String) -> Failure {
-        self.regions.doubt(route);
-        let current = error.current_regions.into_iter().map(RegionDescriptor::try_from);
-        let Ok(current) = current.collect::<Result<Vec<_>, _>>() else {
-            return Failure::NotServed(message);
-        };
-        if current.is_empty() {
-            return Failure::NotServed(message);
-        }
-        for descriptor in current {
-            // Siblings are born on the same stores, and their leader most likely is where their parent's was.
-            let leader = descriptor.peer_on(route.peer.store_id).copied();
-            self.regions.learn(RegionRoute { descriptor, leader });
-        }
-        Failure::Redirected(message)
+        let current: Result<Vec<_>, _> = error.current_regions.into_iter().map(RegionDescriptor::try_from).collect();
+        let current = current.unwrap_or_default();
+        let failure = if current.is_empty() { Failure::NotServed(message) } else { Failure::Redirected(message) };
+        self.regions.write().replace(route, current);
+        failure
     }
 }

@@ -202,7 +202,10 @@ bugs! {
         &[("sleep", "after ")];
     a_read_without_a_check_behind_it: "clock-before-read", "V1", Calm,
         "A reader makes all checks before the read, and none after it.",
-        &[("extents", "")];
+        &[("extents", ""), ("scans", ""), ("linearizability", ""), ("counters", "")];
+    a_fast_read_under_the_lease_of_a_neighbour: "fast-read-under-neighbour", "V1", Calm,
+        "A fast read takes the remembered lease that begins before its key, although the lease's range ends before the key.",
+        STALE_READ;
     a_new_leader_that_reads_early: "new-leader-reads-early", "V3", Disk,
         "A lease begins before an entry of the leader's term is applied.",
         &[("leases", "has applied only")];

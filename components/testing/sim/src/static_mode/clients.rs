@@ -3,13 +3,16 @@
 //! A client sees the cluster as one region, whose leader is any member. That member runs the client's request as an operation
 //! of its node, which finds the real region, forwards the request to its leader, and retries it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use node::route::ScanOptions;
+use node::serve::{Request, Response};
 use node::{Error, StaticNode};
+use store::{Found, Query, ReadAnswer, Scan};
 use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
 
-use crate::call::{Call, CallId, RegionCall, RegionReply, Reply, Route};
+use crate::call::{Call, CallId, Reply, Route};
 use crate::cell::Outgoing;
 use crate::guests::Errand;
 use crate::simulation::Simulation;
@@ -30,14 +33,14 @@ impl Simulation {
         let from = self.clients_place();
         let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
         let (to, cargo) = match call {
-            Call::Region { to, call, replica_read, .. } => {
+            Call::Region { to, request, replica_read, .. } => {
                 let processes = self.cluster().processes.clone();
                 let operation = Errand::new(move |host| {
                     let Some(process) = processes.get(host.id()) else { return };
                     let (node, life) = (process.node, process.network.life.clone());
                     life.note(CALLED, &[id.0]);
                     process.network.spawn(async move {
-                        let result = operate(&node, call, replica_read).await.map_err(for_client);
+                        let result = operate(&node, request, replica_read).await.map_err(for_client);
                         life.give(Outgoing::Reply(id, Reply::Region(result)));
                     });
                 });
@@ -57,20 +60,26 @@ impl Simulation {
     }
 }
 
-async fn operate(node: &StaticNode, call: RegionCall, replica_read: bool) -> Result<RegionReply, Error> {
+async fn operate(node: &StaticNode, request: Request, replica_read: bool) -> Result<Response, Error> {
     let reader = if replica_read { node.replica() } else { node.reader() };
-    match call {
-        RegionCall::Write(command) => node.writer().command(command).await.map(RegionReply::Written),
-        RegionCall::Get { family, key } => reader.get_from(family, key).await.map(RegionReply::Value),
-        RegionCall::Scan { family, range, limit } => {
+    match request {
+        Request::Write(command) => node.writer().command(command).await.map(Response::Written),
+        Request::Read(Query::Get { family, key }) => {
+            let region = Arc::new(RegionDescriptor { id: WHOLE, ..RegionDescriptor::default() });
+            Ok(Response::Read(ReadAnswer { region, found: Found::Value(reader.get_from(family, key).await?) }))
+        }
+        Request::Read(Query::Scan(Scan { family, ranges, limit, .. })) => {
+            let range = &ranges[0];
             // The client expects the pairs of one moment. A scan gives that if it stays within one region.
             let find = || node.store().region_at(&range.start).map(|view| view.descriptor);
             let region = find().ok_or(Error::Refused(TRY_AGAIN))?;
             let options = ScanOptions { family, limit, ..ScanOptions::default() };
             let pairs = reader.scan(range.intersect(&region.range), options).await?;
             let is_same = find().is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
-            if is_same { Ok(RegionReply::Pairs(pairs, region.range.clone())) } else { Err(Error::Refused(TRY_AGAIN)) }
+            let found = Found::Pairs { exhausted: pairs.len() < limit, pairs };
+            if is_same { Ok(Response::Read(ReadAnswer { region, found })) } else { Err(Error::Refused(TRY_AGAIN)) }
         }
+        other => unreachable!("no client asks for {other:?}"),
     }
 }
 

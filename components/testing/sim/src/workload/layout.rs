@@ -29,7 +29,7 @@ const FAMILIES: [ColumnFamily; 5] =
 /// How many registers of each kind are hot.
 const HOT: usize = 3;
 
-/// A place for a register. When it is retired another one takes its place.
+/// Holds one register. A new register replaces a retired one.
 #[derive(Debug)]
 struct Slot {
     id: RegisterId,
@@ -65,19 +65,19 @@ impl Layout {
         Self { slots }
     }
 
-    /// A register of a kind that pleases, half of the time a hot one; its place, too.
-    pub fn pick(&self, rng: &mut Rng, pleases: impl Fn(RegisterKind) -> bool) -> Option<(usize, RegisterId)> {
+    /// A register of a suitable kind, half of the time a hot one, and the index of its slot.
+    pub fn pick(&self, rng: &mut Rng, suits: impl Fn(RegisterKind) -> bool) -> Option<(usize, RegisterId)> {
         let is_hot = rng.one_in(2);
-        let mut places = (0..self.slots.len()).filter(|place| pleases(self.slots[*place].kind));
-        let count = places.clone().count();
+        let mut slots = (0..self.slots.len()).filter(|at| suits(self.slots[*at].kind));
+        let count = slots.clone().count();
         let bound = if is_hot { count.min(HOT) } else { count };
-        let place = places.nth(usize::try_from(rng.below(bound.max(1) as u64)).ok()?)?;
-        Some((place, self.slots[place].id))
+        let at = slots.nth(usize::try_from(rng.below(bound.max(1) as u64)).ok()?)?;
+        Some((at, self.slots[at].id))
     }
 
     /// Puts a fresh register in the place of one that is retired.
-    pub fn renew(&mut self, place: usize, history: &mut History) -> RegisterId {
-        let slot = &mut self.slots[place];
+    pub fn renew(&mut self, at: usize, history: &mut History) -> RegisterId {
+        let slot = &mut self.slots[at];
         slot.generation += 1;
         slot.id = slot.add(history);
         slot.id
@@ -159,10 +159,10 @@ mod tests {
     fn a_register_that_is_retired_makes_room() {
         let (mut layout, mut history) = layout(&WorkloadConfig { registers_per_region: 1, ..Default::default() });
         let mut rng = Rng::new(1);
-        let (place, first) = layout.pick(&mut rng, |_| true).unwrap();
+        let (at, first) = layout.pick(&mut rng, |_| true).unwrap();
         history.retire(first);
-        let second = layout.renew(place, &mut history);
-        assert_eq!(layout.pick(&mut rng, |_| true), Some((place, second)));
+        let second = layout.renew(at, &mut history);
+        assert_eq!(layout.pick(&mut rng, |_| true), Some((at, second)));
         assert_ne!(history.register(first).keys, history.register(second).keys);
         assert_eq!(layout.pick(&mut rng, |kind| kind == RegisterKind::Counter), None);
     }

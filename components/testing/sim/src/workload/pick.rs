@@ -1,17 +1,18 @@
 //! Choosing what to do next.
 
+use routes::RangeWalk;
 use types::seed::Rng;
 
-use super::desk::Desk;
-use super::task::{Chore, Task};
+use super::shared::Shared;
+use super::task::{Task, TaskKind};
 use super::verdict;
 use crate::check::linearizability::Verdict;
 use crate::history::{RegisterId, RegisterKind};
 
-/// How often a client draws before it makes do with a timestamp.
+/// How often a client draws before it asks for a timestamp instead.
 const MAX_DRAWS: u32 = 16;
 
-impl Desk {
+impl Shared {
     /// Something to do.
     pub fn pick(&mut self, rng: &mut Rng) -> Task {
         for _ in 0..MAX_DRAWS {
@@ -23,22 +24,26 @@ impl Desk {
     }
 
     fn draw(&mut self, rng: &mut Rng) -> Option<Task> {
-        let chore = Chore::draw(rng);
-        match chore {
-            Chore::Scan => {
+        let kind = TaskKind::draw(rng);
+        match kind {
+            TaskKind::Scan => {
                 let (family, range) = self.layout.pick_range(rng);
-                return Some(Task::Scan { family, range, limit: 1 + rng.below(64) as usize });
+                return Some(Task::Scan {
+                    family,
+                    walk: RangeWalk::new(range, false),
+                    limit: 1 + rng.below(64) as usize,
+                });
             }
-            Chore::Timestamps => return Some(Task::Timestamps { count: 1 + rng.below(9) as u32 }),
-            Chore::Ids => return Some(Task::Ids { count: 1 + rng.below(9) as u32 }),
-            Chore::Put | Chore::Delete | Chore::Get | Chore::Swap | Chore::Count => {}
+            TaskKind::Timestamps => return Some(Task::Timestamps { count: 1 + rng.below(9) as u32 }),
+            TaskKind::Ids => return Some(Task::Ids { count: 1 + rng.below(9) as u32 }),
+            TaskKind::Put | TaskKind::Delete | TaskKind::Get | TaskKind::Swap | TaskKind::Count => {}
         }
-        let (place, register) = self.layout.pick(rng, |kind| chore.suits(kind))?;
-        let register = self.usable(place, register)?;
-        Some(match chore {
-            Chore::Put => Task::Put { register, value: self.values.unique() },
-            Chore::Delete => Task::Delete { register, as_range: rng.one_in(2) },
-            Chore::Swap | Chore::Count => Task::Swap { register, swap: None },
+        let (slot, register) = self.layout.pick(rng, |register| kind.suits(register))?;
+        let register = self.usable(slot, register)?;
+        Some(match kind {
+            TaskKind::Put => Task::Put { register, value: self.values.unique() },
+            TaskKind::Delete => Task::Delete { register, as_range: rng.one_in(2) },
+            TaskKind::Swap | TaskKind::Count => Task::Swap { register, swap: None },
             _ => {
                 let keys = self.history.register(register).keys.len() as u64;
                 Task::Get { register, key: rng.below(keys) as usize }
@@ -47,7 +52,7 @@ impl Desk {
     }
 
     /// The register, or a fresh one when it is full; `None` while it is too busy.
-    fn usable(&mut self, place: usize, id: RegisterId) -> Option<RegisterId> {
+    fn usable(&mut self, slot: usize, id: RegisterId) -> Option<RegisterId> {
         let register = self.history.register(id);
         let deletes = matches!(register.kind, RegisterKind::Deletable | RegisterKind::Group);
         if deletes && register.users >= self.config.users_per_deletable {
@@ -64,7 +69,7 @@ impl Desk {
         self.note(result);
         self.tally.retired_registers += 1;
         self.history.retire(id);
-        Some(self.layout.renew(place, &mut self.history))
+        Some(self.layout.renew(slot, &mut self.history))
     }
 
     /// What a swap puts in the place of what was found.

@@ -1,4 +1,4 @@
-//! What a workload did, for those who want to know whether it was enough.
+//! Counts of what a workload did. They show whether a run tested enough.
 
 use std::fmt;
 
@@ -37,7 +37,7 @@ pub struct Tally {
     pub late_answers: u64,
     /// Registers that were full, checked, and replaced.
     pub retired_registers: u64,
-    /// Registers of which nobody knows whether they were legal.
+    /// Registers whose check has reached its bound without a verdict.
     pub undecided_registers: u64,
 }
 

@@ -1,14 +1,15 @@
 //! What a client is about to do.
 
+use routes::RangeWalk;
+use types::ColumnFamily;
 use types::seed::Rng;
-use types::{ColumnFamily, KeyRange};
 
 use crate::history::{RegisterId, RegisterKind};
 
 /// One thing to do, which may take several requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Put a value that nobody else puts anywhere to all keys of a register.
+    /// Put a unique value to all keys of a register.
     Put {
         /// The register.
         register: RegisterId,
@@ -29,7 +30,7 @@ pub enum Task {
         /// Which of its keys.
         key: usize,
     },
-    /// Read a register's key, and put something else there if nobody did in between.
+    /// Read a register's key, and put something else there if the key has not changed.
     Swap {
         /// The register.
         register: RegisterId,
@@ -40,8 +41,8 @@ pub enum Task {
     Scan {
         /// Where.
         family: ColumnFamily,
-        /// What is left of it.
-        range: KeyRange,
+        /// How far the scan has come.
+        walk: RangeWalk,
         /// The most pairs of one request.
         limit: usize,
     },
@@ -77,7 +78,7 @@ impl Task {
 
 /// A kind of task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Chore {
+pub enum TaskKind {
     /// See [`Task::Put`].
     Put,
     /// See [`Task::Delete`].
@@ -96,8 +97,8 @@ pub enum Chore {
     Ids,
 }
 
-impl Chore {
-    /// A chore, some more often than others.
+impl TaskKind {
+    /// A random kind; some are more frequent than others.
     pub fn draw(rng: &mut Rng) -> Self {
         match rng.below(100) {
             0..30 => Self::Put,

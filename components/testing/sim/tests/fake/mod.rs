@@ -2,14 +2,17 @@
 //! that it can be told to make.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::Timestamp;
+use node::serve::{Request, Response};
 use proto::log::{Command, command, operation};
-use sim::call::{Call, CallId, ClientId, Pair, RegionCall, RegionReply, Reply, Route, Wires};
+use sim::call::{Call, CallId, ClientId, Pair, Reply, Route, Wires};
 use sim::check::Violation;
 use sim::workload::{Report, Workload};
+use store::{Found, Query, ReadAnswer, Scan};
 use types::seed::Rng;
 use types::{
     ColumnFamily, CommandOutput, Instant, KeyRange, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId,
@@ -204,11 +207,15 @@ impl Fake {
                 self.schedule(SOME_TIME, Event::Remember);
             }
             Event::SecondHalf(id, family, range, mut pairs) => {
-                let region = self.find(&range.start).0.range.clone();
+                let region = self.find(&range.start).0.clone();
                 let middle = pairs[pairs.len() / 2].0.clone();
                 pairs.retain(|(key, _)| *key < middle);
-                pairs.extend(pairs_of(&self.data, family, &KeyRange { start: middle, ..range.intersect(&region) }));
-                self.reply(id, Reply::Region(Ok(RegionReply::Pairs(pairs, region))));
+                pairs.extend(pairs_of(
+                    &self.data,
+                    family,
+                    &KeyRange { start: middle, ..range.intersect(&region.range) },
+                ));
+                self.reply(id, Reply::Region(Ok(read(region, Found::Pairs { pairs, exhausted: true }))));
             }
         }
         true
@@ -267,17 +274,18 @@ impl Fake {
                 }
                 Reply::Ids(largest)
             }
-            Call::Region { to, header, call, .. } => {
+            Call::Region { to, header, request, .. } => {
                 if self.silent.contains(&header.region_id) {
                     return;
                 }
-                let reply = self.region(to, header, &call);
-                if let (RegionCall::Scan { family, range, limit }, Ok(RegionReply::Pairs(pairs, _))) = (call, &reply)
+                let reply = self.region(to, header, &request);
+                if let Request::Read(Query::Scan(Scan { family, mut ranges, limit, .. })) = request
+                    && let Ok(Response::Read(ReadAnswer { found: Found::Pairs { pairs, .. }, .. })) = &reply
                     && (2..limit).contains(&pairs.len())
                     && self.errs(Bug::TornScan)
                 {
                     let late = Duration::from_millis(self.rng.below(500));
-                    return self.schedule(late, Event::SecondHalf(id, family, range, pairs.clone()));
+                    return self.schedule(late, Event::SecondHalf(id, family, ranges.remove(0), pairs.clone()));
                 }
                 Reply::Region(reply)
             }
@@ -299,7 +307,7 @@ impl Fake {
         self.regions.iter().find(|(region, _)| region.range.contains(key)).expect("regions cover all keys")
     }
 
-    fn region(&mut self, to: StoreId, header: RequestHeader, call: &RegionCall) -> Result<RegionReply, RequestError> {
+    fn region(&mut self, to: StoreId, header: RequestHeader, request: &Request) -> Result<Response, RequestError> {
         let place = self.regions.iter().position(|(region, _)| region.id == header.region_id);
         let place = place.expect("regions stay");
         if self.happens(300) {
@@ -321,10 +329,14 @@ impl Fake {
         if self.happens(100) {
             return Err(RequestError::ServerIsBusy { reason: "pretended" });
         }
-        let reply = match call {
-            RegionCall::Write(command) => self.write(command)?,
-            RegionCall::Get { family, key } => self.get(*family, key),
-            RegionCall::Scan { family, range, limit } => self.scan(*family, range, &region.range, *limit),
+        let reply = match request {
+            Request::Write(command) => self.write(command)?,
+            Request::Read(Query::Get { family, key }) => read(region, self.get(*family, key)),
+            Request::Read(Query::Scan(scan)) => {
+                let found = self.scan(scan.family, &scan.ranges[0], &region.range, scan.limit);
+                read(region, found)
+            }
+            other => unreachable!("no client asks for {other:?}"),
         };
         if self.happens(80) {
             return Err(RequestError::Undetermined { reason: "pretended" });
@@ -332,12 +344,12 @@ impl Fake {
         Ok(reply)
     }
 
-    fn write(&mut self, command: &Command) -> Result<RegionReply, RequestError> {
+    fn write(&mut self, command: &Command) -> Result<Response, RequestError> {
         let put = matches!(&command.kind, Some(command::Kind::Write(write))
             if matches!(write.operations[0].kind, Some(operation::Kind::Put(_))));
         let batch = matches!(&command.kind, Some(command::Kind::Write(write)) if write.operations.len() > 1);
         let swap = matches!(&command.kind, Some(command::Kind::CompareAndSwap(_)));
-        let written = RegionReply::Written(CommandOutput::Written);
+        let written = Response::Written(CommandOutput::Written);
         if (put && self.errs(Bug::LostWrite)) || (!put && !swap && self.errs(Bug::LostDelete)) {
             return Ok(written);
         }
@@ -356,7 +368,7 @@ impl Fake {
         if put && self.errs(Bug::AppliedThoughRefused) {
             return Err(RequestError::ServerIsBusy { reason: "pretended" });
         }
-        Ok(RegionReply::Written(output))
+        Ok(Response::Written(output))
     }
 
     fn apply(&mut self, command: &Command) -> CommandOutput {
@@ -402,7 +414,7 @@ impl Fake {
         }
     }
 
-    fn get(&mut self, family: ColumnFamily, key: &Bytes) -> RegionReply {
+    fn get(&mut self, family: ColumnFamily, key: &Bytes) -> Found {
         let is_stale = self.errs(Bug::StaleRead);
         let data = if is_stale { &self.past } else { &self.data };
         let mut value = data.get(&(family, key.clone())).cloned();
@@ -412,10 +424,10 @@ impl Fake {
         if self.errs(Bug::ForeignValue) {
             value = self.data.range((family, key.clone())..).nth(1).map(|(_, value)| value.clone());
         }
-        RegionReply::Value(value)
+        Found::Value(value)
     }
 
-    fn scan(&mut self, family: ColumnFamily, range: &KeyRange, region: &KeyRange, limit: usize) -> RegionReply {
+    fn scan(&mut self, family: ColumnFamily, range: &KeyRange, region: &KeyRange, limit: usize) -> Found {
         let cut = range.intersect(region);
         let mut pairs = pairs_of(&self.data, family, &cut);
         pairs.truncate(limit);
@@ -426,8 +438,12 @@ impl Fake {
         if self.errs(Bug::PhantomKey) && pairs.len() < limit {
             pairs.insert(0, (cut.start.clone(), Bytes::from_static(b"boo")));
         }
-        RegionReply::Pairs(pairs, region.clone())
+        Found::Pairs { exhausted: pairs.len() < limit, pairs }
     }
+}
+
+fn read(region: RegionDescriptor, found: Found) -> Response {
+    Response::Read(ReadAnswer { region: Arc::new(region), found })
 }
 
 fn pairs_of(data: &Data, family: ColumnFamily, range: &KeyRange) -> Vec<Pair> {

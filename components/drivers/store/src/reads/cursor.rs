@@ -4,17 +4,17 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
-use types::{ColumnFamily, KeyRange, RequestError, successor};
+use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, successor};
 
 use super::checksum::Checksum;
 use super::error::ReadError;
 use super::pairs::{AnswerBudget, Pairs};
 use super::query::{Found, Scan};
-use super::walk::{Slice, Walk};
+use super::scanner::{Scanner, Slice};
 
-/// What a read has looked at, for the region's load.
+/// The keys and bytes of a read, for the region's load.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ReadStats {
     pub(super) range: KeyRange,
     pub(super) keys: u64,
     pub(super) bytes: u64,
@@ -22,35 +22,35 @@ pub(super) struct Seen {
 
 /// A read of many keys, as far as it has come.
 #[derive(Debug)]
-pub(super) enum Look {
-    MultiGet { family: ColumnFamily, keys: std::vec::IntoIter<Bytes>, asked: KeyRange, found: Pairs },
-    Scan { walk: Walk, max_bytes: usize, asked: KeyRange, found: Pairs },
-    Checksum { walk: Walk, asked: KeyRange, sum: Checksum },
+pub(super) enum Cursor {
+    MultiGet { family: ColumnFamily, keys: std::vec::IntoIter<Bytes>, span: KeyRange, found: Pairs },
+    Scan { scanner: Scanner, max_bytes: usize, span: KeyRange, found: Pairs },
+    Checksum { scanner: Scanner, span: KeyRange, sum: Checksum },
 }
 
-impl Look {
-    pub(super) fn at_keys(family: ColumnFamily, keys: Vec<Bytes>, room: AnswerBudget) -> Self {
-        let asked = enclosing(keys.iter());
-        Self::MultiGet { family, keys: keys.into_iter(), asked, found: Pairs::within(room) }
+impl Cursor {
+    pub(super) fn multi_get(family: ColumnFamily, keys: Vec<Bytes>, budget: AnswerBudget) -> Self {
+        let span = enclosing(keys.iter());
+        Self::MultiGet { family, keys: keys.into_iter(), span, found: Pairs::within(budget) }
     }
 
-    pub(super) fn at_pairs(scan: Scan, room: AnswerBudget) -> Self {
+    pub(super) fn scan(scan: Scan, budget: AnswerBudget) -> Self {
         let Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache } = scan;
-        let asked = hull(&ranges);
+        let span = hull(&ranges);
         let options = IterRange { key_only, skip_cache, ..IterRange::default() };
-        let walk = Walk::new(family, ranges, limit, reverse, options);
-        Self::Scan { walk, max_bytes, asked, found: Pairs::within(room) }
+        let scanner = Scanner::new(family, ranges, limit, reverse, options);
+        Self::Scan { scanner, max_bytes, span, found: Pairs::within(budget) }
     }
 
-    pub(super) fn at_everything(ranges: Vec<KeyRange>) -> Self {
-        let asked = hull(&ranges);
+    pub(super) fn checksum(ranges: Vec<KeyRange>) -> Self {
+        let span = hull(&ranges);
         let options = IterRange { skip_cache: true, ..IterRange::default() };
-        let walk = Walk::new(ColumnFamily::Default, ranges, usize::MAX, false, options);
-        Self::Checksum { walk, asked, sum: Checksum::default() }
+        let scanner = Scanner::new(ColumnFamily::Default, ranges, usize::MAX, false, options);
+        Self::Checksum { scanner, span, sum: Checksum::default() }
     }
 
     /// Goes on for one slice. True when it is over. The region must be the same snapshot each time.
-    pub(super) fn go_on(&mut self, region: &RegionSnapshot, mut slice: Slice) -> Result<bool, ReadError> {
+    pub(super) fn advance(&mut self, region: &RegionSnapshot, mut slice: Slice) -> Result<bool, ReadError> {
         match self {
             Self::MultiGet { family, keys, found, .. } => {
                 while !slice.is_over() {
@@ -63,41 +63,41 @@ impl Look {
                 }
                 Ok(keys.len() == 0)
             }
-            Self::Scan { walk, max_bytes, found, .. } => walk.go_on(region, slice, |key, value| {
+            Self::Scan { scanner, max_bytes, found, .. } => scanner.advance(region, slice, |key, value| {
                 found.add(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))?;
                 Ok(if found.bytes() < *max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             }),
-            Self::Checksum { walk, sum, .. } => walk.go_on(region, slice, |key, value| {
+            Self::Checksum { scanner, sum, .. } => scanner.advance(region, slice, |key, value| {
                 sum.add(key, value);
                 Ok(ControlFlow::Continue(()))
             }),
         }
     }
 
-    /// What was found, and what was looked at for it.
-    pub(super) fn end(self) -> (Found, Seen) {
+    /// The result, and the load that the read has caused.
+    pub(super) fn end(self) -> (Found, ReadStats) {
         match self {
-            Self::MultiGet { asked, found, .. } => {
-                let seen = found.seen(asked);
-                (Found::Pairs { pairs: found.into_inner(), exhausted: true }, seen)
+            Self::MultiGet { span, found, .. } => {
+                let stats = found.stats(span);
+                (Found::Pairs { pairs: found.into_inner(), exhausted: true }, stats)
             }
-            Self::Scan { walk, asked, found, .. } => {
-                // Behind its last pair it has seen nothing.
-                let range = if found.is_empty() { asked } else { enclosing(found.keys()) };
-                let seen = found.seen(range);
-                (Found::Pairs { pairs: found.into_inner(), exhausted: walk.saw_all() }, seen)
+            Self::Scan { scanner, span, found, .. } => {
+                // The scan has read nothing after its last pair.
+                let range = if found.is_empty() { span } else { enclosing(found.keys()) };
+                let stats = found.stats(range);
+                (Found::Pairs { pairs: found.into_inner(), exhausted: scanner.saw_all() }, stats)
             }
-            Self::Checksum { asked, sum, .. } => {
-                (Found::Checksum(sum), Seen { range: asked, keys: sum.pairs, bytes: sum.bytes })
+            Self::Checksum { span, sum, .. } => {
+                (Found::Checksum(sum), ReadStats { range: span, keys: sum.pairs, bytes: sum.bytes })
             }
         }
     }
 }
 
-/// What a read of one key has looked at.
-pub(super) fn seen_key(key: &Bytes, value: Option<&Bytes>) -> Seen {
+/// The load of a read of one key.
+pub(super) fn stats_of_key(key: &Bytes, value: Option<&Bytes>) -> ReadStats {
     let bytes = value.map_or(0, |value| (key.len() + value.len()) as u64);
-    Seen { range: enclosing(std::iter::once(key)), keys: value.is_some().into(), bytes }
+    ReadStats { range: enclosing(std::iter::once(key)), keys: value.is_some().into(), bytes }
 }
 
 /// The smallest range that holds all of the keys.
@@ -114,16 +114,23 @@ fn hull(ranges: &[KeyRange]) -> KeyRange {
     KeyRange { start: start.cloned().unwrap_or_default(), end: end.cloned().unwrap_or_default() }
 }
 
+/// Checks that a key is the region's. The engine shows the whole store, and another region answers for other keys.
+///
+/// # Errors
+/// `KeyNotInRegion`.
+pub(super) fn check_key(region: &RegionDescriptor, key: &Bytes) -> Result<(), ReadError> {
+    if region.range.contains(key) {
+        return Ok(());
+    }
+    Err(RequestError::KeyNotInRegion { key: key.clone(), region: region.id, range: region.range.clone() }.into())
+}
+
 /// The value of a key of the region, as users see it.
 ///
 /// # Errors
-/// `KeyNotInRegion`: the data show the whole store, and another region answers for a key outside of this one. Otherwise
-/// the engine's.
+/// `KeyNotInRegion`, or the engine's.
 pub(super) fn value(region: &RegionSnapshot, family: ColumnFamily, key: &Bytes) -> Result<Option<Bytes>, ReadError> {
-    let own = &region.descriptor;
-    if !own.range.contains(key) {
-        return Err(RequestError::KeyNotInRegion { key: key.clone(), region: own.id, range: own.range.clone() }.into());
-    }
+    check_key(&region.descriptor, key)?;
     Ok(region.user_value(family, key)?)
 }
 

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use types::KeyRange;
 
 use super::WorkloadConfig;
-use super::errand::Errand;
 use super::layout::Layout;
 use super::report::Tally;
+use super::required::RequiredTask;
 use super::value::Values;
 use crate::call::{Call, CallId, ClientId, Wires};
 use crate::check::Violation;
@@ -15,13 +15,13 @@ use crate::check::answers::Answers;
 use crate::check::timestamps::HandedOut;
 use crate::history::{History, Moment, OperationId};
 
-/// What the clients are to do when they have finished what they are at.
+/// What the clients are to do when they have finished their present tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Whatever they like.
+    /// Random tasks.
     Work,
-    /// Errands, until there are none left.
-    Errands,
+    /// The required tasks, until none is left.
+    Required,
     /// Nothing.
     Rest,
 }
@@ -37,7 +37,7 @@ pub struct Pending {
     pub purpose: Purpose,
 }
 
-/// What a call is for, as far as its answer matters to those who no longer wait for it.
+/// What a call is for, as far as its answer matters after its client has stopped waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// To learn something.
@@ -52,13 +52,13 @@ pub enum Purpose {
 
 /// What all clients share.
 #[derive(Debug)]
-pub struct Desk {
+pub struct Shared {
     pub config: WorkloadConfig,
     pub history: History,
     pub layout: Layout,
     pub values: Values,
     pub mode: Mode,
-    pub errands: VecDeque<Errand>,
+    pub required: VecDeque<RequiredTask>,
     /// How many probes there were.
     pub probe_round: u64,
     /// The ranges of the newest, each with why it is silent if it is.
@@ -71,7 +71,7 @@ pub struct Desk {
     found: Option<Violation>,
 }
 
-impl Desk {
+impl Shared {
     pub fn new(config: WorkloadConfig) -> Self {
         let mut history = History::default();
         let layout = Layout::new(&config, &mut history);
@@ -82,7 +82,7 @@ impl Desk {
             layout,
             values,
             mode: Mode::Work,
-            errands: VecDeque::new(),
+            required: VecDeque::new(),
             probe_round: 0,
             probed: Vec::new(),
             tally: Tally::default(),

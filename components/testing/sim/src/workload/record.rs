@@ -1,19 +1,20 @@
-//! Taking down what was answered.
+//! Records answers in the history.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use node::serve::Response;
 use types::{ColumnFamily, CommandOutput, Instant, KeyRange, RequestError};
 
-use super::desk::{Desk, Pending, Purpose};
+use super::shared::{Pending, Purpose, Shared};
 use super::verdict;
-use crate::call::{CallId, Pair, RegionReply, Reply};
+use crate::call::{CallId, Pair, Reply};
 use crate::history::{Action, Moment, Operation, OperationId, Outcome, RegisterId, Snapshot};
 
 /// The most values that snapshots may hold before they are checked and forgotten.
 const MAX_SNAPSHOT_VALUES: usize = 1 << 20;
 
-impl Desk {
+impl Shared {
     /// The coordinator handed something out.
     pub fn handed_out(&mut self, id: CallId, pending: &Pending, reply: &Reply, now: Instant) {
         let moments = (pending.begin, self.history.moment(now));
@@ -43,7 +44,7 @@ impl Desk {
         let end = self.history.moment(now);
         self.tally.acknowledged_writes += 1;
         match (output, self.history.action(id)) {
-            // Nobody remembers what was done to a register that is retired.
+            // The history of a retired register is forgotten.
             (_, None) => {}
             (CommandOutput::Written, Some(Action::Write(_))) => self.history.end(id, Outcome::Known(end)),
             (CommandOutput::Compared { swapped, previous }, Some(Action::Swap { from, .. })) => {
@@ -57,7 +58,7 @@ impl Desk {
         }
     }
 
-    /// A write was not applied, as far as anybody knows, and nobody tries again.
+    /// A write has failed, and its client does not try again.
     pub fn not_written(&mut self, id: OperationId, error: &RequestError) {
         if let RequestError::Undetermined { .. } = error {
             self.tally.unknown_writes += 1;
@@ -66,7 +67,7 @@ impl Desk {
         }
     }
 
-    /// A write was promised to have no effect, and nobody tries again.
+    /// A write certainly has no effect, and its client does not try again.
     pub fn refused(&mut self, id: OperationId) {
         self.tally.refused_writes += 1;
         self.history.end(id, Outcome::Refused);
@@ -175,10 +176,10 @@ impl Desk {
         let known: Vec<_> = known.map(|(key, owner)| (stored.remove(key), owner)).collect();
         if let Some(key) = stored.keys().next() {
             let key = key.escape_ascii();
-            self.wrong("scans", format!("a scan of {covered} in {family} gave {key}, which nobody wrote"));
+            self.wrong("scans", format!("a scan of {covered} in {family} gave {key}, which no client wrote"));
             return None;
         }
-        // What a retired register holds is nobody's business.
+        // Retired registers are not checked.
         let live = known.into_iter().filter_map(|(stored, owner)| Some((stored, owner?)));
         live.map(|(stored, register)| Some((register, self.decode(register, stored)?))).collect()
     }
@@ -192,14 +193,14 @@ impl Desk {
         }
     }
 
-    /// An answer came to a call for which nobody waits any more.
+    /// An answer came to a call whose client no longer waits.
     pub fn late(&mut self, id: CallId, pending: &Pending, reply: &Reply, now: Instant) {
         self.tally.late_answers += 1;
         match (pending.purpose, reply) {
-            (Purpose::Write(operation), Reply::Region(Ok(RegionReply::Written(output)))) => {
+            (Purpose::Write(operation), Reply::Region(Ok(Response::Written(output)))) => {
                 self.written(operation, output, now);
             }
-            // That nobody knows was known.
+            // The write counts as unknown already.
             (Purpose::Write(_), Reply::Region(Err(RequestError::Undetermined { .. }))) => {}
             (Purpose::Write(operation), Reply::Region(Err(error))) => self.not_written(operation, error),
             (Purpose::Timestamps(_) | Purpose::Ids(_), reply) => self.handed_out(id, pending, reply, now),

@@ -1,7 +1,7 @@
-//! Walks over the pairs of ranges, in slices.
+//! Scans the pairs of ranges, in slices.
 //!
-//! No one knows in advance how long a scan takes: a million deleted keys may lie before the next key. So a slice looks
-//! at a bounded number of entries, deleted or not, and the walk can continue later from its position. If a slice finds
+//! The duration of a scan is not known in advance: a million deleted keys may lie before the next key. So a slice looks
+//! at a bounded number of entries, deleted or not, and the scan can continue later from its position. If a slice finds
 //! only deleted entries, it has no position, and the next slice passes them again. Each slice may look at so many more
 //! entries that this does not matter.
 
@@ -23,7 +23,7 @@ pub(super) struct Slice {
 impl Slice {
     /// Some ten microseconds, when it is cached.
     pub(super) const QUICK: Self = Self { pairs: 64, bytes: 64 << 10 };
-    /// Some milliseconds: between two it is looked whether the client still waits.
+    /// Some milliseconds: between two slices the worker checks that the client still waits.
     pub(super) const LONG: Self = Self { pairs: 8192, bytes: 8 << 20 };
 
     pub(super) fn take(&mut self, bytes: usize) {
@@ -37,17 +37,17 @@ impl Slice {
 }
 
 /// Dead entries that the first slice passes over at once: a tenth of a millisecond.
-const FIRST_PATIENCE: u64 = 512;
+const FIRST_MAX_DEAD: u64 = 512;
 
 /// Dead entries that the second one passes over at once: a quarter of a second. Each further one passes over four times as
 /// many.
-const NEXT_PATIENCE: u64 = 1 << 20;
+const NEXT_MAX_DEAD: u64 = 1 << 20;
 
 /// Pairs of ranges that are still to be looked at.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct Scanner {
     family: ColumnFamily,
-    /// What is left; the first one begins where the walk is.
+    /// What is left; the first one begins where the scan is.
     ranges: VecDeque<KeyRange>,
     /// Most pairs of each range, and how many of them the first one has had.
     limit: usize,
@@ -58,18 +58,18 @@ pub(super) struct Walk {
     saw_all: bool,
 }
 
-/// Why a walk stands still.
+/// Why the scan of a range has stopped.
 enum End {
     /// The range is over.
     Range,
     /// The slice is, behind this key.
     Slice(Option<Vec<u8>>),
     /// The reader wants no more.
-    Walk,
+    Scan,
 }
 
-impl Walk {
-    /// A walk over the keys of each range from its first to its last, or the other way round.
+impl Scanner {
+    /// A scan over the keys of each range from its first to its last, or the other way round.
     pub(super) fn new(
         family: ColumnFamily,
         ranges: Vec<KeyRange>,
@@ -78,7 +78,7 @@ impl Walk {
         options: IterRange,
     ) -> Self {
         let ranges = if limit == 0 { VecDeque::new() } else { ranges.into() };
-        let options = IterRange { max_dead: FIRST_PATIENCE, ..options };
+        let options = IterRange { max_dead: FIRST_MAX_DEAD, ..options };
         Self { family, ranges, limit, taken: 0, options, reverse, saw_all: limit > 0 }
     }
 
@@ -87,12 +87,12 @@ impl Walk {
         self.saw_all
     }
 
-    /// Goes on for one slice, and shows each pair to `visit`, until that breaks off the walk. True when the walk is over. The
+    /// Goes on for one slice, and shows each pair to `visit`, until that breaks off the scan. True when the scan is over. The
     /// region must be the same snapshot each time.
     ///
     /// # Errors
     /// The engine's, and those of `visit`.
-    pub(super) fn go_on(
+    pub(super) fn advance(
         &mut self,
         region: &RegionSnapshot,
         mut slice: Slice,
@@ -100,7 +100,8 @@ impl Walk {
     ) -> Result<bool, ReadError> {
         while let Some(range) = self.ranges.front() {
             let range = range.intersect(&region.user_range(self.family));
-            let end = if range.is_empty() { End::Range } else { self.walk(region, range, &mut slice, &mut visit)? };
+            let end =
+                if range.is_empty() { End::Range } else { self.scan_range(region, range, &mut slice, &mut visit)? };
             match end {
                 End::Range => {
                     self.ranges.pop_front();
@@ -110,7 +111,7 @@ impl Walk {
                     self.cut_behind(last);
                     return Ok(false);
                 }
-                End::Walk => {
+                End::Scan => {
                     self.ranges.clear();
                     self.saw_all = false;
                 }
@@ -119,7 +120,7 @@ impl Walk {
         Ok(true)
     }
 
-    fn walk(
+    fn scan_range(
         &mut self,
         region: &RegionSnapshot,
         range: KeyRange,
@@ -135,19 +136,19 @@ impl Walk {
                 Ok(true) => {}
                 Ok(false) => return Ok(End::Range),
                 Err(EngineError::Unfinished) => {
-                    self.options.max_dead = (4 * self.options.max_dead).max(NEXT_PATIENCE);
+                    self.options.max_dead = (4 * self.options.max_dead).max(NEXT_MAX_DEAD);
                     return Ok(End::Slice(last));
                 }
                 Err(error) => return Err(error.into()),
             }
             let (key, value) = (iter.key(), iter.value());
             slice.take(key.len() + value.len());
-            let place = last.get_or_insert_default();
-            place.clear();
-            place.extend_from_slice(key);
+            let position = last.get_or_insert_default();
+            position.clear();
+            position.extend_from_slice(key);
             self.taken += 1;
             if visit(key, value)?.is_break() {
-                return Ok(End::Walk);
+                return Ok(End::Scan);
             }
             if self.taken == self.limit {
                 // Without another step: it might lead over many dead keys for nothing.
@@ -163,7 +164,7 @@ impl Walk {
         let (Some(mut key), Some(range)) = (last, self.ranges.front_mut()) else { return };
         if self.reverse {
             // An empty end would be none. It cannot come to that: there is no key below the empty one to go on with.
-            assert!(!key.is_empty(), "a backward walk goes on behind the first key of all");
+            assert!(!key.is_empty(), "a backward scan goes on behind the first key of all");
             range.end = key.into();
         } else {
             key.push(0);
@@ -195,23 +196,23 @@ mod tests {
         RegionSnapshot { descriptor: Arc::new(descriptor), applied: LogIndex(1), data: Arc::new(state) }
     }
 
-    fn walk(ranges: &[(&'static str, &'static str)], limit: usize, reverse: bool) -> Walk {
+    fn scan(ranges: &[(&'static str, &'static str)], limit: usize, reverse: bool) -> Scanner {
         let ranges = ranges.iter().map(|(start, end)| KeyRange::new(*start, *end)).collect();
-        Walk::new(ColumnFamily::Default, ranges, limit, reverse, IterRange::default())
+        Scanner::new(ColumnFamily::Default, ranges, limit, reverse, IterRange::default())
     }
 
-    /// The keys that a walk shows, and how many slices it took.
-    fn keys(mut walk: Walk, region: &RegionSnapshot, slice: Slice) -> (String, usize, bool) {
+    /// The keys that a scan shows, and how many slices it took.
+    fn keys(mut scan: Scanner, region: &RegionSnapshot, slice: Slice) -> (String, usize, bool) {
         let (mut keys, mut slices) = (Vec::new(), 1);
         let mut visit = |key: &[u8], value: &[u8]| {
             assert_eq!(key, value);
             keys.push(if key.is_empty() { "-".to_owned() } else { String::from_utf8(key.to_vec()).unwrap() });
             Ok(ControlFlow::Continue(()))
         };
-        while !walk.go_on(region, slice, &mut visit).unwrap() {
+        while !scan.advance(region, slice, &mut visit).unwrap() {
             slices += 1;
         }
-        (keys.concat(), slices, walk.saw_all())
+        (keys.concat(), slices, scan.saw_all())
     }
 
     #[test]
@@ -230,9 +231,9 @@ mod tests {
             (&[("", "")], 0, false, "", false),
         ];
         for (ranges, limit, reverse, expected, saw_all) in cases {
-            let in_one = keys(walk(ranges, limit, reverse), &region, Slice::LONG);
+            let in_one = keys(scan(ranges, limit, reverse), &region, Slice::LONG);
             assert_eq!(in_one, (expected.to_owned(), 1, saw_all), "{ranges:?}");
-            let (seen, slices, all) = keys(walk(ranges, limit, reverse), &region, ONE);
+            let (seen, slices, all) = keys(scan(ranges, limit, reverse), &region, ONE);
             assert_eq!((&seen[..], all), (expected, saw_all), "{ranges:?}, pair by pair");
             assert!(slices >= expected.len().min(2), "{ranges:?}: {slices}");
         }
@@ -241,12 +242,12 @@ mod tests {
     #[test]
     fn whoever_has_enough_ends_the_walk() {
         let region = region(&["a", "b", "c"]);
-        let (mut walk, mut seen) = (walk(&[("", ""), ("", "")], 9, false), 0);
+        let (mut scan, mut seen) = (scan(&[("", ""), ("", "")], 9, false), 0);
         let visit = |_: &[u8], _: &[u8]| {
             seen += 1;
             Ok(if seen == 2 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
-        assert!(walk.go_on(&region, Slice::LONG, visit).unwrap());
-        assert_eq!((seen, walk.saw_all()), (2, false));
+        assert!(scan.advance(&region, Slice::LONG, visit).unwrap());
+        assert_eq!((seen, scan.saw_all()), (2, false));
     }
 }

@@ -1,17 +1,17 @@
-//! Things that clients are sent for: to probe regions, and to read everything back.
+//! Tasks that must succeed: the probes of regions, and the last read of every register.
 
 use types::{ColumnFamily, KeyRange};
 
-use super::desk::{Desk, Mode};
 use super::layout;
 use super::report::ProbeReport;
+use super::shared::{Mode, Shared};
 use super::task::Task;
 use crate::history::RegisterKind;
 
-/// Something that must be done, sooner or later.
+/// A task that is repeated until it succeeds.
 #[derive(Clone, Debug)]
-pub struct Errand {
-    /// What.
+pub struct RequiredTask {
+    /// The task.
     pub task: Task,
     /// What it probes, if it does.
     pub probe: Option<Probed>,
@@ -20,38 +20,38 @@ pub struct Errand {
 /// A range that is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probed {
-    /// Probes are counted: those who come back from an older one say nothing about this one.
+    /// The number of the probe. Results of an older probe do not count.
     pub round: u64,
-    /// The range's place in the list.
-    pub place: usize,
+    /// The range's index in the list.
+    pub index: usize,
 }
 
-impl Desk {
+impl Shared {
     pub fn begin_probe(&mut self, regions: &[KeyRange]) {
-        self.mode = Mode::Errands;
+        self.mode = Mode::Required;
         self.probe_round += 1;
-        self.errands.retain(|errand| errand.probe.is_none());
+        self.required.retain(|required| required.probe.is_none());
         self.probed.clear();
-        for (place, range) in regions.iter().enumerate() {
+        for (index, range) in regions.iter().enumerate() {
             let key = layout::key_in(range, "probe");
             let family = ColumnFamily::Default;
             let register = match self.history.owner(family, &key).flatten() {
                 Some(register) => register,
                 None => self.history.add(RegisterKind::Plain, family, vec![key]),
             };
-            self.probed.push((range.clone(), Some("nobody came to it".to_owned())));
+            self.probed.push((range.clone(), Some("no client has tried it".to_owned())));
             let task = Task::Put { register, value: self.values.unique() };
-            self.errands.push_back(Errand { task, probe: Some(Probed { round: self.probe_round, place }) });
+            self.required.push_back(RequiredTask { task, probe: Some(Probed { round: self.probe_round, index }) });
         }
     }
 
-    /// An errand succeeded, or has to be done again.
-    pub fn errand_ended(&mut self, errand: Errand, done: Result<(), &str>) {
-        let Errand { mut task, probe } = errand;
+    /// A required task has succeeded, or must be repeated.
+    pub fn required_ended(&mut self, required: RequiredTask, done: Result<(), &str>) {
+        let RequiredTask { mut task, probe } = required;
         match (done, &mut task) {
             (Ok(()), Task::Put { register, .. }) if probe.is_some() => {
                 let task = Task::Get { register: *register, key: 0 };
-                self.errands.push_front(Errand { task, probe });
+                self.required.push_front(RequiredTask { task, probe });
             }
             (Ok(()), _) => self.probed(probe, None),
             (Err(why), task) => {
@@ -60,8 +60,8 @@ impl Desk {
                 if let Task::Put { value, .. } = task {
                     *value = self.values.unique();
                 }
-                if self.mode == Mode::Errands {
-                    self.errands.push_back(Errand { task: task.clone(), probe });
+                if self.mode == Mode::Required {
+                    self.required.push_back(RequiredTask { task: task.clone(), probe });
                 }
             }
         }
@@ -69,7 +69,7 @@ impl Desk {
 
     fn probed(&mut self, probe: Option<Probed>, silence: Option<&str>) {
         let of_this_round = probe.filter(|probe| probe.round == self.probe_round);
-        if let Some((_, told)) = of_this_round.and_then(|probe| self.probed.get_mut(probe.place)) {
+        if let Some((_, told)) = of_this_round.and_then(|probe| self.probed.get_mut(probe.index)) {
             *told = silence.map(str::to_owned);
         }
     }

@@ -1,21 +1,23 @@
-//! How a task is said to a region.
+//! The request that a task makes of a region.
 
 use apply::build;
 use bytes::Bytes;
+use node::serve::Request;
 use proto::log::Command;
+use store::{Query, Scan};
 use types::{KeyRange, successor};
 
-use super::desk::Desk;
+use super::shared::Shared;
 use super::task::Task;
 use super::value::Values;
-use crate::call::{Pair, RegionCall};
+use crate::call::Pair;
 use crate::history::{Action, Register};
 
-impl Desk {
+impl Shared {
     /// The key by which a task is routed; `None` when it goes to the coordinator.
     pub fn routing_key(&self, task: &Task) -> Option<Bytes> {
         match task {
-            Task::Scan { range, .. } => Some(range.start.clone()),
+            Task::Scan { walk, .. } => walk.rest().map(|rest| rest.start.clone()),
             Task::Get { register, key } => Some(self.history.register(*register).keys[*key].clone()),
             Task::Timestamps { .. } | Task::Ids { .. } => None,
             Task::Put { register, .. } | Task::Delete { register, .. } | Task::Swap { register, .. } => {
@@ -26,32 +28,35 @@ impl Desk {
 
     /// What a task asks of a region, and what that does to its register if it is a write; `None` when the region does not
     /// hold all that it would change.
-    pub fn region_call(&self, task: &Task, region: &KeyRange) -> Option<(RegionCall, Option<Action<u64>>)> {
-        let (call, action) = match task {
+    pub fn request(&self, task: &Task, region: &KeyRange) -> Option<(Request, Option<Action<u64>>)> {
+        let (request, action) = match task {
             Task::Put { register, value } => {
                 let command = put(self.history.register(*register), *value, &self.values);
-                (RegionCall::Write(command), Some(Action::Write(Some(*value))))
+                (Request::Write(command), Some(Action::Write(Some(*value))))
             }
             Task::Delete { register, as_range } => {
                 let command = delete(self.history.register(*register), *as_range);
-                (RegionCall::Write(command), Some(Action::Write(None)))
+                (Request::Write(command), Some(Action::Write(None)))
             }
             Task::Swap { register, swap: Some((from, to)) } => {
                 let command = compare_and_swap(self.history.register(*register), (*from, *to), &self.values);
-                (RegionCall::Write(command), Some(Action::Swap { from: *from, to: *to }))
+                (Request::Write(command), Some(Action::Swap { from: *from, to: *to }))
             }
             Task::Get { register, .. } | Task::Swap { register, swap: None } => {
                 let (register, key) = (self.history.register(*register), self.routing_key(task)?);
-                (RegionCall::Get { family: register.family, key }, None)
+                (Request::Read(Query::Get { family: register.family, key }), None)
             }
-            Task::Scan { family, range, limit } => {
-                (RegionCall::Scan { family: *family, range: range.clone(), limit: *limit }, None)
+            &Task::Scan { family, ref walk, limit } => {
+                let (ranges, max_bytes) = (vec![walk.rest()?.clone()], usize::MAX);
+                let scan =
+                    Scan { family, ranges, limit, max_bytes, reverse: false, key_only: false, skip_cache: false };
+                (Request::Read(Query::Scan(scan)), None)
             }
             Task::Timestamps { .. } | Task::Ids { .. } => return None,
         };
         let register = task.register().filter(|_| action.is_some()).map(|id| self.history.register(id));
         let fits = register.is_none_or(|register| region.encloses(&span(register)));
-        fits.then_some((call, action))
+        fits.then_some((request, action))
     }
 }
 

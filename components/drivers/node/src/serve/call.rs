@@ -1,0 +1,92 @@
+//! Requests to a region and their responses, as values.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proto::log::Command;
+use store::{Found, MemoryBudget, Query, ReadAnswer};
+use types::{CommandOutput, Instant, RegionDescriptor, RequestHeader, StoreId};
+
+/// A request, the region that it is for, and the client's conditions.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// What the client knows of the region.
+    pub header: RequestHeader,
+    /// What the client wants.
+    pub request: Request,
+    /// When the client stops waiting, by [the store's clock](store::StoreHandle::now). A write or read whose turn comes later is
+    /// refused as busy.
+    pub deadline: Option<Instant>,
+    /// Whether a follower or a learner may serve a read.
+    pub replica_read: bool,
+    /// The memory for a large answer to a read; `None` when the caller bounds its own memory.
+    pub budget: Option<Arc<dyn MemoryBudget>>,
+}
+
+impl Call {
+    /// A call to the region's leader, without a deadline.
+    pub fn new(header: RequestHeader, request: Request) -> Self {
+        Self { header, request, deadline: None, replica_read: false, budget: None }
+    }
+}
+
+/// What a client wants of a region.
+#[derive(Clone, Debug)]
+pub enum Request {
+    /// Apply a command, atomically. The response is [`Response::Written`].
+    Write(Command),
+    /// Read, linearizably. The response is [`Response::Read`].
+    Read(Query),
+    /// Change the region, or the store's own data in it.
+    Admin(Admin),
+}
+
+/// A request that touches no user data.
+#[derive(Clone, Debug)]
+pub enum Admin {
+    /// Split the region, with ids that the store gets itself. The response is [`Response::Split`].
+    Split {
+        /// The split keys, in any order. The region's own borders count as done.
+        keys: Vec<Bytes>,
+    },
+    /// Move the region's peer from one store to another. The response is [`Response::Replaced`].
+    Replace {
+        /// The store of the old peer.
+        from: StoreId,
+        /// The store of the new peer.
+        to: StoreId,
+    },
+    /// Compare and swap the [reserved key](types::reserved). The response is [`Response::Written`].
+    SwapReserved {
+        /// The value that the key must have.
+        expected: Option<Bytes>,
+        /// The new value.
+        value: Bytes,
+    },
+}
+
+/// The result of a served [`Request`].
+#[derive(Clone, Debug)]
+pub enum Response {
+    /// The output of the applied command.
+    Written(CommandOutput),
+    /// The data, and the region at the moment of the read.
+    Read(ReadAnswer),
+    /// The regions after the split, in the order of their keys.
+    Split(Vec<RegionDescriptor>),
+    /// The region with its new members.
+    Replaced(RegionDescriptor),
+}
+
+impl Response {
+    /// The data of a read.
+    ///
+    /// # Panics
+    /// When the request was not a read.
+    pub fn into_found(self) -> Found {
+        match self {
+            Self::Read(read) => read.found,
+            other => panic!("a read was answered with {other:?}"),
+        }
+    }
+}
