@@ -1,4 +1,4 @@
-//! One question over HTTP: to a store's status port, or to the coordinator's paths for people.
+//! One HTTP request, to a store's status port or to the coordinator's API for operators.
 //!
 //! Each has a connection of its own, which ends with its answer: people ask seldom.
 
@@ -19,9 +19,9 @@ use crate::MAX_ANSWER_BYTES;
 /// What is done with a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// It is looked at.
+    /// It is read.
     Get,
-    /// It is given an order.
+    /// It gets a command.
     Post,
     /// It is ended.
     Delete,
@@ -52,7 +52,7 @@ pub enum HttpError {
     /// What was given as an address or a path is none.
     #[error("{0:?} is not an address: write it as host:port")]
     Address(String),
-    /// Nobody took the question.
+    /// No server took the request.
     #[error("{cause}")]
     Unreachable {
         /// Who was asked.
@@ -60,7 +60,7 @@ pub enum HttpError {
         /// What went wrong.
         cause: String,
     },
-    /// The question was taken, and no whole answer came: an order may have been carried out.
+    /// The request was taken, and no complete answer came. A command may have been carried out.
     #[error("{address} took the request and gave no answer: {cause}")]
     NoAnswer {
         /// Who was asked.
@@ -71,16 +71,16 @@ pub enum HttpError {
 }
 
 /// Asks `address` (`host:port`, or a URL with nothing behind that) for `path`, which begins with a slash and is encoded as
-/// in URLs. A body is JSON. Waits at most for `patience` once it is connected, and no longer than that for a connection.
+/// in URLs. A body is JSON. Waits at most for `wait` once it is connected, and no longer than that for a connection.
 ///
 /// # Errors
-/// [`HttpError`]; whatever the status of an answer is, it is none.
+/// [`HttpError`]. An answer is no error, even with a status of failure.
 pub async fn request(
     address: &str,
     method: Method,
     path: &str,
     body: Option<Bytes>,
-    patience: Duration,
+    wait: Duration,
     security: &Security,
 ) -> Result<Answer, HttpError> {
     let host = authority(address).ok_or_else(|| HttpError::Address(address.to_owned()))?;
@@ -89,15 +89,15 @@ pub async fn request(
     let request = if body.is_some() { request.header(CONTENT_TYPE, "application/json") } else { request };
     let request = request.body(Full::new(body.unwrap_or_default()));
     let request = request.map_err(|_| HttpError::Address(format!("{address}{path}")))?;
-    let limit = limits::CONNECT_TIMEOUT.min(patience);
+    let limit = limits::CONNECT_TIMEOUT.min(wait);
     let socket = connect(address, Protocol::Http, limit, security).await.map_err(|error| match error {
         DialError::Address(address) => HttpError::Address(address),
         other => HttpError::Unreachable { address: address.to_owned(), cause: other.to_string() },
     })?;
     let no_answer = |cause: String| HttpError::NoAnswer { address: address.to_owned(), cause };
-    match timeout(patience, exchange(socket, request)).await {
+    match timeout(wait, exchange(socket, request)).await {
         Ok(answer) => answer.map_err(no_answer),
-        Err(_) => Err(no_answer(format!("it takes longer than {} s", patience.as_secs()))),
+        Err(_) => Err(no_answer(format!("it takes longer than {} s", wait.as_secs()))),
     }
 }
 
@@ -130,9 +130,9 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
-    /// Somebody who answers one request, which ends with `until`, with these bytes; gives what was asked.
+    /// A server that answers one request, which ends with `until`, with these bytes. Returns the request.
     async fn answering(until: &'static [u8], answer: &'static [u8]) -> (String, tokio::task::JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -151,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn a_question_gets_its_answer() {
         let (address, asked) = answering(b"\r\n\r\n", b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}").await;
-        let answer = request(&address, Method::Get, "/a?b=c", None, PATIENCE, &Security::plain()).await.unwrap();
+        let answer = request(&address, Method::Get, "/a?b=c", None, TIMEOUT, &Security::plain()).await.unwrap();
         assert_eq!(answer, Answer { status: 200, body: "{}".into() });
         let asked = asked.await.unwrap();
         assert!(asked.starts_with("GET /a?b=c HTTP/1.1\r\n") && asked.contains(&format!("host: {address}")), "{asked}");
@@ -163,7 +163,7 @@ mod tests {
         let (address, asked) = answering(b"}", chunked).await;
         let url = format!("http://{address}/");
         let answer =
-            request(&url, Method::Post, "/a", Some("{\"b\":1}".into()), PATIENCE, &Security::plain()).await.unwrap();
+            request(&url, Method::Post, "/a", Some("{\"b\":1}".into()), TIMEOUT, &Security::plain()).await.unwrap();
         assert_eq!(answer, Answer { status: 409, body: "no".into() });
         let asked = asked.await.unwrap();
         assert!(asked.contains("content-type: application/json") && asked.ends_with("{\"b\":1}"), "{asked}");
@@ -172,24 +172,24 @@ mod tests {
     #[tokio::test]
     async fn a_broken_answer_is_not_taken_for_silence_of_the_port() {
         let (address, _asked) = answering(b"\r\n\r\n", b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}").await;
-        let error = request(&address, Method::Delete, "/a", None, PATIENCE, &Security::plain()).await.unwrap_err();
+        let error = request(&address, Method::Delete, "/a", None, TIMEOUT, &Security::plain()).await.unwrap_err();
         assert!(matches!(error, HttpError::NoAnswer { .. }), "{error}");
     }
 
     #[tokio::test]
     async fn a_port_where_nobody_listens_is_unreachable() {
-        // Bound and not listening: nobody else gets it meanwhile.
+        // Bound and not listening, so that no other process gets the port meanwhile.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = socket.local_addr().unwrap().to_string();
-        let error = request(&address, Method::Get, "/a", None, PATIENCE, &Security::plain()).await.unwrap_err();
+        let error = request(&address, Method::Get, "/a", None, TIMEOUT, &Security::plain()).await.unwrap_err();
         assert!(matches!(error, HttpError::Unreachable { .. }), "{error}");
     }
 
     #[tokio::test]
     async fn what_is_no_address_is_said_to_be_none() {
         for wrong in ["", "host", "host:", ":80", "host:port", "host:80/path"] {
-            let error = request(wrong, Method::Get, "/a", None, PATIENCE, &Security::plain()).await.unwrap_err();
+            let error = request(wrong, Method::Get, "/a", None, TIMEOUT, &Security::plain()).await.unwrap_err();
             assert_eq!(error, HttpError::Address(wrong.to_owned()));
         }
     }

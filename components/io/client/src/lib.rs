@@ -16,17 +16,17 @@
 //!
 //! A store must never need this crate to serve reads and writes, because it must serve without a coordinator.
 //!
-//! Reading order: [`pd`], then [`raw`]; [`http`] and [`witness`] are independent.
+//! Reading order: [`pd`], then [`raw`]; [`http`] and [`survey`] are independent.
 
 pub mod admin;
 pub mod http;
 pub mod pd;
 pub mod raw;
-pub mod witness;
+pub mod survey;
 
 /// Largest answer that is taken: a page of scanned pairs can be large.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 pub use pd::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, RegionRoute, SplitReason};
 pub use raw::{Checksum, ClientConfig, ClientError, RawClient, ScanOptions, Swap};
-pub use witness::testify;
+pub use survey::testify;

@@ -1,4 +1,4 @@
-//! What goes wrong: faults drawn from the seed, and how they are inflicted and ended.
+//! Faults: how they are drawn from the seed, injected and ended.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::profile::{FaultKind, Profile};
 use crate::simulation::{Happening, Simulation, Wrong};
 use crate::wire::{Place, Weather};
 
-/// Something that goes wrong. Nodes are given by their index, the coordinator's being the last.
+/// A fault. Nodes are given by their index; the coordinator is the last node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     /// A region's leader is asked to hand over; which one, and to whom, is taken from the number.
@@ -33,14 +33,15 @@ pub(crate) enum Fault {
         weather: Weather,
         lasts: Duration,
     },
-    /// One direction, or both, between two places.
+    /// One direction, or both, between two endpoints.
     Cut {
         left: usize,
         right: usize,
         both: bool,
         lasts: Duration,
     },
-    /// A node from everyone, in one direction or both; or only from the stores, so that clients still reach it.
+    /// Cuts a node off from all endpoints, in one direction or both; or only from the stores, so that clients still reach
+    /// it.
     CutOff {
         node: usize,
         from_all: bool,
@@ -55,7 +56,7 @@ pub(crate) enum Fault {
         choice: u64,
         lasts: Duration,
     },
-    /// The places whose bits are set, from the others.
+    /// Cuts the endpoints whose bits are set off from the others.
     Split {
         side: u64,
         lasts: Duration,
@@ -104,8 +105,8 @@ pub(crate) enum Fault {
         node: usize,
         lasts: Duration,
     },
-    /// Both engines stall, and every peer of the store begins anew meanwhile: much lies between what was begun and the news
-    /// that it is done.
+    /// Both engines stall, and every peer of the store is rebuilt meanwhile. So completions arrive long after their writes
+    /// began.
     RebuildStalled {
         node: usize,
         lasts: Duration,
@@ -143,7 +144,7 @@ pub(crate) enum Fault {
     },
     FullDisk {
         node: usize,
-        room: u64,
+        free_bytes: u64,
         lasts: Duration,
     },
     FlipBit {
@@ -190,7 +191,7 @@ pub(crate) enum Undo {
     Drain(StoreId),
     /// A store that is away is lost for good now, if that is bearable.
     Lose(usize, Loss),
-    /// A disk that nobody listens to is thrown away.
+    /// The disk of a store that the others refuse is thrown away.
     Scrap(usize),
 }
 
@@ -302,7 +303,7 @@ impl Faults {
                 Fault::DiskError { node, point: *dice.pick(&ERROR_POINTS), nth, full: dice.one_in(5) }
             }
             FaultKind::SyncError => Fault::DiskError { node, point: FaultPoint::LogSync, nth, full: false },
-            FaultKind::FullDisk => Fault::FullDisk { node, room: dice.below(8 << 10), lasts },
+            FaultKind::FullDisk => Fault::FullDisk { node, free_bytes: dice.below(8 << 10), lasts },
             FaultKind::FlipBit => Fault::FlipBit { node: store },
             FaultKind::Wipe => Fault::Wipe { node: store },
             // Up to a tenth, as when a time daemon slews the clock.
@@ -386,10 +387,10 @@ impl Simulation {
                 self.plan(lasts / 4 * 3, Happening::Inflict(Fault::Rebuild { node, all: true, choice: 0 }));
             }
             Fault::LeadStalled { node, lasts } => {
-                let heir = self.nodes[node].store;
+                let target = self.nodes[node].store;
                 self.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts);
                 for other in (0..self.shape.machines).filter(|other| *other != node) {
-                    self.hand_over(other, |peers| peers.iter().copied().find(|store| *store == heir))?;
+                    self.hand_over(other, |peers| peers.iter().copied().find(|store| *store == target))?;
                 }
             }
             Fault::StallWrites { node, lasts } => self.nodes[node].cell.set_pace(|pace| pace.write_stall = lasts),
@@ -406,10 +407,10 @@ impl Simulation {
                 node.cell.expect_faults();
                 node.disk.inject(point, nth, if full { DiskFault::DiskFull } else { DiskFault::Io });
             }
-            Fault::FullDisk { node, room, lasts } => {
+            Fault::FullDisk { node, free_bytes, lasts } => {
                 // What is reserved is safe from those who fill the rest.
                 let disk = &self.nodes[node].disk;
-                disk.set_capacity(disk.used_bytes() + disk.reserved() + room);
+                disk.set_capacity(disk.used_bytes() + disk.reserved() + free_bytes);
                 self.nodes[node].cell.expect_faults();
                 self.plan_end(lasts, Undo::FullDisk(node));
             }
@@ -497,7 +498,7 @@ impl Simulation {
             (node.apply_rests_until, node.is_crowded_until) = (self.now, self.now);
             node.time.mend(self.now);
             if node.is_paused(self.now) {
-                // Whatever waits for the end of the pause was planned for it.
+                // Events that wait for the end of the pause are planned for that moment already.
                 node.paused_until = node.paused_until.min(self.now + Duration::from_secs(15));
             }
             if node.is_down() && node.is_in_service && !matches!(node.loss, Some(Loss::Damaged | Loss::Scrapped)) {
@@ -548,7 +549,7 @@ impl Simulation {
         })
     }
 
-    /// Asks a store to hand over what it leads, each region to the one of its other voters' stores that is picked.
+    /// Asks a store to transfer its leaderships. `pick` chooses each target among the stores of the region's other voters.
     fn hand_over(&mut self, at: usize, pick: impl Fn(&[StoreId]) -> Option<StoreId>) -> Result<(), Wrong> {
         if self.nodes[at].is_paused(self.now) {
             return Ok(());
@@ -559,8 +560,8 @@ impl Simulation {
             for view in handle.regions().iter().filter(|view| view.role == region::Role::Leader) {
                 let voters = view.descriptor.peers.iter().filter(|peer| peer.role == types::PeerRole::Voter);
                 let others: Vec<StoreId> = voters.map(|peer| peer.store_id).filter(|store| *store != own).collect();
-                if let Some(heir) = pick(&others) {
-                    handle.transfer_leader(view.descriptor.id, heir, Responder::new(|_| {}));
+                if let Some(target) = pick(&others) {
+                    handle.transfer_leader(view.descriptor.id, target, Responder::new(|_| {}));
                 }
             }
         })

@@ -20,26 +20,26 @@ use crate::moves::Choice;
 use crate::node::Part;
 use crate::simulation::{Happening, Simulation, Wrong};
 
-/// How often it is looked how far a held snapshot and its region are.
-const LOOK_INTERVAL: Duration = Duration::from_millis(4);
+/// How often a held snapshot and its region are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
-/// How many times it is looked before the snapshot goes on whatever happened.
-const MOST_LOOKS: u32 = 600;
+/// After so many polls the snapshot goes on in any case.
+const MOST_POLLS: u32 = 600;
 
-/// How often the region of a fallen machine is asked for what is still to be done.
+/// How often the region of a machine that is off is asked for the next step.
 const ASK_INTERVAL: Duration = Duration::from_millis(150);
 
-/// How many times it is asked before the machine is on again whatever happened.
+/// After so many requests the machine is on again in any case.
 const MOST_ASKS: u32 = 60;
 
-/// How many times it is looked at most before something is in front of apply.
-const FILLING_LOOKS: u32 = 20;
+/// Most polls while no entry waits for apply.
+const FILLING_POLLS: u32 = 20;
 
-/// After how many looks a region is asked again to split.
-const SPLIT_LOOKS: u32 = 5;
+/// After how many polls a region is asked again to split.
+const SPLIT_POLLS: u32 = 5;
 
-/// How many times it is looked while a member hears of what its region has done.
-const HEARING_LOOKS: u32 = 10;
+/// How many polls a member gets to learn what its region has done.
+const HEARING_POLLS: u32 = 10;
 
 /// What a run may be about: something that chance alone brings too seldom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ pub(crate) struct Fallen {
     until: Until,
     /// How long it applies nothing when it is on again.
     replays: Duration,
-    looks: u32,
+    polls: u32,
     kept: KeptLog,
 }
 
@@ -145,7 +145,7 @@ pub(crate) struct Overtaken {
     until: Until,
     choice: u64,
     stage: Stage,
-    looks: u32,
+    polls: u32,
 }
 
 /// How far a region is that overtakes a member.
@@ -172,9 +172,9 @@ pub(crate) struct HeldSnapshot {
     choice: u64,
     cuts: u64,
     right_derive: bool,
-    /// The newcomers that the store had when the region was told to split.
+    /// The uninitialized peers that the store had when the region was told to split.
     before: Option<BTreeSet<RegionId>>,
-    looks: u32,
+    polls: u32,
 }
 
 impl Simulation {
@@ -192,8 +192,8 @@ impl Simulation {
             return Ok(());
         }
         self.ask_members(at, &view, vec![Wanted::new_peer(MemberChangeKind::Learn, home)]);
-        let held = HeldSnapshot { region, home, choice, cuts, right_derive, before: None, looks: 0 };
-        self.plan(LOOK_INTERVAL, Happening::LookAtHeld(Box::new(held)));
+        let held = HeldSnapshot { region, home, choice, cuts, right_derive, before: None, polls: 0 };
+        self.plan(POLL_INTERVAL, Happening::LookAtHeld(Box::new(held)));
         Ok(())
     }
 
@@ -210,11 +210,12 @@ impl Simulation {
 
     /// Splits the region once the snapshot waits, and lets the snapshot go once a child has come before it.
     pub(crate) fn look_at_held(&mut self, mut held: HeldSnapshot) -> Result<(), Wrong> {
-        held.looks += 1;
+        held.polls += 1;
         let (region, home) = (held.region, held.home);
-        let newcomers = self.newcomers(home);
-        let has_come = held.before.as_ref().is_some_and(|before| newcomers.difference(before).next().is_some());
-        if self.faults.are_over || held.looks > MOST_LOOKS || has_come {
+        let uninitialized_peers = self.uninitialized_peers(home);
+        let has_come =
+            held.before.as_ref().is_some_and(|before| uninitialized_peers.difference(before).next().is_some());
+        if self.faults.are_over || held.polls > MOST_POLLS || has_come {
             self.held.remove(&(region, home));
             let step = if has_come {
                 "behind a child"
@@ -229,16 +230,16 @@ impl Simulation {
         if held.before.is_none() && self.is_shipping(region, home) {
             let led = self.led().into_iter().find(|(_, view)| view.descriptor.id == region);
             if let Some((at, view)) = led {
-                held.before = Some(newcomers);
+                held.before = Some(uninitialized_peers);
                 self.split_this(at, &view, Choice(held.choice), held.cuts, held.right_derive)?;
             }
         }
-        self.plan(LOOK_INTERVAL, Happening::LookAtHeld(Box::new(held)));
+        self.plan(POLL_INTERVAL, Happening::LookAtHeld(Box::new(held)));
         Ok(())
     }
 
     /// The regions of which a message has made a peer on a store.
-    fn newcomers(&self, store: StoreId) -> BTreeSet<RegionId> {
+    fn uninitialized_peers(&self, store: StoreId) -> BTreeSet<RegionId> {
         let Some(account) = self.stores_watch.ledger().store(store) else { return BTreeSet::new() };
         let logs = account.log.durable().regions.iter();
         let invited = logs.filter(|(_, log)| {
@@ -268,10 +269,10 @@ impl Simulation {
         let fallen = peer.store_id.0 as usize - 1;
         self.kill(fallen, true);
         self.nodes[fallen].is_away = true;
-        let fallen = Fallen { region: view.descriptor.id, peer, until, replays, looks: 0, kept: KeptLog::default() };
+        let fallen = Fallen { region: view.descriptor.id, peer, until, replays, polls: 0, kept: KeptLog::default() };
         self.plan(Duration::ZERO, Happening::LookAtFallen(fallen));
         if until == Until::LeftBehind {
-            // What it is left behind of is the region's split as well: its snapshot is of less than it had.
+            // The peer also misses a split, so its snapshot has a smaller range than its old state.
             return self.split_this(at, &view, choice, 1, replays.as_micros().is_multiple_of(2));
         }
         Ok(())
@@ -280,14 +281,14 @@ impl Simulation {
     /// Asks for what is still to be done before a machine is on again.
     pub(crate) fn look_at_fallen(&mut self, mut fallen: Fallen) -> Result<(), Wrong> {
         let Fallen { region, peer, until, .. } = fallen;
-        fallen.looks += 1;
+        fallen.polls += 1;
         let led = self.led().into_iter().find(|(_, view)| view.descriptor.id == region);
         let present = led.as_ref().and_then(|(_, view)| view.descriptor.peer_on(peer.store_id).copied());
         let has_become = match until {
             Until::Replaced => present.is_some_and(|present| present.id != peer.id),
             Until::LeftBehind => led.as_ref().is_some_and(|(at, _)| self.is_left_behind(*at, region, peer.store_id)),
         };
-        if self.faults.are_over || has_become || fallen.looks > MOST_ASKS {
+        if self.faults.are_over || has_become || fallen.polls > MOST_ASKS {
             let how = if has_become { "" } else { "not " };
             self.recorder.tell(0, "risen", format!("peer {} of region {region} is {how}{until:?}", peer.id));
             self.rise(&fallen);
@@ -347,16 +348,16 @@ impl Simulation {
         let Some(peer) = self.pick_sound(&mut chosen, at, &view) else { return };
         self.is_someone_absent = true;
         let (region, choice) = (view.descriptor.id, chosen.0);
-        let overtaken = Overtaken { region, peer, until, choice, stage: Stage::Fills, looks: 0 };
+        let overtaken = Overtaken { region, peer, until, choice, stage: Stage::Fills, polls: 0 };
         self.plan(Duration::ZERO, Happening::LookAtOvertaken(overtaken));
     }
 
     /// Goes on with the region of a member that applies nothing.
     pub(crate) fn look_at_overtaken(&mut self, mut overtaken: Overtaken) -> Result<(), Wrong> {
-        let Overtaken { region, peer, until, choice, stage, looks } = overtaken;
+        let Overtaken { region, peer, until, choice, stage, polls } = overtaken;
         let (store, at) = (peer.store_id, peer.store_id.0 as usize - 1);
-        let has_heard = matches!(stage, Stage::Hears { since } if looks > since + HEARING_LOOKS);
-        if self.faults.are_over || has_heard || looks > MOST_ASKS {
+        let has_heard = matches!(stage, Stage::Hears { since } if polls > since + HEARING_POLLS);
+        if self.faults.are_over || has_heard || polls > MOST_ASKS {
             self.recorder.tell(0, "overtaken", format!("peer {} of region {region}: {stage:?}", peer.id));
             self.is_someone_absent = false;
             return Ok(());
@@ -366,15 +367,15 @@ impl Simulation {
         if let Some((leader, view)) = led {
             let version = view.descriptor.epoch.version;
             overtaken.stage = match stage {
-                Stage::Fills if looks < FILLING_LOOKS && !self.has_unapplied(region, store) => stage,
+                Stage::Fills if polls < FILLING_POLLS && !self.has_unapplied(region, store) => stage,
                 Stage::Fills => {
                     self.split_this(leader, &view, Choice(choice), 1, choice.is_multiple_of(2))?;
                     Stage::Splits { version }
                 }
                 Stage::Splits { version: before } if version == before => {
                     // The region may have been busy, or the key was its first one.
-                    if looks.is_multiple_of(SPLIT_LOOKS) {
-                        let choice = choice.wrapping_add(u64::from(looks));
+                    if polls.is_multiple_of(SPLIT_POLLS) {
+                        let choice = choice.wrapping_add(u64::from(polls));
                         self.split_this(leader, &view, Choice(choice), 1, choice.is_multiple_of(2))?;
                     }
                     stage
@@ -389,9 +390,9 @@ impl Simulation {
                 }
                 Stage::Holds if until == Until::Replaced => {
                     self.replace(leader, &view, store);
-                    if view.descriptor.peer(peer.id).is_some() { stage } else { Stage::Hears { since: looks } }
+                    if view.descriptor.peer(peer.id).is_some() { stage } else { Stage::Hears { since: polls } }
                 }
-                Stage::Holds if self.is_left_behind(leader, region, store) => Stage::Hears { since: looks },
+                Stage::Holds if self.is_left_behind(leader, region, store) => Stage::Hears { since: polls },
                 Stage::Holds => {
                     for other in (0..self.shape.machines).filter(|other| *other != at) {
                         self.cut(other, at, ASK_INTERVAL);
@@ -402,7 +403,7 @@ impl Simulation {
                 Stage::Hears { .. } => stage,
             };
         }
-        overtaken.looks += 1;
+        overtaken.polls += 1;
         self.plan(ASK_INTERVAL, Happening::LookAtOvertaken(overtaken));
         Ok(())
     }

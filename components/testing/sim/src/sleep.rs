@@ -15,7 +15,7 @@ const BOUND: Duration = Duration::from_secs(300);
 /// How long they must stay asleep: in the profile `idle`, and in the others.
 const LONG_SLEEP: Duration = Duration::from_secs(600);
 const SHORT_SLEEP: Duration = Duration::from_secs(3);
-/// Election timeouts in which all regions must have replaced the leaders of a lost store. Leaves room for a split vote.
+/// Election timeouts in which all regions must have replaced the leaders of a lost store. Enough for one split vote.
 const TAKE_OVER_TIMEOUTS: u32 = 8;
 
 impl Simulation {
@@ -117,8 +117,8 @@ impl Simulation {
     ) -> Result<(), Wrong> {
         let deadline = self.now + bound;
         while self.now < deadline {
-            let look = self.now + self.shape.store.tick * 2;
-            while self.now < look {
+            let poll_at = self.now + self.shape.store.tick * 2;
+            while self.now < poll_at {
                 self.step()?;
             }
             let others =

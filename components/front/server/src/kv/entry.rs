@@ -2,7 +2,7 @@
 //!
 //! A read ends at the region's far border, and the client continues there. The near border must not cut the read: the
 //! client would take the keys before it for read. A client gets such a region when regions merge between two of its
-//! questions to the placement driver. After the refusal the client looks the region up again.
+//! questions to the coordinator. After the refusal the client looks the region up again.
 
 use bytes::Bytes;
 use store::Query;

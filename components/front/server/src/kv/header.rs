@@ -5,7 +5,7 @@ use types::{ClusterId, PeerId, RegionEpoch, RegionId, RequestError, RequestHeade
 
 /// The request was sent to another cluster. Not a region's error: the client must not repeat it here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("request for cluster {requested} reached cluster {actual}: check the addresses of the placement driver")]
+#[error("request for cluster {requested} reached cluster {actual}: check the addresses of the coordinator")]
 pub(super) struct WrongCluster {
     requested: ClusterId,
     actual: ClusterId,

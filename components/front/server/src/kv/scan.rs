@@ -106,7 +106,7 @@ fn pages(
         return Err(invalid(format!("a scan of {limit} pairs is above the limit of {MAX_SCAN_PAIRS}: ask in pages")));
     }
     let family = column_family(family)?;
-    // Bytes end no page: a store that has no room for one refuses it.
+    // Bytes end no page: a store that has no memory for one refuses it.
     let (limit, max_bytes) = (limit as usize, usize::MAX);
     Ok(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
 }

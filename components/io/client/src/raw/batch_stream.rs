@@ -53,7 +53,7 @@ impl BatchStream {
         Self { submit, is_gathering }
     }
 
-    /// Whether the stream is about to send a frame that has room for another command.
+    /// Whether the stream is about to send a frame that can take another command.
     pub(crate) fn is_gathering(&self) -> bool {
         self.is_gathering.load(Ordering::Relaxed) && self.submit.capacity() > 0
     }
@@ -113,7 +113,7 @@ impl Task {
         }
     }
 
-    /// One frame of what waits. Nobody waits for it to fill: under load it does so by itself.
+    /// One frame of the waiting commands. The stream does not wait for a frame to fill: under load it fills by itself.
     async fn gather(&mut self, first: Submission) -> BatchCommandsRequest {
         let mut frame = BatchCommandsRequest::default();
         let (mut next, mut bytes) = (Some(first), 0);
@@ -151,7 +151,7 @@ async fn take_replies(
     }
 }
 
-/// Who waits for which reply.
+/// The callers that wait for replies.
 struct InFlight {
     max: usize,
     waiting: Mutex<Waiting>,
@@ -169,13 +169,13 @@ impl InFlight {
         Self { max, waiting: Mutex::default(), answered: Notify::new() }
     }
 
-    /// Gives the next id, once there is room.
+    /// Gives the next id, once the stream has capacity.
     async fn admit(&self, answer: oneshot::Sender<Answer>) -> u64 {
         loop {
             {
                 let mut waiting = self.waiting.lock();
                 if waiting.answers.len() >= self.max {
-                    // Those who gave up waiting leave their place.
+                    // Callers that have given up free their capacity.
                     waiting.answers.retain(|_, answer| !answer.is_closed());
                 }
                 if waiting.answers.len() < self.max {
@@ -194,7 +194,7 @@ impl InFlight {
         for (id, response) in frame.request_ids.into_iter().zip(frame.responses) {
             let reply = response.cmd.ok_or_else(|| SendError::broken("the reply is empty"));
             if let Some(answer) = waiting.answers.remove(&id) {
-                // Whoever gave up does not want it any more.
+                // The caller may have given up.
                 let _ = answer.send(reply);
             }
         }

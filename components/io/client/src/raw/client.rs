@@ -45,14 +45,14 @@ pub struct RawClient {
 }
 
 impl RawClient {
-    /// Connects to a cluster by its placement driver, with all defaults.
+    /// Connects to a cluster by its coordinator, with all defaults.
     pub async fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Result<Self, ClientError> {
         let logger = Logger::root(slog::Discard, slog::o!());
         let pd = PdClient::connect(PdConfig::new(endpoints), logger).await?;
         Ok(Self::new(pd, ClientConfig::default()))
     }
 
-    /// A client that finds regions by this placement driver's client.
+    /// A client that finds regions by this coordinator's client.
     pub fn new(pd: PdClient, config: ClientConfig) -> Self {
         let config = Arc::new(config);
         let router = Arc::new(Router::new(pd, Arc::clone(&config)));

@@ -7,10 +7,10 @@ use crate::pd::PdError;
 /// Why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The placement driver could not be asked.
+    /// The coordinator could not be asked.
     #[error(transparent)]
     Pd(#[from] PdError),
-    /// Nothing was done: nobody served the request in time.
+    /// Nothing was done: no store served the request in time.
     #[error("request was not served in time ({cause}): check that a majority of the region's stores is running")]
     TimedOut {
         /// What went wrong last.
@@ -25,7 +25,7 @@ pub enum ClientError {
     /// The write may or may not have taken effect, or may still do.
     #[error("outcome of the write is unknown ({cause}): read before writing again")]
     Undetermined {
-        /// Why nobody knows.
+        /// Why the outcome is unknown.
         cause: String,
     },
     /// The request was refused; repeating it changes nothing.

@@ -72,7 +72,7 @@ impl RawClient {
         Ok(())
     }
 
-    /// A range's checksum, of the default column family whatever the client's own. Each region's part is linearizable
+    /// A range's checksum, of the default column family, even for a client of another family. Each region's part is linearizable
     /// by itself.
     pub async fn checksum(&self, range: KeyRange) -> Result<Checksum, ClientError> {
         let mut walk = RangeWalk::new(range, false);

@@ -1,4 +1,4 @@
-//! When a request is sent again, and when nobody may.
+//! Whether and when a request is sent again.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -12,7 +12,7 @@ use crate::raw::error::ClientError;
 /// Why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The request had no effect, and it is known whom to ask instead.
+    /// The request had no effect, and the next peer to ask is known.
     Redirected(String),
     /// The request had no effect.
     NotServed(String),
@@ -143,7 +143,7 @@ mod tests {
     #[tokio::test]
     async fn a_write_that_full_disks_refuse_to_the_end_says_so() {
         let mut write = retry(Kind::Write, false);
-        assert!(write.after(Failure::DiskFull(String::new())).await.is_ok(), "there may be room soon");
+        assert!(write.after(Failure::DiskFull(String::new())).await.is_ok(), "there may be free space soon");
         write.backoff = Backoff::new(Duration::from_secs(3600), Duration::from_secs(3600), 1);
         let ended = write.after(Failure::DiskFull("of stores 1, 2".to_owned())).await;
         assert!(matches!(ended, Err(ClientError::DiskFull { .. })), "{ended:?}");

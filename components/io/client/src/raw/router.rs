@@ -1,4 +1,4 @@
-//! One attempt: who is asked, and what is learned from the answer.
+//! One attempt: the choice of the peer, and the update of the caches from the answer.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::raw::stores::{SendError, Store, Stores};
 /// A key above all that are likely: where the search for the last region begins.
 const HIGH_KEY: [u8; 64] = [0xFF; 64];
 
-/// Longest wait for the placement driver where its last answer would do.
+/// Longest wait for the coordinator when its last answer is still known.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the placement driver says; while it does not answer, what was known before.
+/// The coordinator's answer; while the coordinator does not answer, the last known one.
 pub(crate) async fn or_last_known<T>(
     asking: impl Future<Output = Result<T, Failure>>,
     last_known: impl FnOnce() -> Option<T>,
@@ -59,7 +59,7 @@ impl Router {
         Self { pd, config, regions: RwLock::default(), stores, lookup: tokio::sync::Mutex::default() }
     }
 
-    /// The region there, and whom to ask for it.
+    /// The wanted region, and the peer to ask.
     pub(crate) async fn route(&self, seek: Seek<'_>, deadline: Instant) -> Result<Route, Failure> {
         if let Some(route) = self.cached(seek) {
             return Ok(route);
@@ -91,7 +91,7 @@ impl Router {
             error if error.is_retryable() => Failure::NotServed(error.to_string()),
             error => Failure::Fatal(error.into()),
         })?;
-        let none = || Failure::NotServed("the placement driver knows no such region yet".to_owned());
+        let none = || Failure::NotServed("the coordinator knows no such region yet".to_owned());
         // A merge between two questions gives a region that ends too early. A scan would leave out the keys behind it.
         let found = found.filter(|found| seek.fits(&found.descriptor.range)).ok_or_else(none)?;
         self.regions.write().learn(found.descriptor, found.leader).ok_or_else(none)

@@ -39,7 +39,7 @@ impl SendError {
         Self::Broken(Box::new(Status::unavailable(problem)))
     }
 
-    /// The end of a stream that many requests shared, some of which the store may have taken, whatever the code is.
+    /// The end of a stream that many requests shared. With any code, the store may have taken some of them.
     pub(crate) fn of_stream(status: Status) -> Self {
         match Self::from(status) {
             Self::Refused(status) if status.code() != Code::Unimplemented => Self::Broken(status),
@@ -86,7 +86,7 @@ pub(crate) struct Stores {
     pd: PdClient,
     config: Arc<ClientConfig>,
     connected: RwLock<BTreeMap<StoreId, Arc<Store>>>,
-    /// Those of all stores, so that one that this client never talked to is found without the placement driver.
+    /// Those of all stores, so that one that this client never talked to is found without the coordinator.
     addresses: RwLock<BTreeMap<StoreId, String>>,
     /// Held while an address is looked up, so that one caller of many does it.
     lookup: tokio::sync::Mutex<()>,

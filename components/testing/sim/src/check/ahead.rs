@@ -15,7 +15,7 @@ const NAME: &str = "ahead";
 /// Compares what members apply with what their leader has applied, once the leader has applied an entry of its own term.
 #[derive(Debug, Default)]
 pub struct Ahead {
-    /// The newest term of each region that some store spoke of, and the store that leads in it.
+    /// The newest term of each region that any store has reported, and the store that leads in it.
     terms: BTreeMap<RegionId, (Term, Option<StoreId>)>,
 }
 
@@ -32,7 +32,7 @@ impl Ahead {
         }
     }
 
-    /// A store that ends leads nothing, and its state engine may fall back.
+    /// A store that has stopped leads nothing, and its state engine may lose recent writes.
     fn on_end(&mut self, store: StoreId) {
         for (_, leader) in self.terms.values_mut() {
             leader.take_if(|leader| *leader == store);

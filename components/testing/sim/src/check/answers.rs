@@ -43,13 +43,13 @@ impl<T> Answers<T> {
     /// An answer came. Returns what was remembered of its call, unless that was forgotten.
     ///
     /// # Errors
-    /// When nobody made that call, or it was answered before.
+    /// When no client made that call, or it was answered before.
     pub fn answered(&mut self, id: CallId) -> Result<Option<T>, Violation> {
         match self.open.remove(&id) {
             Some(about) => Ok(Some(about)),
             None if id < self.horizon => Ok(None),
             None if id < self.next => Err(violation(format!("call {} was answered twice", id.0))),
-            None => Err(violation(format!("call {} was answered, and nobody made it", id.0))),
+            None => Err(violation(format!("call {} was answered, and no client made it", id.0))),
         }
     }
 
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(answers.answered(second).unwrap(), Some("second"));
         assert_eq!(answers.answered(first).unwrap(), Some("first"));
         assert!(answers.answered(first).unwrap_err().what.contains("twice"));
-        assert!(answers.answered(CallId(2)).unwrap_err().what.contains("nobody made it"));
+        assert!(answers.answered(CallId(2)).unwrap_err().what.contains("no client made it"));
     }
 
     #[test]

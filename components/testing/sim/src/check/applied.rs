@@ -1,4 +1,4 @@
-//! What is applied only grows, a crash to an earlier cut apart.
+//! The applied index only grows, except when a crash takes the state engine back to an earlier cut.
 
 use engine::ApplyState;
 use types::{RegionId, StoreId};
@@ -9,7 +9,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "applied";
 
-/// Apply states move forward, whatever a batch says; cuts to which S falls back are the ledger's matter.
+/// Checks that each batch moves apply states forward. The ledger checks the cuts to which S falls back.
 #[derive(Debug, Default)]
 pub struct Applied;
 

@@ -1,4 +1,4 @@
-//! A peer is on disk before it acts, and what its parent owes it is, too (D7).
+//! A peer's record is on disk before the peer acts, and so is the commit floor of its parent (D7).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ struct Known {
     floor: LogIndex,
 }
 
-/// Watches lifecycle records, commit floors, and what is written for whom.
+/// Watches lifecycle records, commit floors, and the peer that each write is for.
 #[derive(Debug, Default)]
 pub struct Births {
     known: BTreeMap<(StoreId, RegionId), Known>,
@@ -67,7 +67,7 @@ impl Births {
         batch.ops.iter().try_for_each(|op| self.check(store, op, &born))
     }
 
-    /// What must be true behind the whole batch.
+    /// What must be true after the whole batch.
     fn check(&self, store: StoreId, op: &LogOp, born: &BTreeSet<RegionId>) -> Result<(), Violation> {
         let known = |region: RegionId| self.known.get(&(store, region)).copied().unwrap_or_default();
         match op {

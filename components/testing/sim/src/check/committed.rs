@@ -10,7 +10,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "committed";
 
-/// State machine safety, and the quorum behind each commit that is applied or spoken of.
+/// State machine safety, and the quorum for each commit that is applied or sent.
 #[derive(Debug, Default)]
 pub struct Committed;
 
@@ -25,7 +25,7 @@ fn check_applied(store: StoreId, region: RegionId, ledger: &Ledger) -> Result<()
             committed.term
         )
     })?;
-    // Whoever applies it first meets the configuration by which it was committed; others may come much later.
+    // The first store that applies the entry has the configuration that committed it. Other stores may come much later.
     let is_first = applied == truth.frontier();
     ensure(NAME, !is_first || truth.is_on_quorum(applied), || {
         format!("region {region}: store {store} applied entry {applied}, which no quorum ever had on disk")
@@ -53,7 +53,7 @@ fn check_kept(
     })
 }
 
-/// A commit index that is spoken of is one; and a leader's log holds what was committed before its term.
+/// A commit index in a message is really committed, and a leader's log holds all that was committed before its term.
 fn check_message(store: StoreId, message: &RegionMessage, ledger: &Ledger) -> Result<(), Violation> {
     let Some(truth) = ledger.region(message.region) else { return Ok(()) };
     let (region, raft) = (message.region, &message.raft);

@@ -12,8 +12,8 @@ use crate::history::{Action, Operation, Outcome, Shown};
 
 /// Checks one counter.
 ///
-/// The last number that anybody may find is between the increments that were acknowledged and these with those of
-/// unknown outcome; no number is reached twice, and nobody finds less than was there before.
+/// The final number is at least the count of acknowledged increments, and at most this count plus the increments of unknown
+/// outcome. No number is reached twice, and no read finds less than an earlier one.
 ///
 /// # Errors
 /// What is wrong, a line for each finding.
@@ -22,17 +22,17 @@ pub fn check(operations: &[Operation<u64>]) -> Result<(), String> {
     clusters::check(&steps(operations)?)
 }
 
-/// The operations that count: the reads, and for each step the one that took it.
+/// The operations that count: the reads, and for each increment the swap that made it.
 ///
 /// # Errors
-/// When two took the same one.
+/// When two swaps made the same increment.
 pub fn steps(operations: &[Operation<u64>]) -> Result<Vec<Operation<u64>>, String> {
     let mut steps = BTreeMap::<Option<u64>, &Operation<u64>>::new();
     let mut chosen = Vec::with_capacity(operations.len());
     for operation in operations {
         match &operation.action {
             Action::Read(_) => chosen.push(operation.clone()),
-            // Whoever sees its number shall be told that it was refused.
+            // Kept, so that the finding about a read of its number says that the swap was refused.
             Action::Swap { .. } if operation.outcome == Outcome::Refused => chosen.push(operation.clone()),
             Action::Swap { to, .. } => match steps.entry(*to) {
                 Entry::Vacant(entry) => _ = entry.insert(operation),
@@ -53,7 +53,7 @@ pub fn steps(operations: &[Operation<u64>]) -> Result<Vec<Operation<u64>>, Strin
     Ok(chosen)
 }
 
-/// Counts, without a thought to order.
+/// Compares the counts, and ignores the order.
 fn check_totals(operations: &[Operation<u64>]) -> Result<(), String> {
     let swaps = operations.iter().filter(|operation| matches!(operation.action, Action::Swap { .. }));
     let (mut acknowledged, mut unknown, mut last_end) = (0, 0, None);

@@ -1,4 +1,4 @@
-//! What no log replays is done between fences, and only to keys that nobody else owns (D6, D9, D10).
+//! Changes that no log replays are made between fences, and only to keys that no other region owns (D6, D9, D10).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ fn check_removed(store: StoreId, region: RegionId, account: &StoreLedger) -> Res
     })
 }
 
-/// Before a snapshot's marker, who owns any of its keys is durable (D10).
+/// Before a snapshot's marker is written, the owner of each of its keys is durable (D10).
 fn check_marked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger) -> Result<(), Violation> {
     let region = marker.region();
     let (visible, durable) = (account.state.regions(), account.state.durable());
@@ -60,7 +60,7 @@ fn check_marked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger) 
     })
 }
 
-/// A marker goes once all that its snapshot brought is durable, and nothing else is left of what was there (D10).
+/// A marker is dropped only when all data of its snapshot are durable, and the old data are gone (D10).
 fn check_unmarked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger) -> Result<(), Violation> {
     let region = marker.region();
     let durable = account.state.durable().get(&region);
@@ -76,7 +76,7 @@ fn check_unmarked(store: StoreId, marker: &SnapshotMarker, account: &StoreLedger
     })
 }
 
-/// Files are taken over only for a region whose snapshot is marked (D6, D10).
+/// Files are ingested only for a region that has a snapshot marker (D6, D10).
 fn check_ingested<'a>(
     store: StoreId,
     mut keys: impl Iterator<Item = &'a Bytes>,

@@ -8,7 +8,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "leftovers";
 
-/// Looks at what is left in the end; and at replicas that say of themselves that they differ.
+/// Checks the keys that are left at the end of a run, and reports of replicas that differ.
 #[derive(Debug, Default)]
 pub struct Leftovers;
 

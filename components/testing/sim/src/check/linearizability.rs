@@ -1,4 +1,4 @@
-//! Whether what clients saw of a register is what one copy of it, changed by one operation at a time, could have shown.
+//! Whether the clients' history of a register fits one copy of the register that executes one operation at a time.
 //!
 //! A register into which every value is put once and whose values are never taken away is decided exactly, by sorting
 //! ([`clusters`]). Where values are deleted, the register without a value is many states that look the same, and no
@@ -6,7 +6,7 @@
 //! ([`search`]). It gives up only where dozens of operations are under way at once, and says so.
 //!
 //! How outcomes count: a refused operation must not have been seen; a read of unknown outcome says nothing; a write of
-//! unknown outcome took effect if somebody saw it, and else can be left out, since it may stand behind everything.
+//! unknown outcome took effect if a read saw it. Otherwise it is left out, because it may come after all other operations.
 
 pub mod clusters;
 pub mod search;
@@ -25,7 +25,7 @@ impl<V: Clone + Ord + Display + Debug> Datum for V {}
 pub enum Verdict {
     /// Some order explains everything that was seen.
     Legal,
-    /// The search met its bound; nothing wrong was found up to there.
+    /// The search reached its bound, and found nothing wrong before that.
     Undecided,
 }
 
@@ -42,7 +42,7 @@ pub fn check_register<V: Datum>(operations: &[Operation<V>]) -> Result<Verdict, 
     }
 }
 
-/// Says of a value that nobody can have written where it comes from.
+/// Describes a read of a value that no write explains.
 fn unexplained<V: Datum>(operations: &[Operation<V>], reader: &Operation<V>) -> String {
     let seen = reader.action.seen();
     let refused = |operation: &&Operation<V>| {
@@ -50,7 +50,7 @@ fn unexplained<V: Datum>(operations: &[Operation<V>], reader: &Operation<V>) -> 
     };
     match operations.iter().find(refused) {
         Some(write) => format!("a refused write took effect: {reader}; but {write}"),
-        None => format!("phantom value: {reader}; nobody wrote {}", seen.map_or("it".into(), told)),
+        None => format!("phantom value: {reader}; no client wrote {}", seen.map_or("it".into(), told)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A region ends in its neighbour whole, once, and for good (D13).
+//! A region is merged into its neighbour completely, once, and for good (D13).
 
 use engine::{Entry, LogBatch, LogOp};
 use prost::Message as _;
@@ -12,7 +12,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "merges";
 
-/// Watches regions from their freezes to the end of what is left of them.
+/// Watches each source of a merge from its freeze until its last peer is removed.
 #[derive(Debug, Default)]
 pub struct Merges;
 
@@ -55,7 +55,7 @@ fn check_records(
     let Some(freeze) = truth.replay().frozen else {
         return Err(Violation::new(NAME, format!("region {region} has ended in another one, and serves again")));
     };
-    // A crash may bring a child's birth again, and whether the peer may be there is for `peers` to see.
+    // A crash may bring a child's birth again. The checker `peers` decides whether the peer may exist.
     let Some(before) = before else { return Ok(()) };
     let is_member = truth.replay().descriptor.peer_on(store).is_some();
     let applied = before.apply_state.applied;

@@ -6,7 +6,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "opening";
 
-/// Knows no reason for which a store with a sound disk may refuse to go on.
+/// Accepts a failure of a store only after an injected fault of its disk.
 #[derive(Debug, Default)]
 pub struct Opening;
 

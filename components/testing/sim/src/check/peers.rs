@@ -1,4 +1,4 @@
-//! No peer comes back from the dead, and no disk speaks for the one that it replaced (D7, D9, D14).
+//! No destroyed peer comes back, and no new disk acts as the disk that it replaced (D7, D9, D14).
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "peers";
 
-/// Watches lifecycle records, and who speaks for whom.
+/// Watches lifecycle records and the senders of messages.
 #[derive(Debug, Default)]
 pub struct Peers {
-    /// The newest lifecycle record of each region, by store and life of its disk.
+    /// The newest lifecycle record of each region, by store and instance id.
     records: BTreeMap<(StoreId, RegionId), Lifecycle>,
-    /// Where each peer lives.
+    /// The region and store of each peer.
     homes: BTreeMap<PeerId, (RegionId, StoreId)>,
 }
 
@@ -65,14 +65,14 @@ impl Peers {
     }
 }
 
-/// Whoever is listened to is the disk that was met first under its store id.
+/// A store takes messages only from the instance that it met first under the sender's store id.
 fn check_life(store: StoreId, message: &RegionMessage, instance: InstanceId, ledger: &Ledger) -> Result<(), Violation> {
     let sender = message.from.store_id;
     let Some(account) = ledger.store(store).filter(|_| sender != store) else { return Ok(()) };
     let known = account.log.durable().instances.get(&sender).copied();
     ensure(NAME, known == Some(instance), || {
         let kind = message.raft.get_msg_type();
-        format!("store {store} takes {kind:?} of store {sender} in its life {instance}, it has met life {known:?}")
+        format!("store {store} takes {kind:?} of store {sender} as instance {instance}, it has met instance {known:?}")
     })
 }
 
@@ -97,7 +97,7 @@ impl Checker for Peers {
                     let known = ledger.store(store).and_then(|account| account.log.durable().instances.get(other));
                     ensure(NAME, known.is_none_or(|known| known == instance), || {
                         format!(
-                            "store {store} takes life {instance} of store {other} for the one that it knew: {known:?}"
+                            "store {store} takes instance {instance} of store {other} for the one that it knew: {known:?}"
                         )
                     })
                 }
@@ -181,10 +181,10 @@ mod tests {
             let message = Arc::new(message(MessageType::MsgRequestVoteResponse, 2, 1, 6));
             script.see(1, Event::Received { message, instance: InstanceId(instance) })
         };
-        received(&mut script, 2).violates(NAME, "it has met life None");
+        received(&mut script, 2).violates(NAME, "it has met instance None");
         let meets = |instance| LogOp::PutInstance { store: StoreId(2), instance: InstanceId(instance) };
         write(&mut script, meets(2)).fine();
         received(&mut script, 2).fine();
-        received(&mut script, 9).violates(NAME, "in its life 9");
+        received(&mut script, 9).violates(NAME, "as instance 9");
     }
 }

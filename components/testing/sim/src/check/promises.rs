@@ -12,10 +12,10 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "promises";
 
-/// A peer on one life of its store's disk.
+/// A peer on one instance of its store's disk.
 type Voter = (RegionId, PeerId, InstanceId);
 
-/// What a voter's disk ever said.
+/// All hard states that a voter's disk has had.
 #[derive(Debug, Default)]
 struct Ballot {
     newest: HardState,
@@ -74,7 +74,7 @@ impl Promises {
         let log = ledger.log(store, region);
         promise(log.and_then(LogAccount::peer) == Some(peer), "and its disk knows no such peer")?;
         let Some(log) = log else { return Ok(()) };
-        // A pre-vote speaks of a term that nobody has entered.
+        // A pre-vote names a term that no peer has entered.
         if is_ahead_of_its_term(message) {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Whoever begins to vote has caught up: no quorum comes to depend on a peer that has nothing.
+//! A peer becomes a voter only after it has caught up, so no quorum depends on a peer without data.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const MOST_LAG: u64 = 256;
 /// Compares the logs of new voters with the entries that made them.
 #[derive(Debug, Default)]
 pub struct Promotion {
-    /// How far each region's entries were looked at. Whoever applies one first meets the logs as they were then.
+    /// How far each region's entries are checked. An entry is compared with the logs when the first store applies it.
     checked: BTreeMap<RegionId, LogIndex>,
 }
 

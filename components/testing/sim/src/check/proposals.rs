@@ -14,7 +14,7 @@ pub(crate) const NAME: &str = "proposals";
 
 /// How long a request may wait in a healthy cluster. The coordinator never stops asking, so one may be on its way when a
 /// run ends.
-const PATIENCE: Duration = Duration::from_secs(2);
+const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// A request that waits.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ pub struct Proposals {
 impl Proposals {
     fn on_answer(&mut self, store: StoreId, number: u64, applied: bool, ledger: &Ledger) -> Result<(), Violation> {
         let Some(waiting) = self.waiting.remove(&number) else {
-            return ensure(NAME, false, || format!("store {store} answers request {number}, for which nobody waits"));
+            return ensure(NAME, false, || format!("store {store} answers request {number}, which is not open"));
         };
         ensure(NAME, waiting.store == store, || {
             format!("store {store} answers request {number}, which was asked of store {}", waiting.store)
@@ -130,7 +130,7 @@ impl Checker for Proposals {
     }
 
     fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
-        let forgotten = |(_, waiting): &(&u64, &Waiting)| self.now.since(waiting.since) > PATIENCE;
+        let forgotten = |(_, waiting): &(&u64, &Waiting)| self.now.since(waiting.since) > MAX_WAIT;
         let oldest = self.waiting.iter().find(forgotten);
         ensure(NAME, oldest.is_none(), || {
             let still = self.waiting.iter().filter(forgotten).count();
@@ -209,7 +209,7 @@ mod tests {
         script.asked(1, 2, None).fine();
         script.asked(1, 2, None).violates(NAME, "asked twice");
         script.answered(1, 1, true).fine();
-        script.answered(1, 1, true).violates(NAME, "nobody waits");
+        script.answered(1, 1, true).violates(NAME, "is not open");
         script.answered(2, 2, true).violates(NAME, "asked of store 1");
     }
 
@@ -228,7 +228,7 @@ mod tests {
         let mut script = Script::with(vec![Box::new(Proposals::default())]);
         script.asked(1, 1, None).fine();
         script.watch().finish().fine();
-        script.pass(PATIENCE * 2);
+        script.pass(MAX_WAIT * 2);
         script.asked(1, 2, None).fine();
         script.watch().finish().violates(NAME, "1 requests were never answered");
         script.answered(1, 1, false).fine();

@@ -1,4 +1,4 @@
-//! No client is told what a region holds while another region has a part of it already, or no region has (V2).
+//! No read is answered for a region whose keys have moved to another region, or have been cleared (V2).
 
 use types::{RegionDescriptor, StoreId};
 

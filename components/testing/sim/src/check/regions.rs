@@ -12,7 +12,7 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "regions";
 
-/// Who leads a region, as of its last word.
+/// The leader of a region, as last reported.
 #[derive(Debug)]
 struct Leader {
     store: StoreId,
@@ -75,11 +75,11 @@ impl Regions {
         if !changes {
             return Ok(());
         }
-        // A store may have no place for a child of a split (D11): its range then belongs to nobody there.
+        // A store may skip a child of a split (D11). Then no region of that store owns the child's range.
         for (region, truth) in ledger.regions() {
             self.newest.entry(region).or_insert_with(|| (*truth.replay().descriptor).clone());
         }
-        // A store that lags still speaks of those that have ended.
+        // A store that lags still reports regions that have been merged.
         self.newest.retain(|region, _| !ledger.region(*region).is_some_and(|truth| truth.has_ended));
         let tiles = self.check_tiles();
         self.are_complete |= tiles.is_ok();

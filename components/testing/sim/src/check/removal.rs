@@ -1,4 +1,4 @@
-//! A peer goes when the members can do without it, and not before it has done what its own log asks of it (D9).
+//! A peer is destroyed only when the members no longer need it, and after it has applied the entries that it must (D9).
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const NAME: &str = "removal";
 pub struct Removal {
     /// What each region knew to be committed when its store was opened.
     at_start: BTreeMap<(StoreId, RegionId), LogIndex>,
-    /// Who lives where, as the log engines were told.
+    /// The peer of each region on each store, as written to the log engines.
     peers: BTreeMap<(StoreId, RegionId), PeerId>,
 }
 
@@ -62,7 +62,7 @@ impl Removal {
     fn on_gone(&self, store: StoreId, before: &StateAccount, ledger: &Ledger) -> Result<(), Violation> {
         let (region, applied) = (before.descriptor.id, before.apply_state.applied);
         let committed = self.at_start.get(&(store, region)).copied().unwrap_or_default();
-        // Behind the entry that removed it a peer executes nothing.
+        // A peer executes nothing after the entry that removed it.
         let is_removed = before.descriptor.peer_on(store).is_none();
         ensure(NAME, applied >= committed || is_removed, || {
             format!(
@@ -78,7 +78,7 @@ impl Removal {
         let (Some(peer), Some(truth), Some(account)) = (peer, ledger.region(region), ledger.store(store)) else {
             return Ok(());
         };
-        // How the peers of a region go that has ended in another one is for `merges` to see.
+        // The checker `merges` checks the peers of a region that has been merged.
         if !truth.has_ended && truth.counts_on(peer, account.instance()) {
             check_dispensable(store, region, peer, truth, ledger)?;
         }
@@ -216,7 +216,7 @@ mod tests {
         script.forget(3).fine();
     }
 
-    /// Its peer votes for nobody any more, so it cannot help to elect who does not know either.
+    /// Its peer no longer votes, so it cannot help to elect a leader that does not know either.
     #[test]
     fn who_knew_before_its_disk_was_emptied_counts() {
         let mut script = removed();

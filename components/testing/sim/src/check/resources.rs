@@ -48,9 +48,9 @@ impl Resources {
             let peers = account.log.durable().regions.values().filter(|log| log.lifecycle.is_some());
             peers.count().max(account.state.regions().len())
         });
-        let room = regions * (self.config.mailbox_capacity + most_under_way(&self.config));
+        let capacity = regions * (self.config.mailbox_capacity + most_under_way(&self.config));
         let queued = load.queued;
-        ensure(NAME, queued <= room, || format!("store {store} has {queued} messages in queues for {room}"))?;
+        ensure(NAME, queued <= capacity, || format!("store {store} has {queued} messages in queues for {capacity}"))?;
         // Beyond its bound a cache holds only what is not durable yet, which is bounded by what a leader may propose and
         // a follower may be sent.
         let config = &self.config.region;
@@ -62,8 +62,8 @@ impl Resources {
     }
 }
 
-/// What comes beside messages and requests, and always finds room: the completions of a region's writes, the entries that it
-/// has handed to apply, and their completions. A region bounds its writes by number, its entries by bytes.
+/// Inputs that a mailbox takes beyond its capacity: the completions of a region's writes, the entries that it has handed to
+/// apply, and their completions. A region bounds its writes by number, its entries by bytes.
 fn most_under_way(config: &StoreConfig) -> usize {
     let handed_out = config.region.max_apply_bytes / SMALLEST_ENTRY_BYTES + 1;
     MOST_WRITES + 2 * handed_out as usize
@@ -123,7 +123,9 @@ impl Checker for Resources {
                 let last = account.region_log(*region).map(LogAccount::last_index).unwrap_or_default();
                 let entries = last.0.saturating_sub(compacted[region].0);
                 ensure(NAME, entries <= longest, || {
-                    format!("region {region}: store {store} still has a log of {entries} entries, which nobody needs")
+                    format!(
+                        "region {region}: store {store} still has a log of {entries} entries, which no member needs"
+                    )
                 })?;
             }
         }

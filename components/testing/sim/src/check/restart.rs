@@ -13,16 +13,16 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "restart";
 
-/// A life of a store's process.
+/// One run of a store's process.
 #[derive(Debug, Default)]
 struct Life {
     ticks: u32,
-    /// Regions to which something had happened before: they may have forgotten a leader. Those to which nothing had, and
-    /// those that are born in this life, have not.
-    bound: BTreeMap<RegionId, Option<PeerId>>,
+    /// The regions that were active before this start, and so may have forgotten a leader. Regions that were never active,
+    /// or are created in this run, have not.
+    restrained: BTreeMap<RegionId, Option<PeerId>>,
 }
 
-/// Watches votes and campaigns behind each opening.
+/// Watches votes and campaigns after each start.
 #[derive(Debug)]
 pub struct Restart {
     election_ticks: u32,
@@ -52,10 +52,10 @@ impl Restart {
         // What an interrupted bootstrap left in the state engine alone has never run (D14).
         let has_run = account.log.durable().ident.is_some();
         let regions = account.log.durable().regions.keys().chain(account.state.regions().keys());
-        let bound = regions.copied().filter(|region| has_run && !is_fresh(region));
+        let restrained = regions.copied().filter(|region| has_run && !is_fresh(region));
         let peer = |region: RegionId| account.region_log(region)?.lifecycle?.peer;
-        let bound = bound.map(|region| (region, peer(region))).collect();
-        self.lives.insert(store, Life { ticks: 0, bound });
+        let restrained = restrained.map(|region| (region, peer(region))).collect();
+        self.lives.insert(store, Life { ticks: 0, restrained });
     }
 
     fn on_sent(&self, store: StoreId, message: &RegionMessage) -> Result<(), Violation> {
@@ -67,7 +67,7 @@ impl Restart {
         };
         let Some(life) = self.lives.get(&store).filter(|_| takes_part) else { return Ok(()) };
         let region = message.region;
-        ensure(NAME, life.ticks >= self.election_ticks || !life.bound.contains_key(&region), || {
+        ensure(NAME, life.ticks >= self.election_ticks || !life.restrained.contains_key(&region), || {
             format!("region {region}: store {store} sent {kind:?} only {} ticks after it was opened", life.ticks)
         })
     }
@@ -89,7 +89,7 @@ impl Checker for Restart {
                 for op in &batch.ops {
                     if let LogOp::PutLifecycle { region, lifecycle } = op {
                         let is_known = |known: &Option<PeerId>| known.is_none() || *known == lifecycle.peer;
-                        life.bound.retain(|bound, known| bound != region || is_known(known));
+                        life.restrained.retain(|restrained, known| restrained != region || is_known(known));
                     }
                 }
             }

@@ -42,7 +42,7 @@ pub fn check_together<'a, N: std::fmt::Display, V: Datum + 'a>(
 ) -> Result<(), String> {
     let (mut last_from, mut first_until) = ((begin, None), (end, None));
     for seen in seen {
-        // What nobody wrote is a finding about that register alone.
+        // A value that no client wrote is a finding about that register alone.
         let Some(window) = seen.windows.0.get(seen.value) else { continue };
         let told = || Some(format!("{} = {}", seen.name, Shown(seen.value)));
         if window.from > last_from.0 {

@@ -1,4 +1,4 @@
-//! Who has no state is silent: a peer whose snapshot is being applied, and one that waits for its parent's split (D8, D10).
+//! A peer without state sends nothing: while its snapshot is applied, or while it waits for its parent's split (D8, D10).
 
 use engine::Birth;
 use types::{RegionId, StoreId};

@@ -84,7 +84,8 @@ impl Splits {
                     }
                 }
                 LogOp::Remove { region, .. } => {
-                    // Of a peer that goes the state engine holds nothing any more: that was looked at when its records went.
+                    // The state engine holds nothing of a peer that is being removed. The check was made when its records
+                    // were deleted.
                     let applied = ledger.state(store, *region).map(|state| state.apply_state.applied);
                     if let Some(applied) = applied {
                         self.check(store, *region, applied, ledger)?;

@@ -1,5 +1,5 @@
-//! A peer keeps its word: no vote and no campaign leaves the peer while its store's promise lasts, unless its leader has
-//! given up the lease (P1, P4 to P6).
+//! A fortified peer sends no vote and no campaign while its store's promise lasts, unless its leader has given up the lease
+//! (P1, P4 to P6).
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ use crate::observation::{Event, Observation};
 
 const NAME: &str = "supports";
 
-/// Watches words, promises and votes, by the simulation's own time.
+/// Watches fortifications, promises and votes, by the simulation's own time.
 #[derive(Debug, Default)]
 pub struct Supports {
     /// Until when each promise must last, even by a clock that is a tenth too fast.
     promises: BTreeMap<(StoreId, PromiseNumber), Instant>,
-    /// Each peer's last word.
-    words: BTreeMap<PeerId, (Term, PromiseNumber)>,
+    /// Each peer's last fortification.
+    fortifications: BTreeMap<PeerId, (Term, PromiseNumber)>,
     /// The newest term of each region that had a leader, and the leader's store while that leader may have a lease.
     leaders: BTreeMap<RegionId, (Term, Option<StoreId>)>,
 }
@@ -36,20 +36,22 @@ impl Supports {
         let (region, peer, kind, term) =
             (message.region, message.from.id, message.raft.get_msg_type(), Term(message.raft.term));
         if let Some(number) = message.fortification {
-            self.words.insert(peer, (term, number));
+            self.fortifications.insert(peer, (term, number));
         }
         if kind == MsgTimeoutNow {
             self.give_up(region, store);
         }
         let elects =
             matches!(kind, MsgRequestVote | MsgRequestPreVote | MsgRequestVoteResponse | MsgRequestPreVoteResponse);
-        let Some((given_in, number)) = self.words.get(&peer).filter(|_| elects && !message.raft.reject) else {
+        let Some((given_in, number)) = self.fortifications.get(&peer).filter(|_| elects && !message.raft.reject) else {
             return Ok(());
         };
         let is_relied_on = matches!(self.leaders.get(&region), Some((led, Some(_))) if led == given_in && *led < term);
         let end = self.promises.get(&(store, *number)).copied().unwrap_or_default();
         ensure(NAME, !is_relied_on || now >= end, || {
-            format!("region {region}: store {store} sent {kind:?}, and its word of term {given_in} holds until {end}")
+            format!(
+                "region {region}: store {store} sent {kind:?}, and its fortification of term {given_in} holds until {end}"
+            )
         })
     }
 }

@@ -230,7 +230,7 @@ impl Script {
         self.now = self.now + by;
     }
 
-    /// The engines of a store are observed, whatever it does next.
+    /// The engines of a store are observed, from now on.
     pub fn see(&mut self, store: u64, event: Event) -> Result<(), Violation> {
         self.watch.observe(&Observation { at: self.now, store: StoreId(store), event })
     }
@@ -350,7 +350,7 @@ impl Script {
         self.see(store, Event::Opened { content: Arc::new(content) })
     }
 
-    /// Empties a store's disk, and bootstraps it again as another life.
+    /// Empties a store's disk, and bootstraps it again as another instance.
     pub fn wipe(&mut self, store: u64) {
         self.open.remove(&store);
         self.see(store, Event::Wiped).fine();

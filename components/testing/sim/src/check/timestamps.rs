@@ -8,7 +8,7 @@ use super::Violation;
 use crate::call::{CallId, ClientId};
 use crate::history::Moment;
 
-/// Takes down what was asked for and what was handed out, and says at once when it is wrong.
+/// Records the calls and the numbers that they got, and reports a violation at once.
 ///
 /// It remembers as many batches as were answered since the oldest call that is still open was made: a call that is
 /// answered later must get larger numbers than were known when it was made, so older batches need no memory.
@@ -52,7 +52,7 @@ impl HandedOut {
         self.open.insert(call, self.largest);
     }
 
-    /// Nobody waits for a call any more, whatever becomes of it.
+    /// The client no longer waits for a call.
     pub fn forgotten(&mut self, call: CallId) {
         self.open.remove(&call);
         self.forget_batches();
@@ -141,7 +141,7 @@ mod tests {
         let mut script = Script::new();
         script.ask(0).ask(1).answer(0, 6, 9).unwrap().answer(1, 1, 5).unwrap();
         script.ask(2).answer(2, 10, 10).unwrap();
-        assert!(script.0.batches.is_empty(), "nobody waits for an answer");
+        assert!(script.0.batches.is_empty(), "no call is open");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Nothing leaves a log before the state engine durably needs it no more (D3, D5).
+//! No entry leaves a log before its effect is durable in the state engine (D3, D5).
 
 use engine::LogOp;
 use types::{LogIndex, RegionId, StoreId};

@@ -128,7 +128,7 @@ impl History {
         &mut self.registers[id.0 as usize]
     }
 
-    /// Whom a key belongs to: nobody, or a register, which may be retired.
+    /// The owner of a key: none, or a register, which may be retired.
     pub fn owner(&self, family: ColumnFamily, key: &Bytes) -> Option<Option<RegisterId>> {
         self.owners.get(&(family, key.clone())).copied()
     }
@@ -153,7 +153,7 @@ impl History {
         }
     }
 
-    /// An operation that is known to its full extent.
+    /// An operation that is completely known.
     pub fn push(&mut self, register: RegisterId, operation: Operation<u64>) -> OperationId {
         let operations = &mut self.register_mut(register).operations;
         let place = u32::try_from(operations.len()).expect("a register is retired long before");

@@ -18,7 +18,7 @@ pub fn chain(before: u64, entry: u64) -> u64 {
 }
 
 /// The hash of one pair. The digest of a content is the wrapping sum of its pairs' hashes, so that it follows changes
-/// whatever their order.
+/// in any order.
 pub fn pair_hash(family: Family, key: &[u8], value: &[u8]) -> u64 {
     let family = Family::ALL.iter().position(|one| *one == family).map_or(0, |at| at as u64);
     xxh3_64_with_seed(value, xxh3_64_with_seed(key, family))

@@ -30,7 +30,7 @@ pub struct Slot {
     pub context: Bytes,
 }
 
-/// The place before a log's first entry.
+/// The position before a log's first entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base {
     /// The index before the first entry.
@@ -91,7 +91,7 @@ impl LogAccount {
         self.state.map(|state| state.hard_state).unwrap_or_default()
     }
 
-    /// The index behind which its entries begin, where it is known: by an entry that was there, or by a snapshot.
+    /// The index after which its entries begin, if an earlier entry or a snapshot has shown it.
     pub fn begins_behind(&self) -> Option<LogIndex> {
         self.base.map(|base| base.index)
     }
@@ -181,7 +181,7 @@ impl LogAccount {
 pub struct LogContent {
     /// Who the store is.
     pub ident: Option<StoreIdent>,
-    /// The other stores' lives that it remembers.
+    /// The instance ids of other stores that it remembers.
     pub instances: BTreeMap<StoreId, InstanceId>,
     /// Its regions.
     pub regions: BTreeMap<RegionId, LogAccount>,
@@ -229,7 +229,7 @@ impl LogContent {
                 }
             }
         }
-        // The log is reset beside its marker, in whatever order.
+        // The batch with the marker also resets the log, before or after the marker.
         for marker in
             batch.ops.iter().filter_map(|op| if let LogOp::PutMarker(marker) = op { Some(marker) } else { None })
         {
@@ -244,7 +244,7 @@ impl LogContent {
             return Some(format!("written was ident {:?}, found is {:?}", self.ident, found.ident));
         }
         if !self.instances.iter().eq(found.instances.iter().map(|(store, instance)| (store, instance))) {
-            return Some(format!("written were lives {:?}, found are {:?}", self.instances, found.instances));
+            return Some(format!("written were instances {:?}, found are {:?}", self.instances, found.instances));
         }
         if self.told != found.told {
             return Some(format!("written was {:?}, found is {:?}", self.told, found.told));

@@ -44,7 +44,7 @@ pub struct StoreLedger {
     pub state: StateLedger,
     /// Whether it was opened and did not crash, stop or fail since.
     pub is_open: bool,
-    /// What peers of its emptied disks had known to be committed: whoever never votes again forgets nothing (D14).
+    /// What peers of its emptied disks had known to be committed: a peer that never votes again forgets nothing (D14).
     lost: BTreeMap<(RegionId, PeerId), LogIndex>,
 }
 
@@ -54,7 +54,7 @@ impl StoreLedger {
         self.log.durable().regions.get(&region)
     }
 
-    /// How far a peer knows its log to be committed: whatever becomes of its store, it acts on no less.
+    /// How far a peer knows its log to be committed: after any crash, the peer acts on no less.
     pub fn known_commit(&self, region: RegionId, peer: PeerId) -> LogIndex {
         let log = self.region_log(region).filter(|log| log.peer() == Some(peer)).map(|log| {
             let applied = self.state.durable().get(&region).map_or(LogIndex(0), |state| state.apply_state.applied);
@@ -72,7 +72,7 @@ impl StoreLedger {
         Self { lost, ..Self::default() }
     }
 
-    /// The life of its disk; zero before its bootstrap was complete.
+    /// The instance id of its disk; zero before its bootstrap was complete.
     pub fn instance(&self) -> InstanceId {
         self.log.durable().ident.map(|ident| ident.instance).unwrap_or_default()
     }
@@ -269,7 +269,7 @@ impl Ledger {
                 |store: &StoreLedger| store.state.durable().get(region).map(|state| state.apply_state.applied);
             let durable = truth.replay().descriptor.peers.iter().filter_map(|peer| {
                 let Some(account) = self.stores.get(&peer.store_id) else { return Some(None) };
-                // What a disk says that took another's place is compared as far as it is known, and holds nobody up.
+                // A disk that has replaced another is compared as far as possible, and does not keep old entries in the ledger.
                 let counts = truth.counts_on(peer.id, account.instance());
                 counts.then(|| applied(account))
             });

@@ -1,4 +1,4 @@
-//! What is true of one region, whatever single stores hold of it.
+//! The committed state of one region, independent of single stores.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,11 +25,11 @@ pub struct Committed {
     pub chain: u64,
     /// A term in which it was committed at the latest.
     pub by_term: Term,
-    /// The digest of the region's data behind it.
+    /// The digest of the region's data after the entry.
     pub digest: u64,
     /// The newest index that a log compaction had removed by then, and its term.
     pub truncated: (LogIndex, Term),
-    /// The region's descriptor behind it.
+    /// The region's descriptor after the entry.
     pub descriptor: Arc<RegionDescriptor>,
 }
 
@@ -75,7 +75,7 @@ pub struct RegionTruth {
     /// The index of the first of `committed`.
     first: LogIndex,
     seen: VecDeque<Seen>,
-    /// Which peer has which bit in [`Variant::holders`], and which life of its disk it was first seen on.
+    /// Which peer has which bit in [`Variant::holders`], and the instance of the disk on which it was first seen.
     bits: BTreeMap<PeerId, (u32, InstanceId)>,
     configurations: VecDeque<Vec<Peer>>,
     replay: Replay,
@@ -87,7 +87,7 @@ impl RegionTruth {
     /// A region as it was born with a cluster, before any entry of its log.
     ///
     /// # Errors
-    /// When it has data: nobody knows where that came from.
+    /// When it has data, because no log explains them.
     pub fn new(account: &StateAccount) -> Result<Self, String> {
         let ApplyState { applied, applied_term, truncated, truncated_term } = account.apply_state;
         if account.digest != 0 {
@@ -239,8 +239,8 @@ impl RegionTruth {
         Ok(())
     }
 
-    /// The bit of a peer. None for a peer on another life of its disk than the one that it was born on: whatever that
-    /// says does not count (D14).
+    /// The bit of a peer. None for a peer on another instance of the disk than its first one: that disk does not count
+    /// (D14).
     fn bit(&mut self, peer: PeerId, instance: InstanceId) -> u64 {
         if let Some((bit, born)) = self.bits.get(&peer) {
             return if *born == instance { 1 << bit } else { 0 };
@@ -250,7 +250,7 @@ impl RegionTruth {
         1 << bit
     }
 
-    /// Whether a peer counts on this life of its disk: on the one that it was born on, or on none that is known yet.
+    /// Whether a peer counts on this instance of its disk: it is the peer's first instance, or none is known yet.
     pub fn counts_on(&self, peer: PeerId, instance: InstanceId) -> bool {
         self.bits.get(&peer).is_none_or(|(_, born)| *born == instance)
     }
@@ -275,7 +275,7 @@ impl RegionTruth {
         commands: &mut Vec<(LogIndex, u64)>,
     ) -> Result<Outcome, String> {
         let by_term = log.hard_state().term;
-        // Whatever comes before what was committed in a term was committed in it too. Hence these terms never fall.
+        // An entry before one that was committed in a term was committed by that term too. So these terms never fall.
         let later = |entry: &&mut Committed| entry.by_term > by_term;
         self.committed.iter_mut().rev().take_while(later).for_each(|entry| entry.by_term = by_term);
         let mut outcome = Outcome::default();

@@ -310,7 +310,7 @@ fn a_region_does_not_come_from_nowhere() {
     script.write_state(1, batch).violates("ledger", "appears with data, and out of nothing");
 }
 
-/// Store 1 holds nothing but [`HIGH`]; the range of [`LOW`] belongs to nobody.
+/// Store 1 holds nothing but [`HIGH`]; the range of [`LOW`] has no owner.
 fn with_a_free_range() -> Script {
     let mut script = script();
     let mut batch = StateBatch::default();

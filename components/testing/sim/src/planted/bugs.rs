@@ -106,7 +106,7 @@ bugs! {
         &[("watermark", "deletes its log"), ("opening", "refuses to open")];
     a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
         "A store listens to one whose disk was wiped and which goes by its old id.",
-        &[("peers", "it has met life")];
+        &[("peers", "it has met instance")];
     a_gap_that_is_taken_for_damage: "gap-taken-for-damage", "D15", Crash,
         "A start takes the gap that a power cut left in an unsynced write for damage.",
         &[("opening", "refuses to open a sound disk")];
@@ -153,7 +153,7 @@ bugs! {
         "A split's child keeps its parent's version from before the split.",
         &[("replay", "its log up to"), ("regions", "at one epoch")];
     a_word_to_go_for_another_peer: "stale-gc-obeyed", "D9", Network,
-        "A peer obeys every word to go, also one that was meant for another peer of its store.",
+        "A peer obeys every message to go, also one that was meant for another peer of its store.",
         &[("removal", "is a member of")];
     a_joint_configuration_that_is_never_left: "joint-forever", "a joint configuration ends by itself", Everything,
         "A leader does not leave a joint configuration.",
@@ -177,25 +177,25 @@ bugs! {
         "A store ends its promises by its clock, and not by its ticks.",
         &[BREAKS_FORTIFICATION];
     a_lease_that_counts_from_the_answer: "lease-from-answer", "P3", Network,
-        "A support counts from the arrival of the echo.",
+        "A support counts from the arrival of the liveness heartbeat's response.",
         &[OUTLIVES];
     an_old_word_that_counts: "old-word-counts", "P4", Network,
-        "A leader counts a member's word under a later promise.",
+        "A leader counts a member's fortification under a later promise.",
         &[OUTLIVES];
     a_word_that_is_read_late: "word-read-late", "P4", Everything,
         "The number of a promise is read when a member's answer leaves.",
         &[BREAKS_FORTIFICATION, OUTLIVES];
     a_higher_term_that_frees_a_bound_peer: "higher-term-frees", "P5", Network,
-        "Any candidate of a higher term frees a bound peer.",
+        "Any candidate of a higher term frees a fortified peer.",
         &[BREAKS_FORTIFICATION];
     a_rebuild_that_forgets_its_promise: "rebuild-forgets-promise", "P6", Calm,
-        "A peer's next machine is not bound.",
+        "A peer's next machine is not fortified.",
         &[BREAKS_FORTIFICATION];
     a_lease_behind_a_transfer: "lease-after-timeout-now", "P7", Network,
         "A leader keeps its lease when it hands over.",
         &[OUTLIVES];
     a_stuck_store_that_beats: "stuck-store-beats", "P8", Calm,
-        "A store sends beats while its log hangs.",
+        "A store sends liveness heartbeats while its log hangs.",
         &[("sleep", "after Stall")];
     a_deaf_store_that_beats: "deaf-store-beats", "P9", Calm,
         "A store says that it hears a store which it does not hear.",
@@ -216,6 +216,6 @@ bugs! {
         "A leader falls asleep while a member lacks entries.",
         &[("sleep", ""), ("settling", "")];
     followers_that_ask_no_questions: "no-question", "Q4", Calm,
-        "Bound peers never ask whether their leader still leads.",
+        "Fortified peers never ask whether their leader still leads.",
         &[("sleep", ""), ("settling", "")];
 }

@@ -132,9 +132,9 @@ const NOT_DURABLE: (&str, &str) = ("ledger", "not durable in the store's own log
 /// What clients can see of a read that missed a write.
 const STALE_READ: &[(&str, &str)] = &[("linearizability", ""), ("counters", ""), ("scans", "")];
 
-/// What is said of a lease that outlives its leader, and of a broken word.
+/// What is said of a lease that outlives its leader, and of a broken fortification.
 const OUTLIVES: (&str, &str) = ("leases", "has a leader");
-const BREAKS_FORTIFICATION: (&str, &str) = ("supports", "its word of term");
+const BREAKS_FORTIFICATION: (&str, &str) = ("supports", "its fortification of term");
 
 /// What becomes of a peer that takes another one's completions for its own: whatever it says, its disk does not know.
 const UNSETTLED: &[(&str, &str)] = &[

@@ -19,9 +19,9 @@ use super::*;
 use crate::kv::{KvConfig, TikvService};
 use crate::moves::{SplitRequests, Splits};
 
-struct Nobody;
+struct Discard;
 
-impl Outbox for Nobody {
+impl Outbox for Discard {
     fn send(&self, _: RegionMessage) -> bool {
         false
     }
@@ -29,7 +29,7 @@ impl Outbox for Nobody {
     fn flush(&self) {}
 }
 
-impl StoreObserver for Nobody {
+impl StoreObserver for Discard {
     fn region_changed(&self, _: &RegionView) {}
 
     fn store_failed(&self, error: &StoreError) {
@@ -49,9 +49,9 @@ fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
     let ident = StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(1) };
     store::bootstrap(&engines, ident, &regions).unwrap();
     let around = Surroundings {
-        outbox: Arc::new(Nobody),
+        outbox: Arc::new(Discard),
         carrier: Arc::new(store::NoCarrier),
-        observer: Arc::new(Nobody),
+        observer: Arc::new(Discard),
         clock: Arc::new(ManualClock::new()),
         metrics: Arc::new(StoreMetrics::new(&Registry::new(), StoreId(1))),
         logger: observe::discard_logger(),

@@ -56,7 +56,7 @@ fn told(found: &[String]) -> String {
     }
 }
 
-/// A write and those who saw it.
+/// A write and the operations that saw its value.
 #[derive(Debug)]
 struct Cluster<'a, V> {
     /// `None` for the empty register.
@@ -86,7 +86,7 @@ impl<V: Datum> Cluster<'_, V> {
 /// Clusters that stand side by side.
 #[derive(Debug)]
 pub(crate) struct Chain {
-    /// The clusters' places, in order.
+    /// The indexes of the clusters, in order.
     members: Vec<usize>,
     first_end: Moment,
     last_begin: Moment,
@@ -181,7 +181,7 @@ impl<'a, V: Datum> Clusters<'a, V> {
             // expected a value that the client made up.
             let Some(&before) = by_value.get(from) else {
                 let to = self.clusters[place].told();
-                self.found.push(format!("{to} was swapped for {}, which nobody wrote", Shown(from)));
+                self.found.push(format!("{to} was swapped for {}, which no client wrote", Shown(from)));
                 continue;
             };
             left.push(before);

@@ -11,12 +11,12 @@
 //! What keeps configurations few, and why nothing is lost by it:
 //! - A read that is under way takes effect as soon as the register has what it saw: it changes nothing, so sooner is
 //!   never worse.
-//! - A write of unknown outcome whose value was seen must have taken effect by the first end of those who saw it, so it
-//!   is under way no longer than that. If nobody saw it, it is left out.
+//! - A write of unknown outcome whose value was seen must have taken effect by the first end of an operation that saw it,
+//!   so it is under way no longer than that. If no operation saw it, it is left out.
 //! - Deletes of unknown outcome are all alike once they have begun: a configuration counts how many it has used, and of two
 //!   that differ in nothing else the one that used fewer can do whatever the other can.
 //! - A swap of unknown outcome that deletes needs no account: what it expects is there once at most. If what it expects
-//!   is itself of unknown outcome and nobody saw it, the two together are a delete of unknown outcome.
+//!   is itself of unknown outcome and no operation saw it, the two together are a delete of unknown outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,7 @@ impl Timeline {
         seen_by: &BTreeMap<&Option<V>, Moment>,
     ) -> Self {
         let numbers: BTreeMap<_, _> = std::iter::once(&None).chain(writes.keys().copied()).zip(0..).collect();
-        // What was expected in vain, and written by nobody, is a number that is never there.
+        // An expected value that no client wrote gets a number that the register never has.
         let number = |value: &Option<V>| numbers.get(value).copied().unwrap_or(usize::MAX);
         let effect = |operation: &Operation<V>| match &operation.action {
             Action::Read(seen) => Effect::Read(number(seen)),

@@ -70,7 +70,7 @@ fn swaps_stand_beside_what_they_replace() {
     assert_found("s ->a 0 1\ns a>b 2 3\nr a 4 5", "stale read");
     assert_found("s ->a 0 1\ns ->b 2 3", "lost update");
     assert_found("s z>a 0 1", "phantom");
-    assert_found("s z>a 0 ?\nr a 1 2", "which nobody wrote");
+    assert_found("s z>a 0 ?\nr a 1 2", "which no client wrote");
     assert_found("s a>b 0 1\ns b>a 0 1", "circle");
     // The swap of unknown outcome was seen, so what it replaced was there right before.
     assert_found("w a 0 1\nw b 2 3\ns a>c 2 ?\nr b 4 5\nr c 6 7", "back in time");

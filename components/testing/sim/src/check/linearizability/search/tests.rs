@@ -45,7 +45,7 @@ fn deletes_of_unknown_outcome_happen_once_late_or_never() {
     assert_legal("w a 0 1\nd 2 ?\nr a 3 4\nw b 5 6\nr - 7 8");
     assert_legal("w a 0 1\ns a>- 2 ?\nr a 3 4\nr - 5 6\nd 7 8");
     assert_found("w a 0 1\ns a>- 2 ?\nw b 3 4\nr - 5 6\nd 7 8", "no order");
-    // A write that nobody saw and a swap that took it away again: together they delete.
+    // A write that no read saw and a swap that took it away again: together they delete.
     assert_legal("w a 0 1\nw b 2 ?\ns b>- 3 ?\nr - 4 5\nd 6 7");
     assert_legal("w a 0 1\ns a>b 2 ?\ns b>- 3 ?\nr - 4 5\nd 6 7");
     assert_found("w a 0 1\nw c 2 3\ns a>b 4 ?\ns b>- 5 ?\nr - 6 7\nd 8 9", "no order");
