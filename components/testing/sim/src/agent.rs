@@ -15,7 +15,7 @@ use crate::cell::Outgoing;
 use crate::coordinator_node::{FromCoordinator, ToCoordinator};
 use crate::node::Turn;
 use crate::simulation::{Due, Simulation, Wrong};
-use crate::wire::{Cargo, Packet, Place};
+use crate::wire::{Cargo, Endpoint, Packet};
 
 /// How long a call may take with all its attempts, as in the coordinator's client.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -179,7 +179,7 @@ impl Simulation {
 
     pub(crate) fn tell_coordinator(&mut self, at: usize, after: Duration, what: ToCoordinator) {
         let cargo = Cargo::ToCoordinator { store: self.nodes[at].store, what: Box::new(what) };
-        self.send(after, Packet { from: Place(at), to: Place(self.home()), cargo });
+        self.send(after, Packet { from: Endpoint(at), to: Endpoint(self.home()), cargo });
     }
 
     /// A message of the coordinator reaches a store.

@@ -20,7 +20,7 @@ use crate::call::{CallId, Reply};
 use crate::chance::Dice;
 use crate::clock::{NodeClock, NodeWallClock};
 use crate::coordinator_node::FromCoordinator;
-use crate::guests::Errand;
+use crate::guests::RemoteCall;
 use crate::observation::Event;
 use crate::recorder::Recorder;
 use crate::trace::Kind;
@@ -36,7 +36,7 @@ pub(crate) enum Outgoing {
     /// The coordinator's message to a store.
     ToStore(StoreId, Box<FromCoordinator>),
     /// Something to be done in a store's process, for a guest.
-    Errand(StoreId, Errand),
+    RemoteCall(StoreId, RemoteCall),
     /// A snapshot for another store.
     Shipment(Box<Shipment>),
     /// An output of the store's agent.

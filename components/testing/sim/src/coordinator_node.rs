@@ -104,7 +104,7 @@ impl WatchedJournal {
         let number = life.cell.recorder.number_request();
         // The requests of a dead process are not recorded.
         let was_asked = life.is_alive();
-        life.observe(|| Event::Asked { number, region, command: command.map(Arc::new) });
+        life.observe(|| Event::Requested { number, region, command: command.map(Arc::new) });
         move |applied| {
             if was_asked {
                 let applied = applied && life.is_alive();

@@ -16,7 +16,7 @@ use crate::observation::Event;
 use crate::session::{BREAK_AFTER, CONNECT_TIMEOUT, Step};
 use crate::simulation::{Due, Happening, Simulation, Wrong};
 use crate::trace::Kind;
-use crate::wire::{Cargo, Ends, Packet, Place};
+use crate::wire::{Cargo, Endpoint, Ends, Packet};
 
 const REPLIED: Kind = Kind { name: "reply", numbers: "id" };
 
@@ -39,7 +39,7 @@ impl Simulation {
 
     /// Does what a connection needs to get rid of what waits for it.
     pub(crate) fn push_session(&mut self, at: usize, to: usize, after: Duration) {
-        let (now, own) = (self.now + after, Place(at));
+        let (now, own) = (self.now + after, Endpoint(at));
         let Some(running) = self.nodes[at].running_mut() else { return };
         let (life, ident) = (running.life.number, running.ident);
         let session = running.session(to);
@@ -48,12 +48,12 @@ impl Simulation {
             Step::Send(peer) => {
                 let cargo =
                     Cargo::Messages { ends: (life, peer), signals: session.take_signals(), messages: session.take() };
-                self.send(after, Packet { from: own, to: Place(to), cargo });
+                self.send(after, Packet { from: own, to: Endpoint(to), cargo });
             }
             Step::Connect { attempt } => {
                 let to_store = self.nodes[to].store;
                 let cargo = Cargo::Hello { from: ident.store, to: to_store, instance: ident.instance, life, attempt };
-                self.send(after, Packet { from: own, to: Place(to), cargo });
+                self.send(after, Packet { from: own, to: Endpoint(to), cargo });
                 self.plan_by_own_clock(CONNECT_TIMEOUT, at, life, Due::ConnectTimeout { to, attempt });
             }
             Step::Retry(moment) => {
@@ -75,7 +75,7 @@ impl Simulation {
     }
 
     /// A packet was lost on a wire that is cut: the connection's keep-alive will find out.
-    pub(crate) fn notice_cut(&mut self, from: Place, to: Place) {
+    pub(crate) fn notice_cut(&mut self, from: Endpoint, to: Endpoint) {
         // Only stores keep connections, to each other.
         if from.0.max(to.0) >= self.shape.stores {
             return;
@@ -91,7 +91,7 @@ impl Simulation {
     /// A packet arrives.
     pub(crate) fn arrive(&mut self, packet: Packet) -> Result<(), Wrong> {
         let (at, now) = (packet.to.0, self.now);
-        if packet.to == self.clients_place() {
+        if packet.to == self.clients_endpoint() {
             if let Cargo::Reply { id, reply } = packet.cargo {
                 self.recorder.note(0, REPLIED, &[id.0]);
                 self.answer_client(id, *reply);
@@ -131,7 +131,7 @@ impl Simulation {
                 }
             }),
             Cargo::FromCoordinator(what) => self.hear_coordinator(at, *what),
-            Cargo::Errand(errand) => self.run(at, true, |running, _| errand.run(&Host::of(running))),
+            Cargo::RemoteCall(remote_call) => self.run(at, true, |running, _| remote_call.run(&Host::of(running))),
             Cargo::Piece(piece) => self.take_piece(packet.from.0, at, *piece),
             Cargo::Reply { .. } => Ok(()),
         }
@@ -152,7 +152,7 @@ impl Simulation {
 
     fn hello(
         &mut self,
-        from: Place,
+        from: Endpoint,
         at: usize,
         (store, meant_for): (StoreId, StoreId),
         instance: InstanceId,
@@ -169,13 +169,13 @@ impl Simulation {
             }
             _ => Cargo::Refused { attempt },
         };
-        self.send(Duration::ZERO, Packet { from: Place(at), to: from, cargo });
+        self.send(Duration::ZERO, Packet { from: Endpoint(at), to: from, cargo });
         Ok(())
     }
 
     fn welcome(
         &mut self,
-        from: Place,
+        from: Endpoint,
         at: usize,
         store: StoreId,
         instance: InstanceId,
@@ -200,7 +200,7 @@ impl Simulation {
 
     fn messages(
         &mut self,
-        from: Place,
+        from: Endpoint,
         at: usize,
         ends: Ends,
         signals: Vec<Signal>,
@@ -210,7 +210,7 @@ impl Simulation {
         let running = self.nodes[at].running().filter(|running| running.life.number == ends.1);
         let accepted = running.and_then(|running| running.accepted.get(&from.0)).filter(|(life, _)| *life == ends.0);
         let Some((_, instance)) = accepted.copied() else {
-            self.send(Duration::ZERO, Packet { from: Place(at), to: from, cargo: Cargo::Reset { ends } });
+            self.send(Duration::ZERO, Packet { from: Endpoint(at), to: from, cargo: Cargo::Reset { ends } });
             return Ok(());
         };
         self.run(at, true, |running, _| {

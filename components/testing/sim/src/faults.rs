@@ -11,7 +11,7 @@ use crate::chance::Dice;
 use crate::node::Loss;
 use crate::profile::{FaultKind, Profile};
 use crate::simulation::{Happening, Simulation, Wrong};
-use crate::wire::{Place, Weather};
+use crate::wire::{Endpoint, Weather};
 
 /// A fault. Nodes are given by their index; the coordinator is the last node.
 #[derive(Clone, Copy, Debug)]
@@ -179,9 +179,9 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Undo {
     Weather,
-    Wire(Place, Place),
-    Slow(Place, Place),
-    Clog(Place, Place),
+    Wire(Endpoint, Endpoint),
+    Slow(Endpoint, Endpoint),
+    Clog(Endpoint, Endpoint),
     SlowDisk(usize),
     FullDisk(usize),
     Clock(usize),
@@ -356,12 +356,12 @@ impl Simulation {
                 }
             }
             Fault::SlowWire { from, to, by, lasts } => {
-                let (from, to) = (Place(from), Place(to));
+                let (from, to) = (Endpoint(from), Endpoint(to));
                 self.network.slow(from, to, by);
                 self.plan_end(lasts, Undo::Slow(from, to));
             }
             Fault::Clog { from, to, lasts } => {
-                let (from, to) = (Place(from), Place(to));
+                let (from, to) = (Endpoint(from), Endpoint(to));
                 self.network.clog(from, to);
                 self.plan_end(lasts, Undo::Clog(from, to));
             }
@@ -508,7 +508,7 @@ impl Simulation {
     }
 
     pub(crate) fn cut(&mut self, from: usize, to: usize, lasts: Duration) {
-        let (from, to) = (Place(from), Place(to));
+        let (from, to) = (Endpoint(from), Endpoint(to));
         self.network.cut(from, to, true);
         self.plan_end(lasts, Undo::Wire(from, to));
     }

@@ -45,8 +45,8 @@ impl Host {
 
     /// Has something done in the process of another store, or of this one. It travels over the network, and may be
     /// lost without a word. What a dead process sends goes nowhere.
-    pub fn carry(&self, to: StoreId, errand: impl FnOnce(&Host) + Send + 'static) {
-        self.life.give(Outgoing::Errand(to, Errand::new(errand)));
+    pub fn carry(&self, to: StoreId, remote_call: impl FnOnce(&Host) + Send + 'static) {
+        self.life.give(Outgoing::RemoteCall(to, RemoteCall::new(remote_call)));
     }
 }
 
@@ -54,24 +54,24 @@ type Task = Box<dyn FnOnce(&Host) + Send>;
 
 /// Something to be done in another process, once.
 #[derive(Clone)]
-pub(crate) struct Errand(Arc<Mutex<Option<Task>>>);
+pub(crate) struct RemoteCall(Arc<Mutex<Option<Task>>>);
 
-impl Errand {
+impl RemoteCall {
     pub(crate) fn new(task: impl FnOnce(&Host) + Send + 'static) -> Self {
         Self(Arc::new(Mutex::new(Some(Box::new(task)))))
     }
 
     pub(crate) fn run(self, host: &Host) {
-        let errand = self.0.lock().take();
-        if let Some(errand) = errand {
-            errand(host);
+        let remote_call = self.0.lock().take();
+        if let Some(remote_call) = remote_call {
+            remote_call(host);
         }
     }
 }
 
-impl fmt::Debug for Errand {
+impl fmt::Debug for RemoteCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Errand")
+        f.write_str("RemoteCall")
     }
 }
 

@@ -165,13 +165,13 @@ pub enum Event {
     },
     /// A proposal was answered; the number tells proposals apart.
     Answered {
-        /// The proposal's number, as in [`Event::Asked`].
+        /// The proposal's number, as in [`Event::Requested`].
         number: u64,
         /// Whether the answer promises that the proposal took effect.
         applied: bool,
     },
     /// A proposal or read was handed to it. Each is answered: with *unknown* when the store goes away.
-    Asked {
+    Requested {
         /// The request's number, unique in the run.
         number: u64,
         /// The region that is asked.

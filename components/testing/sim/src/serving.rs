@@ -86,7 +86,7 @@ impl Simulation {
 fn begin(running: &mut Running, id: CallId, number: u64, call: Call, dice: &mut Dice) -> Option<Duration> {
     let (life, store, region) = (&running.life, running.stepper.handle(), call.header.region_id);
     let command = if let Request::Write(command) = &call.request { Some(Arc::new(command.clone())) } else { None };
-    life.observe(|| Event::Asked { number, region, command });
+    life.observe(|| Event::Requested { number, region, command });
     if matches!(call.request, Request::Read(_)) {
         life.observe_lease(&store, region);
     }

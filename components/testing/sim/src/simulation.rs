@@ -28,7 +28,7 @@ use crate::schedule::Schedule;
 use crate::shape::Shape;
 use crate::static_mode::StaticCluster;
 use crate::streams::StreamId;
-use crate::wire::{Cargo, Fate, Network, Packet, Place};
+use crate::wire::{Cargo, Endpoint, Fate, Network, Packet};
 use crate::workload::{self, Workload};
 
 /// Something that will happen to one process of a node.
@@ -286,8 +286,8 @@ impl Simulation {
     }
 
     /// Where all clients are.
-    pub(crate) fn clients_place(&self) -> Place {
-        Place(self.nodes.len())
+    pub(crate) fn clients_endpoint(&self) -> Endpoint {
+        Endpoint(self.nodes.len())
     }
 
     pub(crate) fn plan(&mut self, after: Duration, what: Happening) {
@@ -519,19 +519,19 @@ impl Simulation {
                 Outgoing::Frame(to, messages) => self.send_frame(at, to, messages, after),
                 Outgoing::Signal(signal) => self.send_signal(at, signal, after),
                 Outgoing::Reply(id, reply) => {
-                    let (to, reply) = (self.clients_place(), Box::new(reply));
-                    self.send(after, Packet { from: Place(at), to, cargo: Cargo::Reply { id, reply } });
+                    let (to, reply) = (self.clients_endpoint(), Box::new(reply));
+                    self.send(after, Packet { from: Endpoint(at), to, cargo: Cargo::Reply { id, reply } });
                 }
                 Outgoing::ToStore(store, answer) => {
-                    let to = Place(store.0 as usize - 1);
-                    self.send(after, Packet { from: Place(at), to, cargo: Cargo::FromCoordinator(answer) });
+                    let to = Endpoint(store.0 as usize - 1);
+                    self.send(after, Packet { from: Endpoint(at), to, cargo: Cargo::FromCoordinator(answer) });
                 }
-                Outgoing::Errand(store, errand) => {
+                Outgoing::RemoteCall(store, remote_call) => {
                     // One for a store that does not exist is lost like any other.
                     if let Some(to) = self.nodes.iter().position(|node| node.part == Part::Store && node.store == store)
                     {
-                        let (from, to) = (Place(at), Place(to));
-                        self.send(after, Packet { from, to, cargo: Cargo::Errand(errand) });
+                        let (from, to) = (Endpoint(at), Endpoint(to));
+                        self.send(after, Packet { from, to, cargo: Cargo::RemoteCall(remote_call) });
                     }
                 }
                 Outgoing::Shipment(shipment) => self.ship(at, *shipment, after),
@@ -621,11 +621,11 @@ impl Simulation {
             return self.call_member(id, call);
         }
         let to = match &call {
-            Call::Region { to, .. } => Place(to.0 as usize - 1),
-            _ => Place(self.home()),
+            Call::Region { to, .. } => Endpoint(to.0 as usize - 1),
+            _ => Endpoint(self.home()),
         };
         let cargo = Cargo::Call { id, call: Box::new(call) };
-        self.send(Duration::ZERO, Packet { from: self.clients_place(), to, cargo });
+        self.send(Duration::ZERO, Packet { from: self.clients_endpoint(), to, cargo });
     }
 
     /// Hands a reply to whoever asked.

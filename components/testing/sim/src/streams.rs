@@ -17,7 +17,7 @@ use types::{InstanceId, Instant, RegionId, StoreId};
 use crate::cell::{Life, Outgoing};
 use crate::simulation::{Due, Simulation, Wrong};
 use crate::trace::Kind;
-use crate::wire::{Cargo, Packet, Place};
+use crate::wire::{Cargo, Endpoint, Packet};
 
 /// A stream on which nothing came for so long is broken, by the clock of whoever waits.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -211,7 +211,10 @@ impl Simulation {
     }
 
     fn send_piece(&mut self, at: usize, to: usize, piece: Piece) {
-        self.send(Duration::ZERO, Packet { from: Place(at), to: Place(to), cargo: Cargo::Piece(Box::new(piece)) });
+        self.send(
+            Duration::ZERO,
+            Packet { from: Endpoint(at), to: Endpoint(to), cargo: Cargo::Piece(Box::new(piece)) },
+        );
     }
 
     /// Sends the next chunk of a snapshot.

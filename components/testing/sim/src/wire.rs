@@ -10,12 +10,12 @@ use types::{InstanceId, Instant, StoreId};
 use crate::call::{Call, CallId, Reply};
 use crate::chance::Dice;
 use crate::coordinator_node::{FromCoordinator, ToCoordinator};
-use crate::guests::Errand;
+use crate::guests::RemoteCall;
 use crate::streams::Piece;
 
-/// A place that packets leave from and arrive at: a node by its index, or behind the last one all clients together.
+/// One end of a wire: a node by its index, or after the last node all clients together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place(pub(crate) usize);
+pub(crate) struct Endpoint(pub(crate) usize);
 
 /// Lives of the two ends of a connection: of who opened it, and of who accepted.
 pub(crate) type Ends = (u64, u64);
@@ -42,7 +42,7 @@ pub(crate) enum Cargo {
     /// The coordinator answers a store, or sends it an operator step.
     FromCoordinator(Box<FromCoordinator>),
     /// A guest of a store wants something done at another.
-    Errand(Errand),
+    RemoteCall(RemoteCall),
     /// A part of a snapshot, or what is said of it.
     Piece(Box<Piece>),
 }
@@ -65,12 +65,12 @@ impl Cargo {
 /// Something on its way.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
-    pub(crate) from: Place,
-    pub(crate) to: Place,
+    pub(crate) from: Endpoint,
+    pub(crate) to: Endpoint,
     pub(crate) cargo: Cargo,
 }
 
-/// One direction between two places.
+/// One direction between two endpoints.
 #[derive(Debug, Default)]
 struct Wire {
     base: Duration,
@@ -110,41 +110,41 @@ const MAX_HELD: usize = 4096;
 
 /// All wires.
 pub(crate) struct Network {
-    places: usize,
+    endpoints: usize,
     wires: Vec<Wire>,
     dice: Dice,
     pub(crate) weather: Weather,
 }
 
 impl Network {
-    /// Wires between so many places.
-    pub(crate) fn new(places: usize, mut dice: Dice) -> Self {
+    /// Wires between so many endpoints.
+    pub(crate) fn new(endpoints: usize, mut dice: Dice) -> Self {
         let wire = |_| Wire { base: dice.micros(50, 800), ..Wire::default() };
-        let wires = (0..places * places).map(wire).collect();
-        Self { places, wires, dice, weather: Weather::default() }
+        let wires = (0..endpoints * endpoints).map(wire).collect();
+        Self { endpoints, wires, dice, weather: Weather::default() }
     }
 
-    fn wire(&mut self, from: Place, to: Place) -> &mut Wire {
-        &mut self.wires[from.0 * self.places + to.0]
+    fn wire(&mut self, from: Endpoint, to: Endpoint) -> &mut Wire {
+        &mut self.wires[from.0 * self.endpoints + to.0]
     }
 
     /// Cuts or mends one direction.
-    pub(crate) fn cut(&mut self, from: Place, to: Place, is_cut: bool) {
+    pub(crate) fn cut(&mut self, from: Endpoint, to: Endpoint, is_cut: bool) {
         self.wire(from, to).is_cut = is_cut;
     }
 
     /// Delays one direction by so much.
-    pub(crate) fn slow(&mut self, from: Place, to: Place, by: Duration) {
+    pub(crate) fn slow(&mut self, from: Endpoint, to: Endpoint, by: Duration) {
         self.wire(from, to).slowness = by;
     }
 
     /// Holds one direction back.
-    pub(crate) fn clog(&mut self, from: Place, to: Place) {
+    pub(crate) fn clog(&mut self, from: Endpoint, to: Endpoint) {
         self.wire(from, to).is_clogged = true;
     }
 
     /// Lets everything that one direction holds back go.
-    pub(crate) fn unclog(&mut self, from: Place, to: Place) -> Vec<Packet> {
+    pub(crate) fn unclog(&mut self, from: Endpoint, to: Endpoint) -> Vec<Packet> {
         let wire = self.wire(from, to);
         wire.is_clogged = false;
         std::mem::take(&mut wire.held)
@@ -210,10 +210,10 @@ impl Network {
 
     /// Delivers to the wrong store, now and then, what is meant for another.
     fn lead_astray(&mut self, packet: Packet) -> Packet {
-        let stores = self.places - 2;
+        let stores = self.endpoints - 2;
         let between_stores = packet.from.0 < stores && packet.to.0 < stores;
         if between_stores && self.dice.chance(self.weather.strays) {
-            return Packet { to: Place(self.dice.place(stores)), ..packet };
+            return Packet { to: Endpoint(self.dice.place(stores)), ..packet };
         }
         packet
     }

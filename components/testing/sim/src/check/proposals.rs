@@ -113,7 +113,7 @@ impl Checker for Proposals {
         let store = observation.store;
         self.now = observation.at;
         match &observation.event {
-            Event::Asked { number, region, command } => {
+            Event::Requested { number, region, command } => {
                 let write = command.as_ref().map(|command| (*region, command_hash(command)));
                 if let Some(write) = write {
                     self.writes.entry(write).or_default().asked += 1;

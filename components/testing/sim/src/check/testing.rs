@@ -384,7 +384,7 @@ impl Script {
 
     /// A command was asked of a store.
     pub fn asked(&mut self, store: u64, number: u64, command: Option<Command>) -> Result<(), Violation> {
-        self.see(store, Event::Asked { number, region: LOW, command: command.map(Arc::new) })
+        self.see(store, Event::Requested { number, region: LOW, command: command.map(Arc::new) })
     }
 
     pub fn answered(&mut self, store: u64, number: u64, applied: bool) -> Result<(), Violation> {

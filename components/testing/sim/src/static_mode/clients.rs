@@ -14,10 +14,10 @@ use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
 
 use crate::call::{Call, CallId, Reply, Route};
 use crate::cell::Outgoing;
-use crate::guests::Errand;
+use crate::guests::RemoteCall;
 use crate::simulation::Simulation;
 use crate::trace::Kind;
-use crate::wire::{Cargo, Packet, Place};
+use crate::wire::{Cargo, Endpoint, Packet};
 
 /// The one region that clients see.
 const WHOLE: RegionId = RegionId(1);
@@ -30,12 +30,12 @@ const CALLED: Kind = Kind { name: "call", numbers: "id" };
 impl Simulation {
     /// Sends a client's call to a member, or answers it in place of the coordinator.
     pub(crate) fn call_member(&mut self, id: CallId, call: Call) {
-        let from = self.clients_place();
+        let from = self.clients_endpoint();
         let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
         let (to, cargo) = match call {
             Call::Region { to, request, replica_read, .. } => {
                 let processes = self.cluster().processes.clone();
-                let operation = Errand::new(move |host| {
+                let operation = RemoteCall::new(move |host| {
                     let Some(process) = processes.get(host.id()) else { return };
                     let (node, life) = (process.node, process.network.life.clone());
                     life.note(CALLED, &[id.0]);
@@ -44,7 +44,7 @@ impl Simulation {
                         life.give(Outgoing::Reply(id, Reply::Region(result)));
                     });
                 });
-                (Place(to.0 as usize - 1), Cargo::Errand(operation))
+                (Endpoint(to.0 as usize - 1), Cargo::RemoteCall(operation))
             }
             Call::Route { .. } => answer(Reply::Route(Some(self.any_route()))),
             Call::Timestamps { .. } | Call::Ids { .. } => answer(Reply::Refused("there is no coordinator".to_owned())),

@@ -18,7 +18,7 @@ use types::{InstanceId, RequestError, RequestHeader, Responder, StoreId};
 use super::StaticCluster;
 use super::process::Processes;
 use crate::cell::{Life, Outgoing};
-use crate::guests::Errand;
+use crate::guests::RemoteCall;
 
 /// The pause between two rounds of introductions while a member waits for another one, and after it has met all.
 const QUICK: Duration = Duration::from_millis(100);
@@ -87,13 +87,13 @@ impl MemberNetwork {
     ) -> Result<T, CallError> {
         let ((sender, receiver), has_arrived) = (oneshot::channel(), Arc::new(AtomicBool::new(false)));
         let (processes, from, arrival) = (self.processes.clone(), self.life.cell.store, Arc::clone(&has_arrived));
-        let call = Errand::new(move |host| {
+        let call = RemoteCall::new(move |host| {
             let Some(member) = processes.get(host.id()).and_then(|process| process.network.member()) else { return };
             arrival.store(true, Ordering::Relaxed);
             let host = host.clone();
             serve(member, Box::new(move |answer| host.carry(from, move |_| drop(sender.send(answer)))));
         });
-        self.life.give(Outgoing::Errand(to, call));
+        self.life.give(Outgoing::RemoteCall(to, call));
         // A lost packet drops the sender.
         match select(receiver, Box::pin(self.timers.sleep(CALL_TIMEOUT))).await {
             Either::Left((Ok(answer), _)) => Ok(answer),
