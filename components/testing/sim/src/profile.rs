@@ -20,7 +20,7 @@ pub enum Profile {
     Everything,
     /// Stores come and go under many regions that mostly sleep.
     Idle,
-    /// The faults of `Everything`, for embedded members without a coordinator.
+    /// The faults of `Everything`. The simulator's own runs apply them to embedded members without a coordinator.
     Static,
 }
 
