@@ -23,7 +23,7 @@ use slog::{Logger, debug, error, info};
 use store::layout::FIRST_STATIC_ID;
 use store::{SplitIds, SplitIdsAnswer, StoreHandle, WeakStoreHandle};
 use types::reserved::RESERVED_KEY;
-use types::{CommandOutput, Instant, NewRegionIds, PeerId, RegionDescriptor, RequestError, Responder};
+use types::{CommandOutput, Instant, NewRegionIds, PeerId, RegionDescriptor, RequestError, Responder, planted};
 
 use super::network::Network;
 use super::sealed::Sealed;
@@ -290,6 +290,7 @@ impl Shared {
             Ok(RegionResponse::Written(CommandOutput::Compared { swapped: false, previous })) => {
                 self.state.lock().guess = previous;
                 match swaps.checked_sub(1) {
+                    _ if planted!("ids-without-swap") => taken(self, Ok(block)),
                     Some(swaps) if swaps > 0 => self.take_block(block.end - block.start, swaps, taken),
                     _ => taken(self, Err("others take ids all the time")),
                 }

@@ -119,6 +119,9 @@ bugs! {
     ids_that_are_given_again: "ids-given-again", "D16", Crash,
         "A new leadership gives ids again that its predecessor had reserved, and may have given.",
         &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")];
+    ids_without_a_swap: "ids-without-swap", "D16", Static,
+        "A member of a static cluster uses a block of ids although its swap has found another value in the counter.",
+        &[("ids", "takes peer"), ("ledger", "is born again")];
     timestamps_from_the_clock: "timestamps-from-clock", "D16", Everything,
         "A new leadership takes its timestamps from the clock, and does not go on above the durable bound.",
         &[("timestamps", "went back")];
