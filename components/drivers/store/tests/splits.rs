@@ -355,3 +355,20 @@ fn what_was_split_survives_a_crash_of_all() {
         put(&mut cluster, &format!("key{at:03}"), 10);
     }
 }
+
+#[test]
+fn a_panic_in_periodic_work_stops_the_store() {
+    struct BrokenIds;
+    impl SplitIds for BrokenIds {
+        fn ask(&self, _: &RegionDescriptor, _: usize, _: Responder<Option<SplitIdsAnswer>>) {
+            panic!("a bug in the source of ids");
+        }
+    }
+    let mut cluster = Cluster::with_config(3, 1, config(by_size()));
+    attach(&cluster, Arc::new(BrokenIds));
+    cluster.elect_all();
+    (0..20).for_each(|key| put(&mut cluster, &format!("key {key:02}"), 1_000));
+    let (at, _) = leader(&mut cluster, "key");
+    cluster.nodes[at].stepper.as_mut().unwrap().run_split_check();
+    assert_eq!(cluster.handle(at).state(), store::StoreState::Failed);
+}

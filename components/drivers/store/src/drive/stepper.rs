@@ -236,17 +236,17 @@ impl Stepper {
 
     /// Checks the flush watermark, and deletes what it has passed.
     pub fn run_upkeep(&mut self) {
-        self.shared.supervisor.run(|| self.upkeep.run());
+        self.shared.supervisor.guard(|| self.upkeep.run());
     }
 
     /// Checks the regions that the store leads, and begins the splits that are due.
     pub fn run_split_check(&mut self) {
-        self.shared.supervisor.run(|| self.split_checker.run());
+        self.shared.supervisor.guard(|| self.split_checker.run());
     }
 
     /// Makes everything that is applied durable, and deletes what that allows to be deleted.
     pub fn flush(&mut self) {
-        self.shared.supervisor.run(|| self.upkeep.flush_and_clean());
+        self.shared.supervisor.guard(|| self.upkeep.flush_and_clean());
     }
 
     /// Stops the store in order: does what is queued, and makes what is applied durable. Leaders are not handed over.

@@ -12,7 +12,7 @@ use slog::{info, warn};
 use types::{PeerId, RegionId, Responder, StoreId};
 
 use super::Store;
-use crate::env::{RegionView, StoreState};
+use crate::env::{RegionView, StoreState, catch};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::lifecycle::LifecycleWorker;
@@ -79,8 +79,8 @@ impl Store {
             others.push(spawn(spawner, &format!("scan-{store}-{number}"), run)?);
         }
         others.push(spawn_periodic(spawner, format!("tick-{store}"), config.tick, stopped.clone(), {
-            let liveness = Arc::clone(&shared.liveness);
-            move || liveness.tick()
+            let (liveness, supervisor) = (Arc::clone(&shared.liveness), Arc::clone(&shared.supervisor));
+            move || _ = supervisor.check(catch(|| liveness.tick()).map(Ok), RegionId(0))
         })?);
         others.push(spawn(spawner, &format!("lifecycle-{store}"), {
             let (worker, supervisor) = (LifecycleWorker::new(&shared.lifecycle)?, Arc::clone(&shared.supervisor));
@@ -94,11 +94,11 @@ impl Store {
         })?);
         others.push(spawn_periodic(spawner, format!("upkeep-{store}"), config.upkeep_interval, stopped.clone(), {
             let (mut upkeep, supervisor) = (Upkeep::new(&shared), Arc::clone(&shared.supervisor));
-            move || supervisor.run(|| upkeep.run())
+            move || _ = supervisor.guard(|| upkeep.run())
         })?);
         others.push(spawn_periodic(spawner, format!("split-{store}"), config.split.check_interval, stopped, {
             let (mut checker, supervisor) = (SplitChecker::new(&shared), Arc::clone(&shared.supervisor));
-            move || supervisor.run(|| checker.run())
+            move || _ = supervisor.guard(|| checker.run())
         })?);
         Ok(RunningStore { shared, raft: Some(raft), apply: Some(apply), stop: Some(stop), others })
     }

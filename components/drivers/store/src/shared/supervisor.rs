@@ -41,13 +41,6 @@ impl Supervisor {
         self.env.status.is_running().then(|| self.check(catch(step), RegionId(0))).flatten()
     }
 
-    /// Does a step of periodic work, if the store runs. An error stops the store.
-    pub(crate) fn run(&self, step: impl FnOnce() -> Result<(), StoreError>) {
-        if self.env.status.is_running() {
-            self.check(Ok(step()), RegionId(0));
-        }
-    }
-
     /// Returns the result of a step that ran under [`catch`], or stops the store. `region` is the last region of the step.
     pub(crate) fn check<T>(&self, outcome: Result<Result<T, StoreError>, String>, region: RegionId) -> Option<T> {
         let result = outcome.unwrap_or_else(|cause| Err(StoreError::Panic { region, cause }));
