@@ -52,11 +52,16 @@ pub(crate) fn choose_seeds(file: &Path, jobs: u64) -> io::Result<bool> {
     Ok(found == HUNTS.len())
 }
 
-/// The old seed if it still finds the bug, else the smallest seed that does.
+/// The old seed if it still finds the bug, else the smallest seed that does. A bug has many consequences, so a seed at which another
+/// checker is quicker is passed over.
 fn seed_of(hunt: &Hunt, old: Option<u64>) -> Result<u64, Missed> {
-    match old.map(|seed| hunt.run(seed..seed.saturating_add(1))) {
-        None | Some(Err(Missed::NotFound { .. })) => hunt.run(1..MOST_SEEDS + 1),
-        Some(outcome) => outcome,
+    let mut wrong_reason = None;
+    for seed in old.into_iter().chain(1..=MOST_SEEDS) {
+        match hunt.run(seed..seed.saturating_add(1)) {
+            Err(Missed::NotFound { .. }) => {}
+            Err(missed @ Missed::WrongReason { .. }) => wrong_reason = Some(missed),
+            outcome => return outcome.map(|found| found.seed),
+        }
     }
-    .map(|found| found.seed)
+    Err(wrong_reason.unwrap_or(Missed::NotFound { bug: hunt.bug, seeds: 1..MOST_SEEDS + 1 }))
 }
