@@ -78,7 +78,7 @@ async fn a_split_is_learned_from_the_store_that_knows_it() {
     client.batch_put([("h", "3"), ("o", "3"), ("z", "3")]).await.unwrap();
     let pairs = client.scan(KeyRange::all(), 10, ScanOptions::default()).await.unwrap();
     assert_eq!(pairs.len(), 3);
-    assert_eq!(cluster.state.lock().lookups, lookups, "the placement driver was not asked: it does not know yet");
+    assert_eq!(cluster.state.lock().lookups, lookups, "the coordinator was not asked: it does not know yet");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! The client of the placement driver: its calls, and how it finds the member that answers them.
+//! The client of the coordinator: its calls, and how it finds the member that answers them.
 
 use std::time::Duration;
 
@@ -216,7 +216,7 @@ async fn heartbeats_beyond_the_queue_are_dropped() {
 async fn a_store_is_no_placement_driver() {
     let cluster = Cluster::start().await;
     let store = cluster.stores[0].address.clone();
-    // Waiting for ever makes no placement driver of a store.
+    // Waiting for ever makes no coordinator of a store.
     let patient = |endpoints: &[&String]| PdConfig {
         request_timeout: Duration::from_secs(3600),
         ..PdConfig::new(endpoints.to_vec())

@@ -68,7 +68,7 @@ fn a_store_that_died_before_its_bootstrap_brings_the_same_region_again() {
     assert_eq!(cluster.first_region(), brought[0].id);
 }
 
-/// The placement driver took the first region, and the store died before it knew.
+/// The coordinator took the first region, and the store died before it knew.
 #[test]
 fn a_store_that_died_behind_its_bootstrap_finds_its_region_again() {
     let mut cluster = Cluster::empty(on_news_only);

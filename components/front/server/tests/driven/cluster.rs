@@ -1,4 +1,4 @@
-//! Stores under a scripted placement driver.
+//! Stores under a scripted coordinator.
 
 use std::path::PathBuf;
 

@@ -20,7 +20,7 @@ fn a_region_ends_in_its_neighbour_and_the_neighbour_reports_its_keys() {
     let merge = RegionHeartbeatResponse { merge: Some(pdpb::Merge { target: neighbour }), ..Default::default() };
     let merged = cluster.pd.order_until("the merge", source, &merge, |state| {
         let target = state.regions.get(&target)?;
-        // Until the neighbour has the keys, the source is as it was to the placement driver.
+        // Until the neighbour has the keys, the source is as it was to the coordinator.
         assert!(state.regions.get(&source).is_none_or(|source| epoch(source) == epoch(&before)));
         (range(target.region.as_ref().unwrap()).to_string() == "[, )").then(|| target.clone())
     });

@@ -1,4 +1,4 @@
-//! Stores that are driven by a placement driver which is not ours: one that a test scripts, and that is as particular as the
+//! Stores that are driven by a coordinator which is not ours: one that a test scripts, and that is as particular as the
 //! real pd-server about what it is told.
 //!
 //! Reading order: `state` is what it knows and what it objects to, `service` its calls, `pd` the test's hand on it, `cluster`

@@ -1,4 +1,4 @@
-//! The test's hand on the scripted placement driver.
+//! The test's hand on the scripted coordinator.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

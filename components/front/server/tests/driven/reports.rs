@@ -57,7 +57,7 @@ fn members_that_are_lost_are_down_and_newcomers_that_never_come_are_pending() {
     assert_eq!(cluster.id(2), store);
     cluster.pd.wait_region("its return", region, |seen| seen.down_peers.is_empty());
 
-    // A store that the placement driver knows, and that is not there.
+    // A store that the coordinator knows, and that is not there.
     cluster.add();
     let (gone, newcomer) = (cluster.id(3), cluster.pd.with(|state| state.next_id()));
     cluster.stores[3].take().unwrap().kill();

@@ -1,4 +1,4 @@
-//! The calls of the scripted placement driver, as far as a store makes them.
+//! The calls of the scripted coordinator, as far as a store makes them.
 
 use std::sync::Arc;
 

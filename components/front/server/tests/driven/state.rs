@@ -1,4 +1,4 @@
-//! What the scripted placement driver knows, and what it objects to.
+//! What the scripted coordinator knows, and what it objects to.
 
 use std::collections::{BTreeMap, VecDeque};
 

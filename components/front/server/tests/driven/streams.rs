@@ -1,4 +1,4 @@
-//! Streams that break, and a placement driver whose leader changes.
+//! Streams that break, and a coordinator whose leader changes.
 
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::PeerRole;

@@ -140,7 +140,7 @@ impl Journal for MemJournal {
     }
 }
 
-/// A placement driver's port.
+/// A coordinator's port.
 pub struct Port {
     pub services: Arc<PdServices>,
     pub journal: MemJournal,

@@ -1,4 +1,4 @@
-//! What clients ask beside the placement driver's own calls.
+//! What clients ask beside the coordinator's own calls.
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;

@@ -1,4 +1,4 @@
-//! The placement driver over HTTP, on the port of its gRPC.
+//! The coordinator over HTTP, on the port of its gRPC.
 
 use proto::pdpb::*;
 use serde_json::{Value, json};

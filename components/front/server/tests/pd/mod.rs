@@ -1,4 +1,4 @@
-//! The placement driver's port on real sockets, asked by generated clients, over a coordinator whose journal is in memory.
+//! The coordinator's port on real sockets, asked by generated clients, over a coordinator whose journal is in memory.
 
 mod births;
 mod common;

@@ -48,7 +48,7 @@ impl Outbox for NoOutbox {
     fn flush(&self) {}
 }
 
-/// Ids for splits, as a placement driver gives them.
+/// Ids for splits, as a coordinator gives them.
 #[derive(Clone, Default)]
 pub struct Ids {
     given: Arc<Mutex<u64>>,

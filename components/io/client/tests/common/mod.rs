@@ -51,7 +51,7 @@ pub enum Fault {
 #[derive(Default)]
 pub struct State {
     pub regions: Vec<Region>,
-    /// What the placement driver believes; follows `regions` unless `is_pd_stale`.
+    /// What the coordinator believes; follows `regions` unless `is_pd_stale`.
     pub pd_regions: Vec<Region>,
     pub is_pd_stale: bool,
     pub addresses: BTreeMap<StoreId, String>,
@@ -130,7 +130,7 @@ impl Drop for Server {
     }
 }
 
-/// A member of the placement driver; its own leader until told otherwise.
+/// A member of the coordinator; its own leader until told otherwise.
 pub struct Member {
     pub server: Server,
     pub fake: FakePd,
@@ -151,7 +151,7 @@ impl Member {
     }
 }
 
-/// A placement driver and three stores.
+/// A coordinator and three stores.
 pub struct Cluster {
     pub state: Shared,
     pub pd: Member,

@@ -1,4 +1,4 @@
-//! A placement driver that knows what the shared state says.
+//! A coordinator that knows what the shared state says.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{CLUSTER, Region, Shared};
 
-/// What a placement driver does beside answering from the state.
+/// What a coordinator does beside answering from the state.
 #[derive(Clone, Default)]
 pub struct FakePd {
     state: Shared,
