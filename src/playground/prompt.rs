@@ -353,7 +353,7 @@ mod tests {
     fn wrong_words_are_answered_with_the_usage() {
         for (line, problem) in [
             ("kill", "needs more arguments"),
-            ("kill two", "\"two\" does not fit"),
+            ("kill two", "\"two\" is not valid"),
             ("put a", "needs more arguments"),
             ("put a b c", "takes fewer arguments"),
             ("scan a b 3 4", "takes fewer arguments"),

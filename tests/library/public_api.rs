@@ -183,7 +183,7 @@ fn a_failure_without_a_logger_is_on_standard_error() {
 /// `raftyard::parts` if all crates are there whose types may stand in signatures.
 #[test]
 fn every_crate_behind_the_api_is_exported() {
-    /// Third-party crates that only bodies of functions name.
+    /// Crates that only bodies of functions name.
     const INSIDE: &[&str] = &[
         "crc32fast",
         "crossbeam-channel",
@@ -191,6 +191,7 @@ fn every_crate_behind_the_api_is_exported() {
         "futures",
         "libc",
         "parking_lot",
+        "placement",
         "prost",
         "protobuf",
         "raft",
@@ -209,8 +210,13 @@ fn every_crate_behind_the_api_is_exported() {
     // Third-party crates are exported by the crate that uses them in its signatures.
     let exports: Vec<String> = ["front/embed/src/parts.rs", "base/observe/src/lib.rs", "machines/region/src/lib.rs"]
         .iter()
-        .flat_map(|path| source(&format!("components/{path}")).lines().map(str::to_owned).collect::<Vec<_>>())
-        .filter(|line| line.starts_with("pub use "))
+        .map(|path| source(&format!("components/{path}")))
+        .flat_map(|text| {
+            text.split("\npub use ")
+                .skip(1)
+                .filter_map(|rest| Some(rest.split_once(';')?.0.to_owned()))
+                .collect::<Vec<_>>()
+        })
         .collect();
     let is_exported = |name: &str| {
         let name = name.replace('-', "_");
