@@ -67,3 +67,8 @@ fn clock() {
 fn everything() {
     the_same_thrice(Profile::Everything);
 }
+
+#[test]
+fn static_mode() {
+    the_same_thrice(Profile::Static);
+}
