@@ -54,7 +54,7 @@ impl Restraint {
     }
 
     /// Whether the peer must not take part in elections: its state is missing, or it forgot whether it heard a leader a moment
-    /// ago. The latter need not be kept from campaigning by itself, since every timeout of [`ElectionTimeouts`] is longer.
+    /// ago. The latter need not be kept from campaigning by itself, since every timeout of `ElectionTimeouts` is longer.
     pub(super) fn is_silent(&self) -> bool {
         self.fenced || self.silent_ticks > 0
     }
