@@ -29,7 +29,7 @@ use crate::trace::Kind;
 pub(crate) enum Outgoing {
     /// Messages that leave together for another store.
     Frame(StoreId, Vec<Arc<RegionMessage>>),
-    /// A beat or an echo for another store.
+    /// A liveness heartbeat or its response for another store.
     Signal(Signal),
     /// The answer to a client's call.
     Reply(CallId, Reply),
@@ -86,7 +86,7 @@ struct Inner {
 
 /// One node; outlives its processes.
 pub(crate) struct Cell {
-    /// The id of a store that takes no beats, like an earlier release; zero for none.
+    /// The id of a store that takes no liveness heartbeats, like an earlier release; zero for none.
     pub(crate) old_store: AtomicU64,
     /// Its number in the trace, from 1 on.
     pub(crate) number: u64,
@@ -386,12 +386,12 @@ impl Outbox for Life {
             return false;
         }
         match &signal.kind {
-            SignalKind::Heartbeat(beat) => {
-                self.note(BEAT, &[signal.to.0, beat.hears_you.into(), beat.questions.len() as u64])
+            SignalKind::Heartbeat(heartbeat) => {
+                self.note(BEAT, &[signal.to.0, heartbeat.hears_you.into(), heartbeat.questions.len() as u64])
             }
-            SignalKind::Response(echo) => {
-                self.note(ECHO, &[signal.to.0, echo.number.get(), echo.denials.len() as u64]);
-                self.observe(|| Event::Promised { number: echo.number, lasts: echo.lasts });
+            SignalKind::Response(response) => {
+                self.note(ECHO, &[signal.to.0, response.number.get(), response.denials.len() as u64]);
+                self.observe(|| Event::Promised { number: response.number, lasts: response.lasts });
             }
         }
         self.give(Outgoing::Signal(signal));

@@ -29,7 +29,7 @@ impl Simulation {
         self.push_session(at, to, after);
     }
 
-    /// A beat or an echo leaves for another store.
+    /// A liveness heartbeat or its response leaves for another store.
     pub(crate) fn send_signal(&mut self, at: usize, signal: Signal, after: Duration) {
         let to = signal.to.0 as usize - 1;
         let Some(running) = self.nodes[at].running_mut() else { return };

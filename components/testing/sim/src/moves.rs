@@ -290,9 +290,9 @@ impl Simulation {
             return merges.try_for_each(|(at, source, target)| self.merge_this(at, source, target.descriptor.id));
         }
         let Some((at, source, target)) = choice.pick(&pairs) else { return Ok(()) };
-        let newcomers = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
+        let new_stores = stores(target).difference(&stores(source)).copied().collect::<Vec<_>>();
         let leavers = source.descriptor.peers.iter().filter(|peer| target.descriptor.peer_on(peer.store_id).is_none());
-        let wanted = newcomers.into_iter().map(|store| Wanted::new_peer(MemberChangeKind::Vote, store));
+        let wanted = new_stores.into_iter().map(|store| Wanted::new_peer(MemberChangeKind::Vote, store));
         let wanted = wanted.chain(leavers.map(|peer| Wanted::of(MemberChangeKind::Remove, *peer))).collect();
         let source = source.clone();
         self.ask_members(at, &source, wanted);
@@ -337,7 +337,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Has a leader change its region's members, as soon as the coordinator has given ids for the newcomers.
+    /// Has a leader change its region's members, as soon as the coordinator has given ids for the new peers.
     pub(crate) fn ask_members(&mut self, at: usize, view: &RegionView, changes: Vec<Wanted>) {
         self.ask_for_ids(at, WantedMove::Members { region: view.descriptor.id, epoch: view.descriptor.epoch, changes });
     }
@@ -400,8 +400,8 @@ impl Simulation {
             missing = missing.saturating_sub(1);
             wanted.push(Wanted::of(kind, learner));
         }
-        let newcomer = |store| Wanted::new_peer(MemberChangeKind::Vote, store);
-        wanted.extend(self.free_homes(&view).into_iter().take(missing).map(newcomer));
+        let new_voter = |store| Wanted::new_peer(MemberChangeKind::Vote, store);
+        wanted.extend(self.free_homes(&view).into_iter().take(missing).map(new_voter));
         let extra = voters.len().saturating_sub(target);
         wanted.extend(voters.iter().rev().take(extra).map(|peer| Wanted::of(MemberChangeKind::Remove, *peer)));
         if !wanted.is_empty() {

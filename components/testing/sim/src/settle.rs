@@ -15,7 +15,7 @@ use crate::node::Part;
 use crate::simulation::{Simulation, Wrong};
 
 /// How long it may take until regions are as they should be. Generous: an operator may run into its timeout, and its region
-/// may have to wait until a newcomer that nobody reaches is given up.
+/// may have to wait until a new peer that no message reaches is given up.
 const SETTLE_BOUND: Duration = Duration::from_secs(600);
 
 /// How often it is looked.

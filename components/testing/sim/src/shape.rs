@@ -44,7 +44,7 @@ pub(crate) struct Shape {
     pub(crate) shuffles: bool,
     /// Whether the threads of apply often lose their core, also between a write and its report.
     pub(crate) preempts_apply: bool,
-    /// A store that takes no beats until the disturbance ends, like an earlier release before its upgrade.
+    /// A store that takes no liveness heartbeats until the disturbance ends, like an earlier release before its upgrade.
     pub(crate) old_store: Option<StoreId>,
     /// How long a member must be silent until its leader reports it as down.
     max_peer_down: Duration,

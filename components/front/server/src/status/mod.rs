@@ -210,8 +210,8 @@ pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Respon
     let given =
         headers.get("x-prometheus-scrape-timeout-seconds").and_then(|seconds| seconds.to_str().ok()?.parse().ok());
     let given = given.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let patience = given.map_or(METRICS_TIMEOUT, |given| METRICS_TIMEOUT.min(given / 2));
-    let _older_values_do = tokio::time::timeout(patience, source.refresh_metrics()).await;
+    let timeout = given.map_or(METRICS_TIMEOUT, |given| METRICS_TIMEOUT.min(given / 2));
+    let _older_values_do = tokio::time::timeout(timeout, source.refresh_metrics()).await;
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     (content_type, source.metrics()).into_response()
 }
