@@ -188,7 +188,7 @@ impl Store {
     }
 
     /// Has all regions live on store `to` instead of store `from`, whose disk is lost or which leaves. The new member was opened with
-    /// [`Config::joins`], and has met all other members: a member that it has not met refuses it afterwards.
+    /// [`Config::joins`]. It gets data when it has met all other members.
     ///
     /// Data are copied meanwhile: each region has the whole [timeout](Config::timeout) of an operation. May be repeated when it fails:
     /// what was done stays done.

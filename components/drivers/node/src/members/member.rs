@@ -8,7 +8,7 @@
 //!   each disk that has voted is known to all others.
 //! - **A cluster that has begun takes in no new disk,** not even under an id that no member has met. The members of a cluster
 //!   from the time when they did not remember each other, 0.1.0, cannot tell such a disk from a lost one.
-//! - **A member that joins later says so,** and comes under an id that no region has ever named. It, too, takes part only when all others remember
+//! - **A member that joins later says so,** and comes under an id that has never had a voter. It, too, takes part only when all others remember
 //!   its disk.
 //!
 //! Before a new member remembers another one, the two [compare](Member::compare) what they were created with.
@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use slog::{Logger, error, warn};
 use store::{StoreError, StoreHandle};
 use types::limits::INITIAL_LOG_TERM;
-use types::{ClusterId, InstanceId, StoreId};
+use types::{ClusterId, InstanceId, Peer, PeerRole, StoreId};
 
 use super::agreement::{Difference, Setup};
 use super::status::{MemberStatus, State};
@@ -56,7 +56,8 @@ struct Inner {
 pub struct Card {
     /// The store and its disk.
     pub ident: StoreIdent,
-    /// The stores on which its regions live.
+    /// The stores on which its regions live. Without a store that has only learners and that it has not met: that is a member that
+    /// still joins. Its disk has not voted, because it takes no part before this member remembers it.
     pub hosts: BTreeSet<StoreId>,
     /// The other members that its configuration names.
     pub named: BTreeSet<StoreId>,
@@ -168,7 +169,8 @@ impl Member {
     /// What it tells of itself now.
     pub fn card(&self) -> Card {
         let (store, named) = (&self.0.store, self.0.named.clone());
-        let hosts = store.hosts();
+        let mut hosts = store.hosts();
+        hosts.retain(|host| *host == self.id() || store.instance_of(*host).is_some() || has_voter(store, *host));
         let met = hosts.union(&named).filter_map(|other| Some((*other, store.instance_of(*other)?))).collect();
         Card { ident: store.ident(), hosts, named, met, has_begun: self.has_begun(), joins: self.0.joins }
     }
@@ -325,6 +327,12 @@ impl Member {
     pub fn turn_away(&self, reason: impl Into<String>) {
         self.0.status.set(State::TurnedAway(reason.into()));
     }
+}
+
+/// Whether a region of `store` names a peer on `host` that is more than a learner.
+fn has_voter(store: &StoreHandle, host: StoreId) -> bool {
+    let votes_there = |peer: &Peer| peer.store_id == host && peer.role != PeerRole::Learner;
+    store.regions().iter().any(|view| view.descriptor.peers.iter().any(votes_there))
 }
 
 /// Has all members that are on a network meet, each time that one has come. A member that another one [refuses](Member::is_refused)

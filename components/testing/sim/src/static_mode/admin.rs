@@ -103,8 +103,6 @@ impl Simulation {
         let (from, to) = (replacement.from, replacement.to);
         match replacement.outcome.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Ok(None)) => {}
-            // A member refuses a disk that it has not met, once a region names the disk's store (D14).
-            None if !self.cluster().begun.contains(&to) => {}
             Some(Ok(Some(true))) => {
                 self.recorder.tell(0, "replaced", format!("store {from} by store {to}"));
                 let (at, members) = (from.0 as usize - 1, &mut self.cluster().members);
