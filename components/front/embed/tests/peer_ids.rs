@@ -1,6 +1,7 @@
 //! The ids of new peers: a store takes only a peer whose id is larger than those of the region's earlier peers there.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use embed::{Config, LocalNetwork, Store};
 use testkit::wait::until;
@@ -57,4 +58,19 @@ fn an_only_member_gives_all_regions_away() {
     let new = Store::open(config(2).members([1, 2].map(StoreId)).joins(true)).unwrap();
     replace(&old, 1, 2);
     until("both regions", || new.regions().len() == 2);
+}
+
+/// A region names the new member as a learner before any member has met its disk (D14).
+#[test]
+fn a_member_joins_after_the_replacement_has_begun() {
+    let members = Members::start(|config| config.timeout(Duration::from_millis(500)));
+    let first = &members.stores[0];
+    until("a learner on the new member", || {
+        assert!(first.replace(StoreId(3), StoreId(4)).wait().is_err(), "the new member does not run yet");
+        first.regions()[0].descriptor.peer_on(StoreId(4)).is_some()
+    });
+    let fourth = fourth(&members);
+    assert!(fourth.failure().is_none(), "{:?}", fourth.failure());
+    until("the replacement", || first.replace(StoreId(3), StoreId(4)).wait());
+    until("the region", || fourth.regions().len() == 1);
 }
