@@ -342,7 +342,7 @@ impl Simulation {
 
     fn wait_for_rest(&mut self) -> Result<(), Wrong> {
         let deadline = self.now + REST_BOUND;
-        while !self.is_at_rest()? {
+        while !self.is_at_rest(true)? {
             if self.now > deadline {
                 let bound = REST_BOUND.as_secs();
                 return Err(format!("not within {bound} simulated seconds: every member has applied everything"));
@@ -355,7 +355,8 @@ impl Simulation {
         Ok(())
     }
 
-    pub(crate) fn is_at_rest(&mut self) -> Result<bool, Wrong> {
+    /// The coordinator's own region counts only `with_coordinator`.
+    pub(crate) fn is_at_rest(&mut self, with_coordinator: bool) -> Result<bool, Wrong> {
         let mut ends: BTreeMap<(bool, RegionId), Vec<RegionStatus>> = BTreeMap::new();
         for at in 0..self.nodes.len() {
             let node = &self.nodes[at];
@@ -380,6 +381,7 @@ impl Simulation {
                 ends.entry((at == self.home(), status.descriptor.id)).or_default().push(status);
             }
         }
+        ends.retain(|(is_coordinator, _), _| with_coordinator || !is_coordinator);
         Ok(ends.values().all(|members| {
             let last = members[0].last_index;
             members.iter().all(|member| {

@@ -25,7 +25,8 @@ impl Simulation {
             return Ok(());
         }
         self.stay_still(if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
-        if !self.is_at_rest()? {
+        // The coordinator may write at any moment, also while all regions of the stores sleep.
+        if !self.is_at_rest(false)? {
             return Err("sleep: a region sleeps while a member lacks entries or their commit".to_owned());
         }
         // A store routes its clients, and asks for its followers (Q4), by the leader that its table shows.

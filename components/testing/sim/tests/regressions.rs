@@ -98,3 +98,9 @@ fn a_follower_that_learns_late_of_its_leaders_membership() {
 fn a_log_writer_that_hangs_beyond_the_heal() {
     passes(Settings::new(8_300_007, Profile::Disk));
 }
+
+/// A fault of the simulator: the checker `sleep` took a write of the coordinator to its own region for a member that lags.
+#[test]
+fn a_coordinator_that_writes_while_the_regions_sleep() {
+    passes(Settings { steps: 50_000, ..Settings::new(1_798_284_076, Profile::Everything) });
+}
