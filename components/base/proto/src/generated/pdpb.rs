@@ -478,10 +478,13 @@ pub struct StoreStats {
     #[prost(message, optional, tag = "1000")]
     pub known_bounds: ::core::option::Option<super::raftyard::coordinator::Bounds>,
     /// Absent in a store that does not understand merges.
-    ///
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(message, optional, tag = "1001")]
     pub merges: ::core::option::Option<super::raftyard::coordinator::Merges>,
+    /// The store's writes have lately waited long for its disk.
+    ///
+    /// Not here, skipped when it comes: 31 dfs.
+    #[prost(bool, tag = "1002")]
+    pub is_slow: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {
