@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use observe::metrics::coordinator::{StoreScore, StoreStatus};
 use observe::metrics::store::{MessageType, StoreStateLabel};
 use observe::{CoordinatorMetrics, Registry, ServerMetrics, SnapshotMetrics, StoreMetrics};
 use types::StoreId;
@@ -17,7 +18,9 @@ fn everything() -> (Registry, Vec<StoreMetrics>) {
     }
     // A store of another cluster with the same id.
     stores.push(StoreMetrics::new(&registry.with_label("cluster", "other"), StoreId(1)));
-    CoordinatorMetrics::new(&registry);
+    let by_store = CoordinatorMetrics::new(&registry).by_store;
+    by_store.set_score(StoreId(1), StoreScore::Fill, 0.25);
+    by_store.set_status(StoreId(1), StoreStatus::Slow, true);
     (registry, stores)
 }
 

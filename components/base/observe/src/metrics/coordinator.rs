@@ -1,9 +1,10 @@
 //! The metrics of a coordinator.
 
-use prometheus::{Histogram, IntCounter, IntGauge};
+use prometheus::{GaugeVec, Histogram, IntCounter, IntGauge, IntGaugeVec};
+use types::StoreId;
 
-use crate::label::{ByLabel, labels};
-use crate::registry::Registry;
+use crate::label::{ByLabel, Label, labels};
+use crate::registry::{Registry, Scope};
 
 labels! {
     /// What is asked of a coordinator.
@@ -73,6 +74,118 @@ labels! {
     }
 }
 
+labels! {
+    /// A scheduler.
+    SchedulerLabel: "scheduler" {
+        /// Balances the load.
+        Load = "load",
+        /// Balances the fill of the disks.
+        Fill = "fill",
+        /// Balances the numbers of leaders.
+        Leaders = "leaders",
+        /// Takes the leaders from slow stores.
+        Slow = "slow",
+        /// Takes the leaders from evicted stores.
+        Evict = "evict",
+    }
+}
+
+labels! {
+    /// The state of a scheduler.
+    SchedulerStateLabel: "state" {
+        /// It has moves to make.
+        Working = "working",
+        /// It has no move to make.
+        Resting = "resting",
+        /// People have paused it.
+        Paused = "paused",
+        /// `schedule.halt-scheduling` is set.
+        Halted = "halted",
+        /// Too few regions have reported (C11).
+        Unprepared = "unprepared",
+    }
+}
+
+labels! {
+    /// A score by which the schedulers compare stores (B1).
+    StoreScore: "score" {
+        /// Weighted requests a second, of the hot regions.
+        Load = "load",
+        /// The share of the disk that the regions take.
+        Fill = "fill",
+        /// The number of leaders.
+        Leaders = "leaders",
+    }
+}
+
+labels! {
+    /// A reason for which the schedulers treat a store differently. A store may have several.
+    StoreStatus: "status" {
+        /// It is slow, and loses its leaders (B7).
+        Slow = "slow",
+        /// It was slow, and is not trusted yet.
+        Recovering = "recovering",
+        /// It is slow, as too many others are, and keeps its leaders.
+        Overloaded = "overloaded",
+        /// People have evicted its leaders.
+        Evicted = "evicted",
+        /// It is nearly full, and gives replicas away (B5).
+        Shedding = "shedding",
+    }
+}
+
+/// The coordinator's gauges for each store. Stores come and go, so their series have no handles.
+#[derive(Clone)]
+pub struct StoreGauges {
+    scores: GaugeVec,
+    statuses: IntGaugeVec,
+}
+
+impl StoreGauges {
+    fn new(scope: &Scope) -> Self {
+        Self {
+            scores: scope.float_gauge_family(
+                "pd_store_score",
+                "A store's load, fill and leaders, as the schedulers compare them.",
+                &["store", StoreScore::NAME],
+            ),
+            statuses: scope.gauge_family(
+                "pd_store_status",
+                "One while a store is slow, recovering, overloaded, evicted or shedding replicas.",
+                &["store", StoreStatus::NAME],
+            ),
+        }
+    }
+
+    /// Sets a score of a store.
+    pub fn set_score(&self, store: StoreId, score: StoreScore, value: f64) {
+        self.scores.with_label_values(&[store.to_string().as_str(), score.value()]).set(value);
+    }
+
+    /// Says whether a store has a status.
+    pub fn set_status(&self, store: StoreId, status: StoreStatus, has_status: bool) {
+        self.statuses.with_label_values(&[store.to_string().as_str(), status.value()]).set(i64::from(has_status));
+    }
+
+    /// Removes the series of a store, if it has any.
+    pub fn forget(&self, store: StoreId) {
+        let store = store.to_string();
+        // The only error is that the series does not exist.
+        for score in StoreScore::ALL {
+            let _ = self.scores.remove_label_values(&[store.as_str(), score.value()]);
+        }
+        for status in StoreStatus::ALL {
+            let _ = self.statuses.remove_label_values(&[store.as_str(), status.value()]);
+        }
+    }
+
+    /// Removes the series of all stores.
+    pub fn forget_all(&self) {
+        self.scores.reset();
+        self.statuses.reset();
+    }
+}
+
 /// The metrics of a coordinator.
 #[derive(Clone)]
 pub struct CoordinatorMetrics {
@@ -106,6 +219,18 @@ pub struct CoordinatorMetrics {
     pub operators_limited: IntCounter,
     /// Orders given to stores, repetitions included.
     pub orders: IntCounter,
+    /// Operators that each scheduler has begun.
+    pub scheduled: ByLabel<SchedulerLabel, IntCounter>,
+    /// Operators of each scheduler that are under way.
+    pub scheduler_operators: ByLabel<SchedulerLabel, IntGauge>,
+    /// One for the present state of each scheduler.
+    pub scheduler_states: ByLabel<SchedulerLabel, ByLabel<SchedulerStateLabel, IntGauge>>,
+    /// The scores and statuses of each store.
+    pub by_store: StoreGauges,
+    /// Regions that are hot.
+    pub hot_regions: IntGauge,
+    /// Regions that need a replica which no store can take.
+    pub regions_unplaced: IntGauge,
     /// One while this member leads.
     pub is_leader: IntGauge,
     /// The coordinator's disk.
@@ -116,6 +241,11 @@ impl CoordinatorMetrics {
     /// Registers the metrics of the process's coordinator, and replaces those of an earlier incarnation of it.
     pub fn new(registry: &Registry) -> Self {
         let scope = registry.scope("coordinator", &[]);
+        let states = scope.gauge_family(
+            "pd_scheduler_state",
+            "One for the present state of each scheduler.",
+            &[SchedulerLabel::NAME, SchedulerStateLabel::NAME],
+        );
         Self {
             request_duration: scope
                 .durations_by("pd_request_duration_seconds", "From a request to the coordinator to its answer."),
@@ -136,6 +266,15 @@ impl CoordinatorMetrics {
             operators_limited: scope
                 .counter("pd_operator_limited_total", "How often a limit kept a region from getting an operator."),
             orders: scope.counter("pd_order_total", "Orders given to stores, repetitions included."),
+            scheduled: scope.counters("pd_scheduler_operator_total", "Operators that a scheduler has begun."),
+            scheduler_operators: scope.gauges("pd_scheduler_operators", "Operators of a scheduler that are under way."),
+            scheduler_states: ByLabel::new(|scheduler: SchedulerLabel| {
+                ByLabel::new(|state: SchedulerStateLabel| states.with_label_values(&[scheduler.value(), state.value()]))
+            }),
+            by_store: StoreGauges::new(&scope),
+            hot_regions: scope.gauge("pd_hot_regions", "Regions whose requests count as load of their stores."),
+            regions_unplaced: scope
+                .gauge("pd_regions_unplaced", "Regions that need a replica which no store can take."),
             is_leader: scope.gauge("pd_is_leader", "One while this coordinator leads."),
             disk: scope.gauges("pd_disk_bytes", "Size of the coordinator's disk."),
         }
