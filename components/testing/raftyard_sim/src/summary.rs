@@ -19,6 +19,8 @@ pub(crate) struct Summary {
     simulated: Duration,
     /// How many regions ended in others.
     merges: u64,
+    /// Operators of schedulers that finished during the faults.
+    scheduled: u64,
     /// How long it took.
     pub(crate) real: Duration,
     /// The trace of the newest run, for comparing two.
@@ -34,6 +36,7 @@ impl Summary {
         self.undecided += report.undecided_registers;
         self.simulated += report.simulated;
         self.merges += report.merges;
+        self.scheduled += report.scheduled.iter().sum::<u64>();
         self.last_hash = report.hash;
     }
 }
@@ -44,13 +47,14 @@ impl fmt::Display for Summary {
         let simulated = self.simulated.as_secs_f64();
         write!(
             f,
-            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} merges, {} events in {real:.1} s: {:.0} simulated seconds, \
+            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} merges, {} moves of schedulers, {} events in {real:.1} s: {:.0} simulated seconds, \
              {:.0} operations and {:.0} events per second",
             self.passed + self.failures,
             self.failures,
             simulated / 3600.0,
             self.operations,
             self.merges,
+            self.scheduled,
             self.steps,
             simulated / real,
             self.operations as f64 / real,

@@ -201,6 +201,8 @@ impl Simulation {
                 self.step_agent(at, Input::StreamOpened)
             }
             FromCoordinator::OperatorStep(message) => self.step_agent(at, Input::OperatorStep(message)),
+            // The coordinator knows nothing of this move, and may bury a store that leaves (C11).
+            FromCoordinator::Move(ready) if !ready.targets().into_iter().all(|store| self.takes_peers(store)) => Ok(()),
             FromCoordinator::Move(ready) => self.run(at, true, |running, _| ready.make(&running.stepper.handle())),
         }
     }

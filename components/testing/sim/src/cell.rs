@@ -48,6 +48,8 @@ pub(crate) enum Outgoing {
 pub(crate) struct DiskPace {
     /// How many times slower than usual.
     pub(crate) slowness: u64,
+    /// How much longer each sync takes.
+    pub(crate) delay: Duration,
     /// How long the next sync stalls.
     pub(crate) stall: Duration,
     /// How long the state engine makes its next writer wait, as one does whose flushes cannot follow.
@@ -55,7 +57,8 @@ pub(crate) struct DiskPace {
 }
 
 impl DiskPace {
-    pub(crate) const USUAL: Self = Self { slowness: 1, stall: Duration::ZERO, write_stall: Duration::ZERO };
+    pub(crate) const USUAL: Self =
+        Self { slowness: 1, delay: Duration::ZERO, stall: Duration::ZERO, write_stall: Duration::ZERO };
 }
 
 /// Why a store stopped itself.
@@ -229,7 +232,7 @@ impl Inner {
         // Most syncs are fast, a few are not.
         let micros = if self.dice.one_in(20) { self.dice.within(500, 2000) } else { self.dice.within(100, 500) };
         let stall = std::mem::take(&mut self.pace.stall);
-        Duration::from_micros(micros * self.pace.slowness) + stall
+        Duration::from_micros(micros * self.pace.slowness) + self.pace.delay + stall
     }
 
     fn cut_frames(&mut self) {

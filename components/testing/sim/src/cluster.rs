@@ -33,6 +33,7 @@ pub fn scenario(
         Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
     // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
     shape.store.reads.max_inline_keys = 0;
+    shape.balances = false;
     let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
     let simulation = Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose);
     caught(settings, simulation, |simulation| {
@@ -44,9 +45,9 @@ pub fn scenario(
         cluster.simulation.dismiss_guests();
         cluster.heal();
         cluster.serve()?;
-        simulation.come_to_rest()?;
-        while settles && simulation.what_is_open()?.is_some() {
-            simulation.settle()?;
+        if settles {
+            simulation.come_to_rest_settled()?;
+        } else {
             simulation.come_to_rest()?;
         }
         simulation.finish()
@@ -98,9 +99,10 @@ impl Cluster<'_> {
     }
 
     /// From now on regions split, change their members and come and go whenever the cluster is [disturbed](Self::disturb), as
-    /// often as the seed says.
+    /// often as the seed says. The coordinator's schedulers move leaders and replicas too, also between disturbances.
     pub fn let_regions_move(&mut self) {
         self.regions_move = true;
+        self.simulation.shape.balances = true;
     }
 
     /// Lets `steps` events happen while the faults of a profile strike. What they did stays until [`heal`](Self::heal).

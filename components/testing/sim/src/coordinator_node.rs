@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use coordinator::journal::{LoadDone, WriteDone};
-use coordinator::record::RecordWrite;
+use coordinator::record::{Record, RecordWrite};
 use coordinator::{
     Change, CommandSink, Coordinator, CoordinatorError, IdBatch, Journal, LayoutAnswer, Leadership, Reply, Request,
     StoreJournal, View, convert,
@@ -32,6 +32,14 @@ pub(crate) enum ToCoordinator {
     RegionHeartbeat { stream: u64, heartbeat: Box<RegionHeartbeatRequest> },
     /// A move of the simulator needs ids.
     Move(WantedMove),
+}
+
+impl ToCoordinator {
+    /// The region whose heartbeat this is.
+    pub(crate) fn reported_region(&self) -> Option<RegionId> {
+        let Self::RegionHeartbeat { heartbeat, .. } = self else { return None };
+        heartbeat.region.as_ref().map(|region| RegionId(region.id))
+    }
 }
 
 /// The coordinator's message to a store.
@@ -98,6 +106,17 @@ pub(crate) struct WatchedJournal {
 }
 
 impl WatchedJournal {
+    fn observe_burial(&self, write: &RecordWrite) {
+        if let RecordWrite::Put(key, value) = write
+            && let Ok(Record::Store(store)) = Record::decode(key, value)
+            && !store.is_live()
+            && self.life.is_alive()
+        {
+            self.life.cell.recorder.tell(store.description.id.0, "buried", String::new());
+            self.life.cell.recorder.observe(store.description.id, Event::Buried);
+        }
+    }
+
     /// Takes a question down; gives what is to be called with the answer.
     fn ask(&self, command: Option<Command>) -> impl FnOnce(bool) + Send + 'static {
         let (life, region) = (self.life.clone(), self.inner.region());
@@ -121,6 +140,7 @@ impl Journal for WatchedJournal {
             RecordWrite::Put(key, value) => apply::build::put(family, key, value),
             RecordWrite::Delete(key) => apply::build::delete(family, key),
         };
+        writes.iter().for_each(|write| self.observe_burial(write));
         let answered = self.ask(Some(apply::build::batch(writes.iter().map(operation).collect())));
         let done = WriteDone::new(move |result| {
             answered(result.is_ok());

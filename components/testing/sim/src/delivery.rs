@@ -125,6 +125,14 @@ impl Simulation {
             }
             Cargo::Messages { ends, signals, messages } => self.messages(packet.from, at, ends, signals, messages),
             Cargo::Call { id, call } => self.called(at, id, *call),
+            Cargo::ToCoordinator { what, .. }
+                if self
+                    .burial_race
+                    .and_then(|race| race.unreported)
+                    .is_some_and(|region| what.reported_region() == Some(region)) =>
+            {
+                Ok(())
+            }
             Cargo::ToCoordinator { store, what } => self.run(at, true, |running, _| {
                 if let Some(coordinator) = &running.coordinator {
                     coordinator_node::take(coordinator, &running.life, store, *what);

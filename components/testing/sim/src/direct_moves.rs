@@ -94,6 +94,12 @@ impl WantedMove {
 }
 
 impl ReadyMove {
+    /// The stores that get a peer, or whose peer changes its role.
+    pub(crate) fn targets(&self) -> Vec<StoreId> {
+        let Self::Members { changes, .. } = self else { return Vec::new() };
+        changes.iter().filter(|change| change.kind != MemberChangeKind::Remove).map(|change| change.store).collect()
+    }
+
     pub(crate) fn make(self, store: &StoreHandle) {
         match self {
             Self::Split { region, epoch, plan } => store.split(region, epoch, plan, Responder::new(|_| {})),

@@ -136,6 +136,12 @@ pub(crate) enum Fault {
         slowness: u64,
         lasts: Duration,
     },
+    /// Each sync takes so long that the agent calls its store slow (B7): on one store, or without a node on all stores.
+    SlowSyncs {
+        node: Option<usize>,
+        by: Duration,
+        lasts: Duration,
+    },
     DiskError {
         node: usize,
         point: FaultPoint,
@@ -183,6 +189,7 @@ pub(crate) enum Undo {
     Slow(Endpoint, Endpoint),
     Clog(Endpoint, Endpoint),
     SlowDisk(usize),
+    SlowSyncs(usize),
     FullDisk(usize),
     Clock(usize),
     /// A store comes back whose region was told to do without it.
@@ -299,6 +306,11 @@ impl Faults {
             FaultKind::RestApply => Fault::RestApply { node: store, lasts },
             FaultKind::Crowd => Fault::Crowd { node: store, lasts },
             FaultKind::SlowDisk => Fault::SlowDisk { node, slowness: dice.within(2, 100), lasts },
+            FaultKind::SlowSyncs => Fault::SlowSyncs {
+                node: (!dice.one_in(4)).then_some(store),
+                by: dice.millis(260, 500),
+                lasts: dice.millis(7000, 20_000),
+            },
             FaultKind::IoError => {
                 Fault::DiskError { node, point: *dice.pick(&ERROR_POINTS), nth, full: dice.one_in(5) }
             }
@@ -402,6 +414,12 @@ impl Simulation {
                 self.nodes[node].disk.set_crowded(true);
                 self.plan_end(lasts, Undo::SlowDisk(node));
             }
+            Fault::SlowSyncs { node, by, lasts } => {
+                for node in node.map_or(0..self.shape.machines, |node| node..node + 1) {
+                    self.nodes[node].cell.set_pace(|pace| pace.delay = by);
+                    self.plan_end(lasts, Undo::SlowSyncs(node));
+                }
+            }
             Fault::DiskError { node, point, nth, full } => {
                 let node = &self.nodes[node];
                 node.cell.expect_faults();
@@ -450,7 +468,7 @@ impl Simulation {
         self.plan(lasts, Happening::End { undo, heals: self.heals });
     }
 
-    pub(crate) fn undo(&mut self, undo: Undo) -> Result<(), Wrong> {
+    pub(crate) fn undo(&mut self, undo: Undo) {
         match undo {
             Undo::Weather => self.network.weather = Weather::default(),
             Undo::Wire(from, to) => self.network.cut(from, to, false),
@@ -464,6 +482,7 @@ impl Simulation {
                 self.nodes[node].cell.set_pace(|pace| pace.slowness = 1);
                 self.nodes[node].disk.set_crowded(false);
             }
+            Undo::SlowSyncs(node) => self.nodes[node].cell.set_pace(|pace| pace.delay = Duration::ZERO),
             Undo::FullDisk(node) => {
                 let bytes = if node == self.home() { u64::MAX } else { self.shape.disk_bytes };
                 self.nodes[node].disk.set_capacity(bytes);
@@ -473,11 +492,10 @@ impl Simulation {
                 self.is_someone_absent = false;
                 self.add_again(region, store);
             }
-            Undo::Drain(store) => return self.end_drain(store),
+            Undo::Drain(store) => self.restore(store),
             Undo::Lose(node, loss) => self.lose(node, loss),
             Undo::Scrap(node) => self.scrap(node),
         }
-        Ok(())
     }
 
     /// Ends every fault that can be ended, and lets every store that can start.
@@ -487,6 +505,9 @@ impl Simulation {
         self.recorder.tell(0, "heal", String::new());
         for packet in self.network.heal() {
             self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
+        }
+        if let Some(store) = self.draining {
+            self.restore(store);
         }
         for at in 0..self.nodes.len() {
             let node = &mut self.nodes[at];

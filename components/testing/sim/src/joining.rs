@@ -18,7 +18,9 @@ impl Simulation {
         let bootstrapped = joining.bootstrapped.then_some(joining.ident);
         let records = JoinRecords { bootstrapped, intent: node.intent, first_region: None };
         let (address, version) = (format!("store-{}:20160", node.store), "8.5.6".to_owned());
-        let description = metapb::Store { address, version, ..metapb::Store::default() };
+        let label = |(key, value): (&str, &str)| metapb::StoreLabel { key: key.to_owned(), value: value.to_owned() };
+        let labels = crate::rules::labels(node.store).into_iter().map(label).collect();
+        let description = metapb::Store { address, version, labels, ..metapb::Store::default() };
         joining.join =
             Some(Join::new(records, CLUSTER, joining.ident.instance, description, observe::discard_logger()));
         self.step_join(at, Ok(Answer::Done))

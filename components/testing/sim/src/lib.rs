@@ -12,7 +12,8 @@
 //! from the seed, starts no thread, and iterates over no unordered map.
 //!
 //! Reading order: [`run()`], then `simulation` (the events), `stores` (how nodes start, work and end), `joining`,
-//! `agent` and `coordinator_node` (stores and their coordinator), `delivery` and `wire` (the network), `serving` (the calls
+//! `agent` and `coordinator_node` (stores and their coordinator), `scheduling` and `directives` (its schedulers, and what
+//! people tell it), `delivery` and `wire` (the network), `serving` (the calls
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
 //! `static_mode` for members without a coordinator, and [`cluster`] for tests of programs that embed a store.
@@ -29,6 +30,8 @@ pub mod cluster;
 mod coordinator_node;
 mod delivery;
 mod direct_moves;
+mod directives;
+mod drains;
 mod engines;
 mod faults;
 pub mod guests;
@@ -47,8 +50,10 @@ pub mod profile;
 mod races;
 mod recorder;
 mod reports;
+mod rules;
 pub mod run;
 mod schedule;
+mod scheduling;
 mod serving;
 mod session;
 mod settle;

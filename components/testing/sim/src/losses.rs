@@ -69,7 +69,7 @@ impl Simulation {
     }
 
     /// What each region's members are, and what they may become by changes that are in some log.
-    fn possible_configurations(&self) -> Vec<RegionDescriptor> {
+    pub(crate) fn possible_configurations(&self) -> Vec<RegionDescriptor> {
         let ledger = self.stores_watch.ledger();
         let mut possible = Vec::new();
         for (region, truth) in ledger.regions() {
@@ -135,7 +135,7 @@ impl Simulation {
 
     /// Stores that nobody has turned on yet.
     pub(crate) fn spares(&self) -> impl Iterator<Item = usize> {
-        (0..self.shape.machines).filter(|at| !self.nodes[*at].is_in_service)
+        (0..self.shape.machines).filter(|at| !self.nodes[*at].is_in_service && self.shape.newcomer() != Some(*at))
     }
 
     pub(crate) fn buy(&mut self, after: Duration) {

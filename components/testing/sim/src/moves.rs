@@ -5,11 +5,9 @@
 //! a smaller id than an earlier one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Change, Reply, Request, StoreState};
-use parking_lot::Mutex;
+use coordinator::{Reply, Request};
 use placement::{AdminRequest, SplitPolicy};
 use store::RegionView;
 use types::limits::MAX_SPLIT_REGIONS;
@@ -28,9 +26,6 @@ const MOST_CUTS: u64 = 4;
 
 /// How often splits may make of each region that there was at first.
 const MOST_REGIONS_EACH: usize = 4;
-
-/// How soon a store that is to stay is looked at again.
-const RESTORE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Something that is asked for. Which region, store or key is meant is taken from the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,7 +208,10 @@ impl Simulation {
                 self.miss_merges(choice);
                 Ok(())
             }
-            Move::Drain { choice, lasts } => self.drain(choice, lasts),
+            Move::Drain { choice, lasts } => {
+                self.drain(choice, lasts);
+                Ok(())
+            }
         }
     }
 
@@ -234,13 +232,16 @@ impl Simulation {
     }
 
     /// Stores on which peers may be put: they belong to the cluster, and their disks are theirs.
-    fn homes(&self) -> Vec<StoreId> {
+    pub(crate) fn homes(&self) -> Vec<StoreId> {
         let nodes = self.nodes.iter().filter(|node| node.part == Part::Store && node.is_in_service);
         nodes.filter(|node| node.loss.is_none() && !node.has_left).map(|node| node.store).collect()
     }
 
     pub(crate) fn free_homes(&self, view: &RegionView) -> Vec<StoreId> {
-        self.homes().into_iter().filter(|store| view.descriptor.peer_on(*store).is_none()).collect()
+        let is_free = |store: &StoreId| {
+            view.descriptor.peer_on(*store).is_none() && self.burial_race.is_none_or(|race| race.store != *store)
+        };
+        self.homes().into_iter().filter(is_free).collect()
     }
 
     fn split_region(&mut self, choice: u64, cuts: u64, right_derive: bool) -> Result<(), Wrong> {
@@ -484,50 +485,6 @@ impl Simulation {
                 say(coordinator);
             }
         })
-    }
-
-    fn drain(&mut self, choice: u64, lasts: Duration) -> Result<(), Wrong> {
-        // One at a time, and only where another store can take its place.
-        let homes = self.homes();
-        let is_born = self.stores_watch.ledger().regions().count() >= self.shape.regions;
-        if !is_born || self.draining.is_some() || homes.len() <= self.shape.replicas {
-            return Ok(());
-        }
-        let Some(store) = Choice(choice).pick(&homes) else { return Ok(()) };
-        self.draining = Some(store);
-        self.plan(lasts, Happening::Undo(Undo::Drain(store)));
-        self.tell_operator(|coordinator| {
-            coordinator.request(Change::RemoveStore { store, reply: Reply::new(|_| {}) });
-        })
-    }
-
-    /// A store that was told to leave stays, if it is not gone by now.
-    pub(crate) fn end_drain(&mut self, store: StoreId) -> Result<(), Wrong> {
-        if self.draining != Some(store) {
-            return Ok(());
-        }
-        let found = Arc::new(Mutex::new(None));
-        let seen = Arc::clone(&found);
-        self.tell_operator(move |coordinator| {
-            coordinator.query(move |view| {
-                *seen.lock() = view.ok().and_then(|view| view.store(store).ok()).map(|store| store.record.state);
-            });
-        })?;
-        let state = *found.lock();
-        match state {
-            Some(StoreState::Up) => self.draining = None,
-            Some(StoreState::Tombstone) => {
-                self.draining = None;
-                self.nodes[store.0 as usize - 1].has_left = true;
-            }
-            Some(StoreState::Offline) | None => {
-                self.plan(RESTORE_INTERVAL, Happening::Undo(Undo::Drain(store)));
-                self.tell_operator(|coordinator| {
-                    coordinator.request(Change::RestoreStore { store, reply: Reply::new(|_| {}) });
-                })?;
-            }
-        }
-        Ok(())
     }
 }
 

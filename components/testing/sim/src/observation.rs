@@ -189,6 +189,8 @@ pub enum Event {
         /// From the first to the last of each batch, both included.
         ids: Vec<(u64, u64)>,
     },
+    /// The coordinator writes that the store is gone for good.
+    Buried,
     /// It did a piece of work: what its queues hold now.
     Worked {
         /// Messages and requests that wait for its regions, all together.

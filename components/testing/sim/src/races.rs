@@ -60,11 +60,13 @@ pub enum Topic {
     SmallDisks,
     /// A machine is off while its regions are written to.
     LongAbsence,
+    /// A store dies and is told to leave before the coordinator has heard of its voter.
+    Burial,
 }
 
 impl Topic {
     /// Every topic.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::SplitBehindSnapshot,
         Self::RemoveFallen,
         Self::LeaveBehind,
@@ -73,6 +75,7 @@ impl Topic {
         Self::MissMerges,
         Self::SmallDisks,
         Self::LongAbsence,
+        Self::Burial,
     ];
 
     /// The name, as it is written on the command line.
@@ -86,13 +89,14 @@ impl Topic {
             Self::MissMerges => "miss-merges",
             Self::SmallDisks => "small-disks",
             Self::LongAbsence => "long-absence",
+            Self::Burial => "burial",
         }
     }
 
     /// The number of the move that brings it.
     pub(crate) fn number(self) -> Option<usize> {
         match self {
-            Self::SmallDisks => None,
+            Self::SmallDisks | Self::Burial => None,
             Self::LongAbsence => Some(Self::LeaveBehind as usize),
             others => Some(others as usize),
         }

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use coordinator::{Change, IdBatch, Reply};
 use parking_lot::Mutex;
+use placement::Scheduler;
 use region::{Inspector, RegionStatus};
 use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
 use crate::coordinator_node::serves;
+use crate::directives::Directives;
 use crate::faults::Faults;
 use crate::guests::NoGuests;
 use crate::losses::keeps_majority;
 use crate::moves::Moves;
 use crate::profile::Profile;
 use crate::races::Topic;
+use crate::settle::SETTLE_BOUND;
 use crate::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
 use crate::workload::Workload;
@@ -80,6 +83,12 @@ pub struct Report {
     pub simulated: Duration,
     /// How many regions ended in others.
     pub merges: u64,
+    /// How many operators of each scheduler finished during the faults, in the order of [`Scheduler::ALL`].
+    pub scheduled: [u64; Scheduler::ALL.len()],
+    /// How many stores the coordinator has found slow.
+    pub slow_stores: u64,
+    /// How many stores have left the cluster.
+    pub burials: u64,
     /// How many operations of clients were answered.
     pub operations: u64,
     /// How many attempts of clients were refused because disks were full.
@@ -133,12 +142,17 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
         (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(300));
     }
     let workload = Workload::new(clients, dice.number());
-    let shape =
-        if is_static { shape.with_static_members(&mut Dice::fork(seed, "static", 0)) } else { shape.with_spares() };
+    let shape = if is_static {
+        shape.with_static_members(&mut Dice::fork(seed, "static", 0))
+    } else {
+        shape.with_spares().with_schedulers(settings.topic, &mut Dice::fork(seed, "schedulers", 0))
+    };
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
     if is_static {
         simulation.make_static(Dice::fork(seed, "static", 1));
+    } else if settings.topic.is_none() {
+        simulation.directives = Directives::new(Dice::fork(seed, "directives", 0));
     }
     simulation
 }
@@ -159,6 +173,9 @@ pub(crate) fn caught(
                 simulated: simulation.now.since(Instant::ORIGIN),
                 merges: simulation.stores_watch.ledger().regions().filter(|(_, region)| region.has_ended).count()
                     as u64,
+                scheduled: simulation.scheduling.finished,
+                slow_stores: simulation.scheduling.slow_stores.len() as u64,
+                burials: simulation.nodes.iter().filter(|node| node.has_left).count() as u64,
                 operations: simulation.workload.as_ref().map_or(0, |workload| workload.tally().served()),
                 full_disks: simulation.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),
                 undecided_registers: simulation.judged.map_or(0, |judged| judged.tally.undecided_registers),
@@ -196,13 +213,22 @@ impl Simulation {
         self.serve_clients()?;
         self.read_back()?;
         self.check_reports()?;
+        self.come_to_rest_settled()?;
+        self.finish()
+    }
+
+    /// Comes to rest until the coordinator has begun nothing meanwhile.
+    pub(crate) fn come_to_rest_settled(&mut self) -> Result<(), Wrong> {
+        let deadline = self.now + SETTLE_BOUND;
         self.come_to_rest()?;
-        // The coordinator may have had one more idea meanwhile.
-        while self.what_is_open()?.is_some() {
+        while let Some(open) = self.what_is_open()? {
+            if self.now > deadline {
+                return Err(format!("settling: the cluster does not stay settled: {open}"));
+            }
             self.settle()?;
             self.come_to_rest()?;
         }
-        self.finish()
+        Ok(())
     }
 
     /// Starts the coordinator alone, has it allocate the stores' ids, and starts the stores.
@@ -239,6 +265,13 @@ impl Simulation {
         self.plan(first, Happening::Fault);
         if let Some(pause) = self.moves.pause() {
             self.plan(first + pause, Happening::Move);
+        }
+        if let Some(pause) = self.directives.pause() {
+            self.plan(pause, Happening::Direct);
+        }
+        if self.shape.has_newcomer {
+            let after = self.dice.millis(0, 3000);
+            self.plan(after, Happening::Newcomer);
         }
         for _ in 0..steps {
             self.step()?;

@@ -12,11 +12,12 @@ use snapshot::MemoryFiles;
 use types::{KeyRange, PeerId, PeerRole, RegionDescriptor, RegionId, Responder, StoreId};
 
 use crate::node::Part;
+use crate::rules::Wanted;
 use crate::simulation::{Simulation, Wrong};
 
 /// How long it may take until regions are as they should be. Generous: an operator may run into its timeout, and its region
 /// may have to wait until a new peer that no message reaches is given up.
-const SETTLE_BOUND: Duration = Duration::from_secs(600);
+pub(crate) const SETTLE_BOUND: Duration = Duration::from_secs(600);
 
 /// How often it is looked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,12 +29,14 @@ const NUDGE_INTERVAL: Duration = Duration::from_secs(10);
 type Peers = BTreeMap<RegionId, RegionStatus>;
 
 impl Simulation {
-    /// Steps until every region has a leader, as many voters as it should have and nobody else, and nothing is under way.
+    /// Steps until every region has a leader, as many voters as it should have and nobody else, rules and evictions hold, and
+    /// nothing is under way.
     pub(crate) fn settle(&mut self) -> Result<(), Wrong> {
         self.mend_placement()?;
         let deadline = self.now + SETTLE_BOUND;
         let mut nudge_at = self.now + NUDGE_INTERVAL;
         loop {
+            self.mend_directives();
             let open = self.what_is_open()?;
             let Some(open) = open else { return Ok(()) };
             if self.now > deadline {
@@ -61,9 +64,6 @@ impl Simulation {
             ("schedule.low-space-ratio", "1"),
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-        if let Some(store) = self.draining {
-            self.end_drain(store)?;
-        }
         self.tell_operator(|coordinator| {
             coordinator.request(Change::Configure { settings, reply: Reply::new(|_| {}) });
         })
@@ -130,7 +130,8 @@ impl Simulation {
             };
             peers.insert(store, found);
         }
-        Ok(self.open_replacement().or_else(|| self.what_is_amiss(&peers)).or_else(|| self.strangers()))
+        let open = self.open_replacement().or_else(|| self.open_directive()).or_else(|| self.what_is_amiss(&peers));
+        Ok(open.or_else(|| self.strangers()).or_else(|| self.open_operator()))
     }
 
     /// Snapshots, streams and tasks of one store that have not come to their end.
@@ -182,9 +183,15 @@ impl Simulation {
         if let Some(gap) = gap_of(regions.iter().map(|region| &region.range)) {
             return Some(format!("the regions that are led leave a gap or overlap: {gap}"));
         }
+        let wanted = Wanted {
+            rules: self.directives.rules.values().collect(),
+            replicas: self.shape.replicas,
+            evicted: &self.directives.evicted,
+            distrusted: &self.scheduling.distrusted,
+        };
         for region in &regions {
             let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count();
-            if voters != self.shape.replicas || voters != region.peers.len() {
+            if voters != wanted.replicas(region) || voters != region.peers.len() {
                 return Some(format!("region {} has members {:?}", region.id, region.peers));
             }
             if let Some(peer) = region.peers.iter().find(|peer| !peers.contains_key(&peer.store_id)) {
@@ -192,6 +199,11 @@ impl Simulation {
                     "region {} has peer {} on store {}, which is lost",
                     region.id, peer.id, peer.store_id
                 ));
+            }
+            let leads = |peers: &Peers| peers.get(&region.id).is_some_and(|status| status.role == Role::Leader);
+            let mut leaders = peers.iter().filter(|(_, peers)| leads(peers));
+            if let Some(breach) = leaders.find_map(|(store, _)| wanted.breach(region, *store)) {
+                return Some(breach);
             }
         }
         let frozen = peers.values().flat_map(BTreeMap::values).find(|status| status.freeze.is_some());

@@ -25,7 +25,7 @@ const MOST_SPARES: usize = 2;
 pub(crate) struct Shape {
     /// The stores that the cluster is born with.
     pub(crate) stores: usize,
-    /// Those and the spare ones, each of which takes the place of one that is lost for good.
+    /// Those and the spare ones, each of which takes the place of one that is lost for good; and the newcomer.
     pub(crate) machines: usize,
     pub(crate) regions: usize,
     pub(crate) replicas: usize,
@@ -40,6 +40,12 @@ pub(crate) struct Shape {
     pub(crate) has_long_absences: bool,
     /// How the coordinator places regions while everything is disturbed.
     pub(crate) placement: PlacementConfig,
+    /// Whether the coordinator gets its ticks, on which its schedulers run.
+    pub(crate) balances: bool,
+    /// Whether the last machine joins during the faults.
+    pub(crate) has_newcomer: bool,
+    /// The time between two heartbeats of a store.
+    pub(crate) store_interval: Duration,
     /// Whether pollers take regions in any order, rather than in the order in which they had work.
     pub(crate) shuffles: bool,
     /// Whether the threads of apply often lose their core, also between a write and its report.
@@ -86,6 +92,9 @@ impl Shape {
             disk_bytes: u64::MAX,
             has_long_absences: false,
             placement,
+            balances: true,
+            has_newcomer: false,
+            store_interval: Duration::from_secs(10),
             shuffles,
             preempts_apply: false,
             old_store: dice.one_in(8).then_some(StoreId(1)),
@@ -119,7 +128,7 @@ impl Shape {
     pub(crate) fn agent_config(&self, started_unix_s: u64) -> AgentConfig {
         AgentConfig {
             region_interval: Duration::from_secs(4),
-            store_interval: Duration::from_secs(10),
+            store_interval: self.store_interval,
             max_peer_down: self.max_peer_down,
             // A check wakes its region, and the checker `sleep` waits for a still cluster.
             consistency_interval: if self.store.region.sleep { Duration::ZERO } else { self.consistency_interval },

@@ -15,6 +15,8 @@ use crate::cell::{Cell, Outgoing};
 use crate::chance::Dice;
 use crate::check::{self, Watch};
 use crate::clock::Timepiece;
+use crate::directives::Directives;
+use crate::drains::BurialRace;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
 use crate::health::HealthCheck;
@@ -25,6 +27,7 @@ use crate::observation::{Event, Observation};
 use crate::races::{Fallen, HeldSnapshot, Overtaken};
 use crate::recorder::Recorder;
 use crate::schedule::Schedule;
+use crate::scheduling::Scheduling;
 use crate::shape::Shape;
 use crate::static_mode::StaticCluster;
 use crate::streams::StreamId;
@@ -36,6 +39,8 @@ use crate::workload::{self, Workload};
 pub(crate) enum Due {
     Tick,
     Upkeep,
+    /// The coordinator's own tick.
+    Schedule,
     Raft(usize),
     Apply(usize),
     /// The log writer takes what waits.
@@ -116,6 +121,10 @@ pub(crate) enum Happening {
     Fault,
     /// Somebody moves something.
     Move,
+    /// A person gives the coordinator a directive.
+    Direct,
+    /// One more store wants to join.
+    Newcomer,
     /// The administrator of a static cluster takes a step.
     Administer,
     /// What another fault has led to.
@@ -135,6 +144,8 @@ pub(crate) enum Happening {
     LookAtOvertaken(Overtaken),
     /// How far is the region whose merges a member misses?
     LookAtLaggard(Laggard),
+    /// Has the newcomer its unreported voter?
+    LookAtBurial,
 }
 
 /// A run that went wrong: what must not be was.
@@ -159,8 +170,11 @@ pub(crate) struct Simulation {
     pub(crate) dice: Dice,
     pub(crate) faults: crate::faults::Faults,
     pub(crate) moves: Moves,
+    pub(crate) directives: Directives,
+    pub(crate) scheduling: Scheduling,
     /// The store that was told to leave, and may be told to stay.
     pub(crate) draining: Option<StoreId>,
+    pub(crate) burial_race: Option<BurialRace>,
     /// Whether a store is away whose peer is being removed meanwhile.
     pub(crate) is_someone_absent: bool,
     /// Snapshots that wait for the children of their regions, by the stores that they are for.
@@ -262,7 +276,10 @@ impl Simulation {
             dice: Dice::fork(seed, "schedule", 0),
             faults,
             moves: Moves::none(),
+            directives: Directives::none(),
+            scheduling: Scheduling::default(),
             draining: None,
+            burial_race: None,
             is_someone_absent: false,
             held: BTreeSet::new(),
             unheard: None,
@@ -321,16 +338,19 @@ impl Simulation {
             Happening::Start(node) => self.start(node)?,
             Happening::Fault => self.strike()?,
             Happening::Move => self.move_on()?,
+            Happening::Direct => self.direct(),
+            Happening::Newcomer => self.add_newcomer(),
             Happening::Administer => self.administer()?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}
             // This fault has been healed. Its end must not end a later fault of the same kind.
             Happening::End { heals, .. } if heals != self.heals => {}
-            Happening::Undo(undo) | Happening::End { undo, .. } => self.undo(undo)?,
+            Happening::Undo(undo) | Happening::End { undo, .. } => self.undo(undo),
             Happening::LookAtHeld(held) => self.look_at_held(*held)?,
             Happening::LookAtFallen(fallen) => self.look_at_fallen(fallen)?,
             Happening::LookAtOvertaken(overtaken) => self.look_at_overtaken(overtaken)?,
             Happening::LookAtLaggard(laggard) => self.look_at_laggard(laggard)?,
+            Happening::LookAtBurial => self.look_at_burial(),
             Happening::WakeClient(client) => {
                 self.ask_clients(|workload, now, wishes| workload.on_wake(now, client, wishes));
             }
@@ -409,6 +429,7 @@ impl Simulation {
                 self.plan_by_own_clock(self.shape.store.upkeep_interval, at, life, due);
                 self.upkeep(at)
             }
+            Due::Schedule => self.tick_coordinator(life),
             Due::Raft(poller) => self.raft_round(at, poller),
             Due::Apply(poller) => self.apply_round(at, poller),
             Due::TakeRounds => self.take_rounds(at, life),

@@ -10,8 +10,10 @@ use crate::node::{Node, Part, Running};
 use crate::profile::Profile;
 use crate::simulation::{Simulation, Wrong};
 
-/// How long the regions may take to fall asleep. The coordinator may still merge some of them.
+/// How long the regions may take to fall asleep. The coordinator may still merge and move some of them.
 const BOUND: Duration = Duration::from_secs(300);
+/// After so long the coordinator trusts every store that was slow (B7).
+const LONGEST_DISTRUST: Duration = Duration::from_secs(3600);
 /// How long they must stay asleep: in the profile `idle`, and in the others.
 const LONG_SLEEP: Duration = Duration::from_secs(600);
 const SHORT_SLEEP: Duration = Duration::from_secs(3);
@@ -24,6 +26,9 @@ impl Simulation {
         if !self.shape.store.region.sleep {
             return Ok(());
         }
+        // Every region must be able to lose a store.
+        self.remove_rules(|rule| rule.replicas < 3);
+        self.settle()?;
         self.stay_still(if profile == Profile::Idle { LONG_SLEEP } else { SHORT_SLEEP })?;
         // The coordinator may write at any moment, also while all regions of the stores sleep.
         if !self.is_at_rest(false)? {
@@ -61,7 +66,8 @@ impl Simulation {
 
     /// Waits until no region has sent a message or got a tick for a while.
     fn stay_still(&mut self, lasts: Duration) -> Result<(), Wrong> {
-        let (deadline, mut since, mut stirs) = (self.now + BOUND, self.now, self.stirs);
+        let (start, mut deadline) = (self.now, self.now + BOUND);
+        let (mut since, mut stirs) = (self.now, self.stirs);
         while self.now < since + lasts {
             self.step()?;
             // A store that stands still, or hangs in its disk, is not asleep.
@@ -70,6 +76,10 @@ impl Simulation {
             };
             if self.stirs != stirs || self.nodes.iter().any(hangs) {
                 (since, stirs) = (self.now, self.stirs);
+            }
+            // A store that was slow gets its leaders back when it is trusted again.
+            if !self.scheduling.distrusted.is_empty() {
+                deadline = self.now.min(start + LONGEST_DISTRUST) + BOUND;
             }
             if since > deadline {
                 return Err(format!("sleep: regions still stir after {} simulated seconds of peace", BOUND.as_secs()));

@@ -142,6 +142,9 @@ impl Simulation {
         let (tick, upkeep) = (first(tick), first(upkeep));
         self.plan_by_own_clock(tick, at, life, Due::Tick);
         self.plan_by_own_clock(upkeep, at, life, Due::Upkeep);
+        if self.nodes[at].part == Part::Coordinator {
+            self.plan_by_own_clock(placement::TICK, at, life, Due::Schedule);
+        }
         if self.nodes[at].part == Part::Store && self.shape.store.split != SplitConfig::default().never() {
             self.plan_by_own_clock(self.shape.store.split.check_interval, at, life, Due::SplitCheck);
         }

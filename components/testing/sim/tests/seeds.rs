@@ -1,16 +1,30 @@
 //! A few seeds of every profile.
 
-use sim::{Profile, Settings, run};
+use placement::Scheduler;
+use sim::{Profile, Report, Settings, run};
 
+/// Most seeds that are tried until something has happened.
+const MOST_SEEDS: u64 = 60;
+
+fn passes(seed: u64, profile: Profile) -> Report {
+    run(&Settings { regions: 6, steps: 10_000, ..Settings::new(seed, profile) }).unwrap_or_else(|failure| {
+        let tail: Vec<&str> = failure.trace.lines().rev().take(40).collect();
+        let tail: Vec<&str> = tail.into_iter().rev().collect();
+        panic!("{}\nseed {seed} {profile}: {}", tail.join("\n"), failure.what);
+    })
+}
+
+/// Runs four seeds; under a coordinator more, until its schedulers have moved a leader and a replica during the faults.
 fn runs(profile: Profile) {
-    for seed in 0..4 {
-        let settings = Settings { regions: 6, steps: 10_000, ..Settings::new(seed, profile) };
-        if let Err(failure) = run(&settings) {
-            let tail: Vec<&str> = failure.trace.lines().rev().take(40).collect();
-            let tail: Vec<&str> = tail.into_iter().rev().collect();
-            panic!("{}\nseed {seed} {profile}: {}", tail.join("\n"), failure.what);
+    let mut missing = if profile == Profile::Static { vec![] } else { vec![Scheduler::Leaders, Scheduler::Fill] };
+    for seed in 0..MOST_SEEDS {
+        let report = passes(seed, profile);
+        missing.retain(|scheduler| report.scheduled[*scheduler as usize] == 0);
+        if seed >= 3 && missing.is_empty() {
+            return;
         }
     }
+    panic!("in {profile} these schedulers have moved nothing: {missing:?}");
 }
 
 /// Small disks fill up by what clients write, and no store fails for it.
@@ -21,6 +35,25 @@ fn disks_that_fill_up() {
         run(&settings).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what)).full_disks > 0
     });
     assert!(refused.is_some(), "no disk has become full");
+}
+
+/// The real agent notices a slow disk, and the store loses leaders for it.
+#[test]
+fn disks_that_are_slow() {
+    let evicts = |seed: u64| passes(seed, Profile::Disk).scheduled[Scheduler::Slow as usize] > 0;
+    assert!((0..MOST_SEEDS).any(evicts), "no slow store has lost a leader");
+}
+
+/// People evict a store, and a store that was told to leave is buried.
+#[test]
+fn stores_that_are_evicted_and_buried() {
+    let (mut evictions, mut burials) = (0, 0);
+    let both = (0..MOST_SEEDS).any(|seed| {
+        let report = passes(seed, Profile::Calm);
+        (evictions, burials) = (evictions + report.scheduled[Scheduler::Evict as usize], burials + report.burials);
+        evictions > 0 && burials > 0
+    });
+    assert!(both, "{evictions} leaders have left evicted stores, {burials} stores were buried");
 }
 
 #[test]

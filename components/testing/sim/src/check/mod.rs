@@ -4,6 +4,7 @@ pub mod ahead;
 pub mod answers;
 pub mod applied;
 pub mod births;
+pub mod burial;
 pub mod committed;
 pub mod counters;
 pub mod election;
@@ -112,6 +113,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
         Box::new(splits::Splits::new(config.store.region.capacities.range_changes)),
         Box::new(merges::Merges),
         Box::new(promotion::Promotion::default()),
+        Box::new(burial::Burial),
         Box::new(leftovers::Leftovers),
         Box::new(proposals::Proposals::default()),
         Box::new(resources::Resources::new(config.store.clone())),

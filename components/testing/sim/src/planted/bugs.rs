@@ -125,6 +125,9 @@ bugs! {
     timestamps_from_the_clock: "timestamps-from-clock", "D16", Everything,
         "A new leadership takes its timestamps from the clock, and does not go on above the durable bound.",
         &[("timestamps", "went back")];
+    a_store_that_is_buried_by_old_reports: "buried-by-old-reports", "C11", Calm about Burial,
+        "A store that leaves is buried when no report names it, whatever its own heartbeat says and however old the reports are.",
+        &[("burial", "is buried with voter")];
     a_region_frozen_in_a_hurry: "freeze-in-a-hurry", "D13", Everything about Merge,
         "A region is frozen for a merge while members lack a part of its log.",
         &[("merges", "lacks entry")];
