@@ -47,6 +47,14 @@ impl Sub for CpuTime {
     }
 }
 
+/// The CPU time of the calling thread. Other work on a busy machine does not count.
+pub fn thread_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes nothing but the struct it is given.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
+}
+
 fn process_time() -> Duration {
     // SAFETY: an all-zero `rusage` is a valid value, and the call writes nothing but the struct it is given.
     let usage = unsafe {

@@ -4,6 +4,7 @@ pub mod clients;
 pub mod cpu;
 pub mod load;
 pub mod machine;
+pub mod memory;
 pub mod options;
 pub mod report;
 pub mod rounds;

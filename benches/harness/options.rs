@@ -24,6 +24,8 @@ pub struct Options {
     pub directory: PathBuf,
     /// Also measure what takes minutes by itself.
     pub large: bool,
+    /// How many stores the model of placement has, if not the usual number.
+    pub stores: Option<u64>,
     /// Only name the targets.
     pub list: bool,
     wanted: Vec<String>,
@@ -39,6 +41,10 @@ impl Options {
         if !(0.1..=3600.0).contains(&seconds) {
             return Err(format!("RAFTYARD_BENCH_SECONDS={seconds}: must be from 0.1 to 3600"));
         }
+        let stores: u64 = environment("RAFTYARD_BENCH_STORES", 0)?;
+        if stores != 0 && !(10..=10_000).contains(&stores) {
+            return Err(format!("RAFTYARD_BENCH_STORES={stores}: must be from 10 to 10000"));
+        }
         let default_directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
         let mut options = Self {
             measured: Duration::from_secs_f64(seconds),
@@ -46,6 +52,7 @@ impl Options {
             rounds: environment("RAFTYARD_BENCH_ROUNDS", ROUNDS)?.max(1),
             directory: environment("RAFTYARD_BENCH_DIR", default_directory)?,
             large: false,
+            stores: (stores != 0).then_some(stores),
             list: false,
             wanted: Vec::new(),
         };

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::turns::directory;
 use crate::harness::cpu::CpuTime;
 use crate::harness::load::{self, Load};
+use crate::harness::memory::resident_bytes;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
@@ -23,7 +24,7 @@ const LOAD: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None
 /// The time that regions get to fall asleep after their elections.
 const SETTLE: Duration = Duration::from_secs(15);
 
-/// Measures 10,000 regions, or 100,000 where what takes long is wanted.
+/// Measures 10,000 regions, or 100,000 where what takes long is wanted. Run R7 alone for the figure of memory.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     let regions = if options.large { 100_000 } else { 10_000 };
     let peers = (regions * REPLICAS) as f64;
@@ -53,12 +54,4 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     report.add("", "µs of CPU a second for each idle region and store", Spread::of(cpu), Goal::AtMost(2.0));
     report.add("", "messages a second of all idle regions", Spread::of(messages), Goal::AtMost(0.0));
     Ok(())
-}
-
-/// Memory that an earlier target has freed is used again without showing here: run R7 alone for this figure.
-fn resident_bytes() -> Result<u64, String> {
-    let status = std::fs::read_to_string("/proc/self/status").map_err(|error| error.to_string())?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    kib.map(|kib| kib << 10).ok_or_else(|| "/proc/self/status has no VmRSS".to_owned())
 }

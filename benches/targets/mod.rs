@@ -4,6 +4,7 @@ mod bytes_written;
 mod idle;
 mod latency;
 mod links;
+mod placement;
 mod protocol;
 mod reads;
 mod regions;
@@ -50,4 +51,5 @@ pub const ALL: &[Target] = &[
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
+    Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },
 ];
