@@ -22,7 +22,7 @@ endif
 RELEASE :=
 CARGO := scripts/cargo
 
-.PHONY: help run dashboards test chaos upgrade power-cuts sim sim-soak hunts verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards test chaos balance upgrade power-cuts sim sim-soak hunts verify fix bench protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
@@ -68,6 +68,10 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 	@# Then stores come and go, and the other tests with a seed run once; a network is a wish for the test above.
 	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member; \
 	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: embedding:: regions_split_and_move $(ARGS))
+
+balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests
+	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
+	BALANCE_IN_FULL=1 $(SYSTEM_TESTS) balance:: $(ARGS)
 
 upgrade: FROM ?= e2c77ee
 upgrade: setup ## upgrade a cluster of the released version FROM=e2c77ee process by process, under load; builds that version first

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -25,6 +26,18 @@ func (h *harness) kill(address string) error {
 // restart starts the process that served at an address again, and waits until it serves.
 func (h *harness) restart(address string) error {
 	return h.ask("restart " + address)
+}
+
+// disturb leaves the cluster to the harness, and waits until the harness has finished, or the context has ended.
+func (h *harness) disturb(ctx context.Context) error {
+	answered := make(chan error, 1)
+	go func() { answered <- h.ask("disturb") }()
+	select {
+	case err := <-answered:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (h *harness) ask(request string) error {

@@ -7,8 +7,8 @@
 //
 // Reading order: raw.go, requests.go (what each request does), sizes.go (how large messages may be), load.go, writer.go,
 // tally.go and keeper.go (what holds while a store is killed), moves.go, splits.go, operators.go and routes.go (what holds
-// while regions split and move), timestamps.go (what holds while the coordinator is killed), harness.go (how this program
-// asks for that).
+// while regions split and move), timestamps.go (what holds while the coordinator is killed), steady.go (a load without
+// errors, while the cluster balances itself), harness.go (how this program asks for that).
 package main
 
 import (
@@ -26,7 +26,7 @@ import (
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps or secured"
+const modes = "raw, compressed, sizes, moves, timestamps, secured or steady"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
@@ -35,17 +35,25 @@ func main() {
 	flag.StringVar(&files.ca, "ca", "", "the authority's certificate, for the mode secured")
 	flag.StringVar(&files.cert, "cert", "", "the program's certificate; empty to show none")
 	flag.StringVar(&files.key, "key", "", "its key")
+	var mix mix
+	flag.IntVar(&mix.writers, "writers", writers, "how many workers write and read, for the mode steady")
+	flag.IntVar(&mix.reads, "reads", 1, "how many reads follow each write")
+	flag.IntVar(&mix.rate, "rate", 0, "most requests of all workers in a second; 0 for no limit")
 	flag.Parse()
-	if err := run(strings.Split(*endpoints, ","), *mode, files); err != nil {
+	if err := run(strings.Split(*endpoints, ","), *mode, files, mix); err != nil {
 		fmt.Fprintf(os.Stderr, "FAILED: %v\n", err)
 		os.Exit(1)
 	}
 	fmt.Println("ok")
 }
 
-func run(endpoints []string, mode string, files certificates) error {
+func run(endpoints []string, mode string, files certificates, mix mix) error {
 	if err := logToStandardError(); err != nil {
 		return err
+	}
+	if mode == "steady" {
+		// The harness decides how long this load lasts.
+		return checkSteady(context.Background(), endpoints, mix)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"math/rand"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -173,7 +174,7 @@ func (m *mover) kill(ctx context.Context, key []byte, harness *harness) (*metapb
 		ids = append(ids, region.Meta.Id)
 	}
 	// Older programs name one.
-	if err := m.client.ScatterRegion(ctx, ids[0]); err != nil {
+	if err := m.scatterOne(ctx, ids[0]); err != nil {
 		return nil, err
 	}
 	if _, err := m.client.ScatterRegions(ctx, ids[1:], pd.WithGroup("all")); err != nil {
@@ -186,6 +187,17 @@ func (m *mover) kill(ctx context.Context, key []byte, harness *harness) (*metapb
 	}
 	m.down = victim.Id
 	return victim, harness.kill(victim.Address)
+}
+
+// scatterOne sends a region somewhere else. The coordinator refuses that while a scheduler changes the region's members.
+func (m *mover) scatterOne(ctx context.Context, region uint64) error {
+	return until(ctx, func() (bool, string, error) {
+		err := m.client.ScatterRegion(ctx, region)
+		if err != nil && strings.Contains(err.Error(), "joint") {
+			return false, err.Error(), nil
+		}
+		return true, "", err
+	})
 }
 
 // arrive waits until every region is where it was sent, and all of them are whole.

@@ -85,7 +85,7 @@ func (o *operators) ask(ctx context.Context, region *metapb.Region, wish wish) (
 			return false, "", fmt.Errorf("operator of region %d: %v", wish.Region, wrong)
 		}
 		if !bytes.HasPrefix(answer.Desc, []byte(asked)) {
-			// The coordinator makes one of its own at once when there is a peer too many or too few.
+			// The coordinator makes one of its own at once when there is a peer too many or too few, or to keep the balance.
 			changed, err := o.hasChanged(ctx, region)
 			return changed, fmt.Sprintf("%s came after it", answer.Desc), err
 		}

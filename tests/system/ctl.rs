@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::support;
+use crate::support::placement::Placement;
 use crate::support::program::run;
 use crate::support::program::terminal::Terminal;
 use crate::support::wait::until;
@@ -71,6 +72,8 @@ fn a_cluster_is_looked_at_and_given_orders() {
     support::run(async {
         let cluster =
             Cluster::start(ClusterShape { split_keys: vec!["m".to_owned()], ..ClusterShape::default() }).await;
+        // Leaders are moved by hand here, and the list of operators must be empty at the end.
+        Placement::unchanged(&cluster).await.pause_schedulers().await;
         let ctl = Ctl::new(&cluster);
         stores_are_shown(&ctl, &cluster);
         keys_are_written_and_read(&ctl);

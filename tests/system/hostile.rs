@@ -21,6 +21,7 @@ use tonic::{Code, Status, Streaming};
 use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_SCAN_PAIRS, MAX_VALUE_BYTES};
 use types::seed::Rng;
 
+use crate::support::placement::Placement;
 use crate::support::raft_message::{entry, kind, message, nested_groups};
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, http, run};
@@ -249,6 +250,8 @@ fn stores_that_do_not_belong_here_are_refused() {
 fn damaged_raft_messages_harm_nobody() {
     run(async {
         let mut cluster = Cluster::start(ClusterShape::default()).await;
+        // The messages name the leader and its term, so the leadership must stay.
+        Placement::unchanged(&cluster).await.pause_schedulers().await;
         let client = cluster.tikv_client().await;
         for number in 0..20 {
             client.put(format!("a{number}"), "value".to_owned()).await.unwrap();

@@ -47,6 +47,10 @@ async fn split(cluster: &Cluster, key: &str) {
     let hex: String = key.bytes().map(|byte| format!("{byte:02X}")).collect();
     until("the region splits", async || {
         let (route, leader) = cluster.route(key.as_bytes()).await;
+        // A leadership that moves leaves the outcome of an earlier try unknown.
+        if route.descriptor.range.start == key {
+            return Ok(());
+        }
         let path = format!("/regions/{}/split", route.descriptor.id);
         let address = &cluster.stores[leader].status_address;
         let answer = http::send(address, "POST", &path, &format!("{{\"keys\": [\"{hex}\"]}}")).await;

@@ -2,7 +2,7 @@
 //! no Go, or the program's modules cannot be fetched, these tests print that they are skipped. Each builds the program before
 //! its time begins: the first build on a machine takes as long as it takes.
 
-mod program;
+pub mod program;
 
 use std::process::Stdio;
 

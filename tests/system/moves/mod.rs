@@ -7,7 +7,7 @@
 //! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.
 //!
 //! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`], [`wiped`],
-//! and the one that needs a binary of another version: [`upgrade`].
+//! and those that need a binary of another version: [`upgrade`].
 
 mod bulk;
 mod ending;
@@ -19,7 +19,7 @@ mod upgrade;
 mod wiped;
 
 use std::env;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::support::settings::{minutes, seed};
@@ -64,15 +64,28 @@ fn a_wiped_store_is_replaced_and_comes_back_as_another() {
     run_within(BOUND, wiped::store());
 }
 
-/// `make upgrade` names the binary of a released version. `RAFTYARD_RELEASED_MERGES` says that it merges regions.
+/// `RAFTYARD_RELEASED_MERGES` says that the released version merges regions.
 #[test]
 fn a_released_version_is_upgraded_process_by_process() {
-    let Some(released) = env::var_os("RAFTYARD_RELEASED") else {
-        return println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
-    };
+    let Some(released) = released() else { return };
     let seed = seed();
     println!("CHAOS_SEED={seed}");
-    run_within(BOUND, upgrade::one_by_one(seed, Path::new(&released)));
+    run_within(BOUND, upgrade::one_by_one(seed, &released));
+}
+
+#[test]
+fn a_released_version_is_balanced_by_a_new_coordinator_and_gets_its_own_back() {
+    let Some(released) = released() else { return };
+    run_within(BOUND, upgrade::coordinator_and_back(&released));
+}
+
+/// `make upgrade` names the binary of a released version.
+fn released() -> Option<PathBuf> {
+    let released = env::var_os("RAFTYARD_RELEASED");
+    if released.is_none() {
+        println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
+    }
+    released.map(PathBuf::from)
 }
 
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.

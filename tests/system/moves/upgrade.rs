@@ -1,14 +1,16 @@
-//! A cluster of a released version that becomes one of this version: one process after the other, under a load.
+//! A cluster of a released version that becomes one of this version: one process after the other, under a load. And a
+//! coordinator of this version that balances stores of the released version, and then makes way for the released one again.
 
 use std::path::Path;
 
+use serde_json::json;
 use types::seed::Rng;
 
 use super::ending::{Clients, check_empty, check_logs, check_same, stop};
 use super::restless;
-use crate::support::Cluster;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, this_version};
+use crate::support::{Cluster, ClusterShape, bands};
 
 /// Peers that are moved between stores of both versions, at each step.
 const MOVES: usize = 4;
@@ -43,7 +45,7 @@ pub async fn one_by_one(seed: u64, released: &Path) {
         }
         let next = order.swap_remove(rng.below(order.len() as u64) as usize);
         let process = next.map_or(&mut cluster.coordinator, |store| &mut cluster.stores[store]);
-        upgrade(process).await;
+        replace(process, &this_version()).await;
         println!("step {step}: {} is of this version", process.name);
         if step == 0 {
             // A fourth store, of this version, joins the mixed cluster.
@@ -79,11 +81,70 @@ pub async fn one_by_one(seed: u64, released: &Path) {
     check_same(&stop(&mut cluster.stores).await, &page);
 }
 
-/// Stops a process gracefully, and starts it on its data with the program of this version.
-async fn upgrade(process: &mut Process) {
+/// Upgrades the coordinator alone, lets its schedulers work on the released stores, and goes back to the released coordinator.
+pub async fn coordinator_and_back(released: &Path) {
+    let split_keys = ('b'..='z').step_by(2).map(String::from).collect();
+    let shape = ClusterShape { split_keys, ..restless() };
+    let mut cluster = Cluster::start_placed(shape, |process, _| process.of_version(released)).await;
+    let placement = Placement::of(&cluster).await;
+    let clients = Clients::start(&cluster).await;
+    clients.progress().await;
+
+    replace(&mut cluster.coordinator, &this_version()).await;
+    // The clients are as fast as the machine allows. Above the floor their load may keep the counts uneven (B2).
+    placement.configure(json!({ "load-floor": 1_000_000, "leader-rest-time": "1s" })).await;
+    cluster.add_store().await;
+    let ids = placement.ids(&cluster.stores).await;
+    println!("a store of this version has joined: {}", bands::reached(&placement, &ids).await);
+    assert!(placement.begun_by("fill").await > 0, "no scheduler has filled the new store");
+
+    let evicted = placement.id(&cluster.stores[0]).await;
+    placement.ctl(&["scheduler", "evict", &evicted.to_string()], "");
+    let shares = bands::Shares::of(&placement.routes().await.unwrap(), &ids);
+    assert_eq!(shares.leaders[&evicted], 0, "{shares}");
+    println!("store {evicted} of the released version is evicted: {shares}");
+    placement.ctl(&["scheduler", "unevict", &evicted.to_string()], "");
+    println!("store {evicted} leads again: {}", bands::reached(&placement, &ids).await);
+    placement.pause_schedulers().await;
+    placement.ctl(&["rule", "set", "-"], r#"{"id": "middle", "from": "h", "to": "n", "replicas": 3}"#);
+    clients.progress().await;
+
+    // The released coordinator could not keep the pauses and the rule. It must not start without them.
+    stop_in_order(&mut cluster.coordinator).await;
+    released.clone_into(&mut cluster.coordinator.program);
+    cluster.coordinator.start();
+    let ended = cluster.coordinator.end().await;
+    assert!(!ended.status.success(), "the released coordinator has ignored records:\n{}", ended.log);
+    println!("the released coordinator refuses: {}", ended.log.lines().last().unwrap_or_default());
+    start_as(&mut cluster.coordinator, &this_version()).await;
+
+    placement.ctl(&["rule", "remove", "middle"], "");
+    placement.configure(json!({ "load-floor": 2000, "leader-rest-time": "1m" })).await;
+    placement.ctl(&["scheduler", "resume", "all"], "");
+    replace(&mut cluster.coordinator, released).await;
+    cluster.leaders_known().await;
+    placement.shuffle(&mut Rng::new(1), &ids, MOVES).await;
+    placement.settled_on(&ids).await;
+    println!("the released coordinator serves again, and has moved {MOVES} peers");
+
+    let page = clients.judge(&cluster).await;
+    assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
+    check_logs(&cluster);
+}
+
+/// Stops a process gracefully, and starts it on its data with another program.
+async fn replace(process: &mut Process, program: &Path) {
+    stop_in_order(process).await;
+    start_as(process, program).await;
+}
+
+async fn stop_in_order(process: &mut Process) {
     let ended = process.stop().await;
     assert!(ended.status.success(), "{} ended with {}:\n{}", process.name, ended.status, ended.log);
-    process.program = this_version();
+}
+
+async fn start_as(process: &mut Process, program: &Path) {
+    program.clone_into(&mut process.program);
     process.start();
     process.ready().await;
 }

@@ -27,9 +27,10 @@ pub async fn store() {
     placement.configure(json!({ "max-store-down-time": "3s" })).await;
     let clients = Clients::start(&cluster).await;
     clients.progress().await;
+    // Before the fourth store takes replicas, the first one has a peer of every region.
+    let (old, before) = (placement.id(&cluster.stores[0]).await, placement.routes().await.unwrap());
     cluster.add_store().await;
 
-    let (old, before) = (placement.id(&cluster.stores[0]).await, placement.routes().await.unwrap());
     wipe(&mut cluster.stores[0]);
     // Its id, its votes and its data were one. With the address alone it is a new store, and must not pass for the old one (D14).
     refused(&mut cluster.stores[0]).await;

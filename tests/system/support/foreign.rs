@@ -2,6 +2,7 @@
 //!
 //! A line `harness: kill ADDRESS` or `harness: restart ADDRESS` on such a program's standard output asks for something that
 //! is done to the cluster's processes; a line `done` on its standard input answers. Its log is its standard error.
+//! The line `harness: disturb` leaves the cluster to the test, while the program's load goes on.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -51,6 +52,29 @@ pub async fn check(program: Command, cluster: &mut Cluster) {
     cluster.assert_no_panic();
 }
 
+/// Runs a program that leaves the cluster to the test, and does `disturb` under the program's load.
+///
+/// # Panics
+/// As soon as the program says that something was wrong.
+pub async fn under_load(program: Command, disturb: impl Future<Output = ()>) {
+    let mut run = Run::start(program);
+    let first = run.next_line().await;
+    assert_eq!(first.as_deref(), Some("harness: disturb"), "the load has not begun");
+    // The program is silent until it gets the answer, unless it fails.
+    let mut next = Box::pin(Run::read(run.output.take().unwrap()));
+    tokio::select! {
+        () = disturb => run.answer("done"),
+        (_, line) = &mut next => panic!("the load has ended early, with the line {line:?}: see the end of its log"),
+    }
+    let (output, mut line) = next.await;
+    run.output = Some(output);
+    while let Some(said) = line {
+        println!("{said}");
+        line = run.next_line().await;
+    }
+    run.assert_success();
+}
+
 /// Does what the program asks for.
 async fn serve(cluster: &mut Cluster, request: &str) {
     let (verb, address) = request.split_once(' ').unwrap();
@@ -88,15 +112,18 @@ impl Run {
 
     /// The next line that the program prints; `None` when it has ended.
     async fn next_line(&mut self) -> Option<String> {
-        let mut output = self.output.take().unwrap();
+        let (output, line) = Self::read(self.output.take().unwrap()).await;
+        self.output = Some(output);
+        line
+    }
+
+    async fn read(mut output: BufReader<ChildStdout>) -> (BufReader<ChildStdout>, Option<String>) {
         let read = move || {
             let mut line = String::new();
             let length = output.read_line(&mut line).unwrap();
             (output, (length > 0).then(|| line.trim_end().to_owned()))
         };
-        let (output, line) = spawn_blocking(read).await.unwrap();
-        self.output = Some(output);
-        line
+        spawn_blocking(read).await.unwrap()
     }
 
     /// Gives the program a line.

@@ -6,6 +6,7 @@
 //!
 //! Reading order: [`cluster`], [`process`], then the helpers.
 
+pub mod bands;
 #[path = "../../../components/io/net/tests/certificates.rs"]
 pub mod certificates;
 pub mod cluster;
@@ -19,6 +20,7 @@ pub mod load;
 pub mod lookups;
 pub mod namespace;
 pub mod placement;
+pub mod preload;
 pub mod process;
 pub mod program;
 pub mod raft_message;

@@ -9,6 +9,7 @@ use types::seed::Rng;
 use types::{KeyRange, PeerRole, RegionId, StoreId};
 
 use crate::support::process::Process;
+use crate::support::program::run;
 use crate::support::wait::until;
 use crate::support::{Cluster, http};
 
@@ -26,9 +27,45 @@ impl Placement {
     /// Of a cluster, with nothing between a region and its next place: no limit of the peers that a store gets and loses in
     /// a minute, and none of what is used of the disk, which is the machine's.
     pub async fn of(cluster: &Cluster) -> Self {
-        let placement = Self { address: cluster.coordinator.address.clone(), pd: cluster.pd().await };
+        let placement = Self::unchanged(cluster).await;
         placement.configure(json!({ "store-limit": 10_000, "low-space-ratio": 1 })).await;
         placement
+    }
+
+    /// Of a cluster whose settings stay as they are.
+    pub async fn unchanged(cluster: &Cluster) -> Self {
+        Self { address: cluster.coordinator.address.clone(), pd: cluster.pd().await }
+    }
+
+    /// Runs `raftyard ctl`, and returns its output.
+    ///
+    /// # Panics
+    /// When the command fails.
+    pub fn ctl(&self, words: &[&str], input: &str) -> String {
+        let (status, said) = run(&[&["ctl", "--pd", &self.address], words].concat(), input);
+        assert_eq!(status, Some(0), "{words:?}: {said}");
+        said
+    }
+
+    /// Pauses all schedulers, and waits until their operators have ended. From then on only people and checkers move regions.
+    pub async fn pause_schedulers(&self) {
+        self.ctl(&["scheduler", "pause", "all"], "");
+        until("the operators of the schedulers have ended", async || match self.operators().await? {
+            0 => Ok(()),
+            _ => Err(self.records().await),
+        })
+        .await;
+    }
+
+    /// How many operators the coordinator has begun since its start.
+    pub async fn operators_begun(&self) -> Result<u64, String> {
+        Ok(http::metric(&self.address, "raftyard_pd_operator_total{event=\"created\"").await? as u64)
+    }
+
+    /// How many operators a scheduler has begun since the coordinator's start.
+    pub async fn begun_by(&self, scheduler: &str) -> u64 {
+        let name = format!("raftyard_pd_scheduler_operator_total{{scheduler=\"{scheduler}\"");
+        until("the coordinator shows its metrics", async || http::metric(&self.address, &name).await).await as u64
     }
 
     /// Changes how regions are placed.
@@ -172,9 +209,20 @@ impl Placement {
     async fn has_done(&self, name: &str, region: RegionId, mut request: Value) -> Result<bool, String> {
         (request["name"], request["region_id"]) = (json!(name), json!(region.0));
         self.ask("POST", "/operators", &request).await?;
+        let is_ours = |found: &&Value| {
+            let operator = &found["operator"];
+            operator["region_id"] == region.0 && operator["origin"] == "admin"
+        };
         let status = until("an operator ends", async || {
-            let operator = self.ask("GET", &format!("/operators/{region}"), &Value::Null).await?;
-            if operator["status"] == "RUNNING" { Err(operator.to_string()) } else { Ok(operator["status"].clone()) }
+            let newest = self.ask("GET", &format!("/operators/{region}"), &Value::Null).await?;
+            if is_ours(&&newest) {
+                let status = &newest["status"];
+                return if status == "RUNNING" { Err(newest.to_string()) } else { Ok(status.clone()) };
+            }
+            // A scheduler or a checker has begun the region's next operator already.
+            let ended = self.ask("GET", "/operators/records?object", &Value::Null).await?;
+            let ours = ended.as_array().into_iter().flatten().rfind(is_ours);
+            ours.map(|ours| ours["status"].clone()).ok_or_else(|| format!("it has no record; the newest is {newest}"))
         });
         Ok(status.await == "SUCCESS")
     }
@@ -294,7 +342,8 @@ fn one_of(rng: &mut Rng, stores: &[&StoreId]) -> Option<StoreId> {
     (!stores.is_empty()).then(|| *stores[rng.below(stores.len() as u64) as usize])
 }
 
-fn check_settled(route: &RegionRoute, wanted: &BTreeSet<StoreId>) -> Result<(), String> {
+/// The region has a leader and three voters, and no other member, on the wanted stores.
+pub fn check_settled(route: &RegionRoute, wanted: &BTreeSet<StoreId>) -> Result<(), String> {
     let region = &route.descriptor;
     let vote = region.peers.iter().all(|peer| peer.role == PeerRole::Voter);
     let stores: BTreeSet<_> = stores(route).collect();

@@ -90,6 +90,16 @@ impl Cluster {
         assert!(answer.starts_with("HTTP/1.1 200"), "{settings}: {answer}");
     }
 
+    /// Pauses all schedulers, and waits until their operators have ended.
+    fn pause_schedulers(&self) {
+        let answer = http_post(&self.coordinator_address, "/pd/api/v1/balance/pauses/all", "{}");
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        until("the end of all operators", || {
+            let answer = http_get(&self.coordinator_address, "/pd/api/v1/operators");
+            if answer.trim_end().ends_with("[]") { Ok(()) } else { Err(answer) }
+        });
+    }
+
     fn id(&self, at: usize) -> StoreId {
         self.store(at).store_id()
     }
@@ -102,9 +112,12 @@ impl Cluster {
     }
 
     fn region_at(&self, key: &str) -> RegionId {
-        let stores = self.stores.iter().flatten();
-        let mut regions = stores.filter_map(|store| store.handle().region_at(key.as_bytes()));
-        regions.find(|view| view.role == Role::Leader).map(|view| view.descriptor.id).unwrap()
+        // A region has no leader for a moment while its leadership moves.
+        until("a leader", || {
+            let stores = self.stores.iter().flatten();
+            let mut regions = stores.filter_map(|store| store.handle().region_at(key.as_bytes()));
+            regions.find(|view| view.role == Role::Leader).map(|view| view.descriptor.id)
+        })
     }
 
     /// The stores whose members vote, where the configuration is not joint and nobody learns.
@@ -128,6 +141,7 @@ impl Cluster {
 #[test]
 fn regions_are_moved_split_and_led_elsewhere_under_load() {
     let mut cluster = Cluster::with(hasty);
+    cluster.pause_schedulers();
     let client = cluster.client();
     // Whoever serves a write leads.
     ["a", "h", "q"].iter().for_each(|key| cluster.put(&client, key, "here"));

@@ -1,0 +1,62 @@
+//! The disk of one store becomes slow, and later good again (B7).
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use super::watch::Watch;
+use super::{Form, Mix, even_cuts};
+use crate::client_go::program::Program;
+use crate::support::bands::{self, Shares};
+use crate::support::preload::Preload;
+use crate::support::process::Process;
+use crate::support::{Cluster, foreign};
+
+const REGIONS: u32 = 12;
+const WITHIN: Duration = Duration::from_secs(180);
+/// A store must be good for this time before it is trusted again. No setting shortens it, so the short form ends earlier.
+const DISTRUST: Duration = Duration::from_secs(60);
+
+/// The slow store loses all of its leaders and keeps its replicas. In the full form it gets its share back.
+pub async fn loses_its_leaders(form: Form, program: Program) {
+    let library = Preload::compile("balance/slow_disk.c");
+    let switch = library.file("is-slow");
+    let place = |process: Process, store| match store {
+        Some(0) => library.load_into(process).variable("SLOW_DISK", switch.to_str().unwrap()),
+        _ => process,
+    };
+    let cluster = Cluster::start_placed(form.shape(even_cuts(REGIONS)), place).await;
+    let placement = form.placement(&cluster).await;
+    let (stores, slow) = (placement.ids(&cluster.stores).await, placement.id(&cluster.stores[0]).await);
+    println!("with good disks: {}", bands::reached(&placement, &stores).await);
+    let watch = Watch { placement: &placement, within: WITHIN, quiet: Duration::from_secs(form.choose(1, 30)) };
+
+    let events = async {
+        fs::write(&switch, "").unwrap();
+        let leads_nothing = async || {
+            let shares = Shares::of(&placement.routes().await?, &stores);
+            assert_eq!(shares.replicas[&slow], REGIONS, "{shares}");
+            // Elections may take leaders from a slow store too, but only for a moment.
+            let evicted = placement.begun_by("slow").await;
+            if shares.leaders[&slow] == 0 && evicted > 0 {
+                Ok(shares)
+            } else {
+                Err(format!("{shares}, {evicted} evicted"))
+            }
+        };
+        watch.after("a disk becomes slow", leads_nothing).await;
+        println!("{}", placement.ctl(&["scheduler"], ""));
+
+        fs::remove_file(&switch).unwrap();
+        if form == Form::Full {
+            let good_since = Instant::now();
+            let leads_again = async || {
+                let shares = bands::check(&placement, &stores).await?;
+                assert!(good_since.elapsed() >= DISTRUST, "the store is trusted after {:?}", good_since.elapsed());
+                Ok(shares)
+            };
+            watch.after("the disk is good again", leads_again).await;
+        }
+    };
+    foreign::under_load(Mix { writers: 10, reads: 1, rate: 100 }.command(&program, &cluster), events).await;
+    cluster.assert_no_panic();
+}
