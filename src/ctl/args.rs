@@ -1,8 +1,9 @@
 //! The arguments of `raftyard ctl`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use net::{CertificateFiles, Security};
 use overview::Ailment;
@@ -15,6 +16,9 @@ const LIST_LIMIT: usize = 256;
 
 /// Regions that `region top` shows unless it is told otherwise.
 const TOP_LIMIT: usize = 10;
+
+/// The schedulers, and the word for all of them.
+const SCHEDULERS: [&str; 6] = ["load", "fill", "leaders", "slow", "evict", "all"];
 
 /// What the help calls the options that all commands have.
 const EVERYWHERE: &str = "Options of every command";
@@ -100,6 +104,10 @@ pub enum CtlCommand {
     Region(RegionArgs),
     /// Show, add and cancel operators: the coordinator's changes to regions.
     Operator(OperatorArgs),
+    /// Show what the schedulers do, pause them, or take the leaders from a store before maintenance.
+    Scheduler(SchedulerArgs),
+    /// Show, set and remove rules: the number and the stores of the replicas for a range of keys.
+    Rule(RuleArgs),
     /// Split regions at keys, at once.
     Split {
         /// The split keys; each becomes the first key of a region.
@@ -151,6 +159,8 @@ impl CtlCommand {
                 matches!(args.command, Some(OperatorCommand::Add(_) | OperatorCommand::Cancel { .. }))
             }
             Self::Config(args) => matches!(args.command, Some(ConfigCommand::Set { .. })),
+            Self::Scheduler(args) => !matches!(args.command, None | Some(SchedulerCommand::Show)),
+            Self::Rule(args) => !matches!(args.command, None | Some(RuleCommand::Show)),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } => true,
             _ => false,
@@ -344,6 +354,83 @@ pub enum SplitBy {
     /// Scan the region.
     Scan,
 }
+
+/// `raftyard ctl scheduler`.
+#[derive(Clone, Debug, Args)]
+pub struct SchedulerArgs {
+    #[command(subcommand)]
+    pub command: Option<SchedulerCommand>,
+}
+
+/// What may be done with schedulers; without any of these, they are shown.
+#[derive(Clone, Debug, Subcommand)]
+pub enum SchedulerCommand {
+    /// Show what each scheduler does, or why it does nothing, and the scores of the stores.
+    Show,
+    /// Let a scheduler begin no operator. Running operators and repairs go on.
+    Pause {
+        /// The scheduler.
+        #[arg(value_parser = SCHEDULERS)]
+        name: String,
+        /// For how long, such as 90s, 30m or 1h30m; until `resume` when none is given.
+        #[arg(value_parser = pause)]
+        duration: Option<Duration>,
+    },
+    /// End the pause of a scheduler.
+    Resume {
+        /// The scheduler.
+        #[arg(value_parser = SCHEDULERS)]
+        name: String,
+    },
+    /// Take all leaders from a store, and wait until it leads no region. The wait fails after --timeout without progress.
+    Evict {
+        /// The store's id.
+        store: u64,
+    },
+    /// Let an evicted store lead again.
+    Unevict {
+        /// The store's id.
+        store: u64,
+    },
+}
+
+fn pause(text: &str) -> Result<Duration, &'static str> {
+    let duration = types::units::duration(text).filter(|duration| duration.as_secs() > 0);
+    duration.ok_or("give at least one second, with a unit, such as 90s, 30m or 1h30m")
+}
+
+/// `raftyard ctl rule`.
+#[derive(Clone, Debug, Args)]
+pub struct RuleArgs {
+    #[command(subcommand)]
+    pub command: Option<RuleCommand>,
+}
+
+/// What may be done with rules; without any of these, they are shown.
+#[derive(Clone, Debug, Subcommand)]
+pub enum RuleCommand {
+    /// Show all rules, in the form that `set` reads.
+    Show,
+    /// Add the rules of a file, or replace those with the same ids. Other rules stay.
+    #[command(after_help = RULE_FILE)]
+    Set {
+        /// A JSON file with one rule or a list of rules; - for standard input.
+        file: PathBuf,
+    },
+    /// Remove a rule. Its keys follow the replication settings again.
+    Remove {
+        /// The rule's id.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        id: String,
+    },
+}
+
+const RULE_FILE: &str = r#"A rule:
+  {"id": "logs", "from": "log/", "to": "log0", "replicas": 3,
+   "label_constraints": [{"key": "disk", "op": "in", "values": ["hdd"]}],
+   "leader_constraints": [{"key": "zone", "op": "notIn", "values": ["far"]}]}
+
+Only id and replicas are required. The key `to` is the first one behind the range. JSON needs each backslash of a key twice; start_key and end_key give the keys in hex instead. An op is in, notIn, exists or notExists."#;
 
 /// `raftyard ctl config`.
 #[derive(Clone, Debug, Args)]

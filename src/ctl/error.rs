@@ -4,10 +4,11 @@ use std::io;
 
 use client::admin::AskError;
 pub use client::admin::Whom;
-use types::ErrorCode;
+use types::{ErrorCode, StoreId};
 
 use super::data::DataError;
 use super::keys::KeyError;
+use super::rule_file::RuleFileError;
 use crate::commands::Failure;
 
 /// The coordinator or a store did not answer.
@@ -36,6 +37,22 @@ pub enum CtlError {
     /// The coordinator or a store gave no answer that can be used.
     #[error(transparent)]
     Ask(#[from] AskError),
+    /// A file gives no rules.
+    #[error(transparent)]
+    RuleFile(#[from] RuleFileError),
+    /// The leaders do not leave an evicted store.
+    #[error("store {store} stays evicted, but still leads {leaders} of its regions. {why}")]
+    StillLeads {
+        /// The store.
+        store: StoreId,
+        /// The regions that it leads.
+        leaders: u64,
+        /// The reason, as a whole sentence.
+        why: String,
+    },
+    /// Another command has ended an eviction during the wait.
+    #[error("store {0} is no longer evicted: another command has ended the eviction, or has removed the store")]
+    EvictionEnded(StoreId),
     /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
@@ -58,6 +75,9 @@ impl CtlError {
             Self::Io(_) => "RY-CTL-013",
             Self::Problems => "RY-CTL-015",
             Self::Declined => "RY-CTL-017",
+            Self::RuleFile(_) => "RY-CTL-019",
+            Self::StillLeads { .. } => "RY-CTL-020",
+            Self::EvictionEnded(_) => "RY-CTL-021",
         })
     }
 }
@@ -66,10 +86,12 @@ impl From<CtlError> for Failure {
     fn from(error: CtlError) -> Self {
         let code = error.code();
         match &error {
-            CtlError::Key(_) | CtlError::Usage(_) => Self::configuration(&error, code),
+            CtlError::Key(_) | CtlError::Usage(_) | CtlError::RuleFile(_) => Self::configuration(&error, code),
             CtlError::Data(error) => error.failure(),
             CtlError::Io(_) => Self::failed(&error, code),
-            CtlError::Declined => Self::with_status(&error, code, STATUS_REFUSED),
+            CtlError::Declined | CtlError::StillLeads { .. } | CtlError::EvictionEnded(_) => {
+                Self::with_status(&error, code, STATUS_REFUSED)
+            }
             CtlError::Problems => Self::with_status(&error, code, STATUS_PROBLEMS),
             CtlError::Ask(asked) => match asked.first() {
                 AskError::NoPd | AskError::Address { .. } => Self::configuration(&error, code),
@@ -77,6 +99,7 @@ impl From<CtlError> for Failure {
                     Self::with_status(&error, code, STATUS_UNREACHABLE)
                 }
                 AskError::Refused { .. }
+                | AskError::NotServed
                 | AskError::UnknownRegion(_)
                 | AskError::NoRegion(_)
                 | AskError::NoLeader(_)

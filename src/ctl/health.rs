@@ -11,13 +11,13 @@ use client::admin::Cluster;
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let Overview { problems, region_count, unhealthy_regions, .. } = &*overview;
-    let answer = json!({ "problems": problems, "region_count": region_count, "unwell_regions": unhealthy_regions });
+    let Overview { problems, notices, region_count, unhealthy_regions, .. } = &*overview;
+    let answer = json!({ "problems": problems, "notices": notices, "region_count": region_count, "unwell_regions": unhealthy_regions });
     output.show(&answer, || told(&overview))?;
     if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
 }
 
-/// A line for each problem, then a line for each count of unhealthy regions.
+/// A line for each problem, then a line for each count of unhealthy regions, then the notices.
 pub fn told(overview: &Overview) -> String {
     let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
     let count = |ailment: Ailment| {
@@ -25,7 +25,11 @@ pub fn told(overview: &Overview) -> String {
         (count > 0)
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };
-    let lines: Vec<String> =
+    let mut lines: Vec<String> =
         overview.problems.iter().map(line).chain(Ailment::ALL.into_iter().filter_map(count)).collect();
-    if lines.is_empty() { "the cluster is healthy".to_owned() } else { lines.join("\n") }
+    if lines.is_empty() {
+        lines.push("the cluster is healthy".to_owned());
+    }
+    lines.extend(overview.notices.iter().map(|notice| format!("note: {notice}")));
+    lines.join("\n")
 }

@@ -1,6 +1,6 @@
 //! `raftyard ctl`: inspects and manages a running cluster, over HTTP.
 //!
-//! The coordinator answers for regions, stores and operators. What happens at once (splitting, transferring a leader,
+//! The coordinator answers for regions, stores, operators, schedulers and rules. What happens at once (splitting, transferring a leader,
 //! compacting, comparing) is asked of the stores, found by the addresses that they registered. Nothing here decides
 //! anything: the coordinator or the store may refuse, and says why.
 //!
@@ -18,6 +18,9 @@ pub mod keys;
 pub mod operator;
 mod output;
 mod region;
+mod rule;
+mod rule_file;
+pub mod scheduler;
 mod store;
 mod top;
 
@@ -83,6 +86,10 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
         CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
+        CtlCommand::Scheduler(scheduler) => {
+            scheduler::run(cluster, output, scheduler.command.as_ref(), Duration::from_secs(args.timeout)).await
+        }
+        CtlCommand::Rule(args) => rule::run(cluster, output, args.command.as_ref(), yes).await,
         CtlCommand::Split { keys } => split(cluster, output, keys).await,
         CtlCommand::Transfer { region, store } => {
             let answer = cluster.command(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;

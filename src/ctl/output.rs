@@ -88,7 +88,8 @@ pub enum Side {
 const COLUMN_GAP: usize = 2;
 
 /// Columns that a narrow terminal cannot show, those that are missed least first.
-const LEFT_OUT_FIRST: [&str; 13] = [
+const LEFT_OUT_FIRST: [&str; 14] = [
+    "task",
     "status",
     "snapshots",
     "written",

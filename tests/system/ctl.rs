@@ -90,6 +90,84 @@ fn a_cluster_is_looked_at_and_given_orders() {
     });
 }
 
+#[test]
+fn a_store_is_evicted_and_a_range_gets_a_rule() {
+    support::run(async {
+        let split_keys = ["g", "m", "t"].map(str::to_owned).into();
+        let cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
+        let ctl = Ctl::new(&cluster);
+        is_healthy(&ctl).await;
+        a_store_is_evicted(&ctl).await;
+        a_range_gets_a_rule(&ctl).await;
+        cluster.assert_no_panic();
+    });
+}
+
+/// What `health` says, once the cluster is healthy.
+async fn is_healthy(ctl: &Ctl) -> String {
+    until("the cluster is healthy", async || match ctl.ends(&["health"]) {
+        (Some(0), said) => Ok(said),
+        (_, said) => Err(said),
+    })
+    .await
+}
+
+async fn a_store_is_evicted(ctl: &Ctl) {
+    let paused = ctl.says(&["scheduler", "pause", "all", "1h"]);
+    assert_eq!(paused, "all schedulers are paused for 1 h 0 min");
+    let store = until("no leader is on its way", async || {
+        let store = id(&ctl.json(&["region", "key", "a"])["leader"]["store_id"]);
+        if ctl.json(&["operator"]) == json!([]) { Ok(store) } else { Err(ctl.says(&["operator"])) }
+    })
+    .await;
+    let (status, said) = ctl.ends(&["scheduler", "evict", &store]);
+    assert!(status == Some(4) && said.contains("still leads") && said.contains("resume evict"), "{said}");
+    let (status, said) = ctl.ends(&["health"]);
+    assert!(status == Some(6) && said.contains(&format!("Store {store} is evicted, and still leads")), "{said}");
+
+    ctl.says(&["scheduler", "resume", "evict"]);
+    assert!(ctl.says(&["--timeout", "120", "scheduler", "evict", &store]).contains("maintenance can begin"));
+    assert_eq!(ctl.json(&["store", &store])["status"]["leader_count"], 0);
+    let shown = ctl.says(&["scheduler"]);
+    assert!(shown.contains("paused for ") && shown.lines().any(|row| row.ends_with("  evicted")), "{shown}");
+    let said = is_healthy(ctl).await;
+    assert!(said.contains(&format!("note: Store {store} is evicted")) && said.contains("fill is paused"), "{said}");
+
+    ctl.says(&["scheduler", "unevict", &store]);
+    assert!(ctl.json(&["scheduler", "resume", "all"])["cluster_id"].is_u64());
+    assert!(!is_healthy(ctl).await.contains("note:"));
+    assert!(ctl.fails(4, &["scheduler", "evict", "999"]).contains("999"));
+    for wrong in [&["pause", "full"][..], &["pause", "fill", "10"], &["resume"]] {
+        assert_eq!(ctl.ends(&[&["scheduler"], wrong].concat()).0, Some(2), "{wrong:?}");
+    }
+}
+
+async fn a_range_gets_a_rule(ctl: &Ctl) {
+    let set = |file: &str| run(&["ctl", "--pd", &ctl.pd, "rule", "set", "-"], file);
+    let (status, said) =
+        set("\u{feff}{\"id\": \"cache\",\r\n\"from\": \"c\", \"to\": \"d\\\\xff\", \"replicas\": 1}\r\n");
+    assert!(status == Some(0) && said.contains(r"rule cache is set for the keys from c to d\377"), "{said}");
+    until("the range is a region with one replica", async || {
+        let region = ctl.json(&["region", "key", "c"]);
+        let found = (&region["start_key"], &region["end_key"], region["peers"].as_array().map(Vec::len));
+        if found == (&json!("63"), &json!("64FF"), Some(1)) { Ok(()) } else { Err(region.to_string()) }
+    })
+    .await;
+    is_healthy(ctl).await;
+    let rules = ctl.json(&["rule"]);
+    for shown in [ctl.says(&["rule", "show"]), rules.to_string()] {
+        assert_eq!(set(&shown).0, Some(0), "{shown}");
+        assert_eq!(ctl.json(&["rule"]), rules);
+    }
+    let (status, said) = set(r#"{"id": "more", "from": "x", "count": 3}"#);
+    assert!(status == Some(2) && said.contains("unknown field `count`") && said.contains("line 1"), "{said}");
+    assert_eq!(set(r#"{"id": "more", "from": "x", "replicas": 5}"#).0, Some(4), "there are three stores");
+    assert!(ctl.fails(2, &["rule", "set", "/no/such/rules.json"]).contains("/no/such/rules.json"));
+    assert_eq!(ctl.says(&["rule", "remove", "cache"]), "rule cache is removed");
+    assert!(ctl.fails(4, &["rule", "remove", "cache"]).contains("cache"));
+    assert_eq!(ctl.says(&["rule"]), "[]");
+}
+
 fn stores_are_shown(ctl: &Ctl, cluster: &Cluster) {
     let shown = ctl.says(&["store"]);
     assert_eq!(shown.lines().count(), 1 + 3, "{shown}");

@@ -51,6 +51,11 @@ impl<'a> View<'a> {
         self.leader.term
     }
 
+    /// For how long the coordinator has led.
+    pub fn led_for(&self) -> std::time::Duration {
+        self.now.since(self.leader.since)
+    }
+
     /// How many replicas a region has.
     pub fn replicas(&self) -> u32 {
         self.placement().config().max_replicas as u32

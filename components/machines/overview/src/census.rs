@@ -29,7 +29,8 @@ impl Census {
             }
             let voters = || region.peers.iter().filter(|peer| !peer.is("learner"));
             let working = voters().filter(|peer| !is_missing(poll, region, peer)).count();
-            if working < poll.settings.replicas.unwrap_or_else(|| voters().count()) {
+            let wanted = poll.rule_of(region).map(|rule| rule.replicas).or(poll.settings.replicas);
+            if working < wanted.unwrap_or_else(|| voters().count()) {
                 census.short.insert(region.id);
             }
         }

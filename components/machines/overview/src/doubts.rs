@@ -175,14 +175,23 @@ fn about_members(poll: &Poll) -> Vec<Doubt> {
     doubts
 }
 
-/// Drains and operators that stand still.
+/// Drains, evictions and operators that stand still.
 fn about_repairs(poll: &Poll) -> Vec<Doubt> {
     if poll.pd_error.is_some() {
         return Vec::new();
     }
     let drains = poll.stores.iter().filter(|store| obstacle(store).is_some()).map(|store| Doubt::Drain(store.id()));
     let still = poll.operators.iter().filter(|operator| stands_still(poll, operator));
-    drains.chain(still.map(|operator| Doubt::Operator(operator.region_id))).collect()
+    drains.chain(evictions(poll)).chain(still.map(|operator| Doubt::Operator(operator.region_id))).collect()
+}
+
+/// Evicted stores that lead regions. A silent store leads none, though the coordinator may remember some.
+fn evictions(poll: &Poll) -> impl Iterator<Item = Doubt> {
+    poll.balance.stores.iter().filter(|store| store.is_evicted).filter_map(|store| {
+        let id = StoreId(store.id);
+        let leaders = poll.probes.answers.get(&id).and_then(|now| now.leaders).unwrap_or(store.leaders);
+        (leaders > 0 && !poll.probes.silent.contains(&id)).then_some(Doubt::Eviction(id, leaders))
+    })
 }
 
 /// Why regions cannot leave a store that is drained or lost, until people act.

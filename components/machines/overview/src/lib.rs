@@ -9,10 +9,11 @@
 //!   replicas, and repairs can proceed. A question without an answer is a problem too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`ailment`], [`answers`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
+//! Reading order: [`ailment`], [`answers`], [`balance`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
 
 pub mod ailment;
 pub mod answers;
+pub mod balance;
 mod census;
 pub mod doubts;
 pub mod overview;

@@ -10,7 +10,7 @@ use crate::ailment::{Ailment, Counts};
 use crate::answers::{HexBytes, Operator, Region, Store};
 use crate::census::{Census, is_missing};
 use crate::poll::Poll;
-use crate::problem::{Problem, find};
+use crate::problem::{Problem, find, notices};
 use crate::quorum::Probes;
 
 /// Most operators that are shown.
@@ -25,6 +25,8 @@ pub struct Overview {
     pub placement_driver: bool,
     /// The most severe first.
     pub problems: Vec<Problem>,
+    /// Sentences about evictions, pauses, and stores that were slow. These are no problems.
+    pub notices: Vec<String>,
     pub stores: Vec<StoreRow>,
     /// How many regions there are, and how many of them problems were looked for in.
     pub region_count: usize,
@@ -119,6 +121,7 @@ impl Overview {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
             problems: find(poll, &census, unix_ms),
+            notices: notices(&poll.balance),
             stores: poll.stores.iter().map(store).collect(),
             region_count: poll.region_count.max(regions.len()),
             regions_checked: regions.len(),

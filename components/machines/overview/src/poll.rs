@@ -6,6 +6,7 @@ use bytes::Bytes;
 use types::{KeyRange, StoreId};
 
 use crate::answers::{CoordinatorNow, Operator, Region, Store};
+use crate::balance::{Balance, Rule};
 use crate::quorum::Probes;
 
 /// All answers of the coordinator and the stores.
@@ -19,6 +20,8 @@ pub struct Poll {
     pub coordinator: CoordinatorNow,
     /// How regions are placed.
     pub settings: Settings,
+    /// The schedulers and the rules.
+    pub balance: Balance,
     /// The stores of the cluster.
     pub stores: Vec<Store>,
     /// What the stores say themselves.
@@ -34,6 +37,11 @@ pub struct Poll {
 }
 
 impl Poll {
+    /// The rule that places a region.
+    pub(crate) fn rule_of(&self, region: &Region) -> Option<&Rule> {
+        self.balance.rule_of(&KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()))
+    }
+
     /// The keys for which the coordinator knows no region.
     pub(crate) fn gaps(&self) -> Vec<KeyRange> {
         let mut gaps = Vec::new();
@@ -75,6 +83,8 @@ pub enum Doubt {
     Drain(StoreId),
     /// The operator of this region stands still.
     Operator(u64),
+    /// An evicted store leads so many regions. With another number it is another doubt: the eviction goes on.
+    Eviction(StoreId, u64),
 }
 
 impl Doubt {
@@ -87,7 +97,7 @@ impl Doubt {
 /// The settings of placement that matter for health.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// How many voters a region should have. If that is not known, a region should have the voters that it lists.
+    /// How many voters a region without a rule should have. If that is not known, a region should have the voters that it lists.
     pub replicas: Option<usize>,
     /// The setting that keeps all repairs from beginning.
     pub halted_by: Option<&'static str>,

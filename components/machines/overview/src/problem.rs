@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "fields are named as in the JSON that is made of them")]
 
+mod balance;
 mod regions;
 mod repairs;
 mod stores;
@@ -15,6 +16,8 @@ use types::StoreId;
 
 use crate::census::Census;
 use crate::poll::Poll;
+
+pub(crate) use balance::notices;
 
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
@@ -72,12 +75,22 @@ kinds! {
     DiskNearlyFull = "disk-nearly-full",
     /// The disk of a store delays writes.
     StoreSlow = "store-slow",
+    /// So many stores are slow that they keep their leaders.
+    StoresOverloaded = "stores-overloaded",
     /// Regions have fewer working voters than they should have.
     ReplicasMissing = "replicas-missing",
     /// Repairs are switched off, or a drain or an operator stands still.
     RepairsStalled = "repairs-stalled",
     /// Stores take no new replica for lack of space.
     LowOnSpace = "low-on-space",
+    /// Stores give replicas away for lack of space.
+    StoreSheds = "store-sheds",
+    /// No store fits the rule of some regions.
+    RuleUnmet = "rule-unmet",
+    /// An evicted store keeps leaders.
+    EvictionStalled = "eviction-stalled",
+    /// The schedulers have waited for reports for long.
+    SchedulersWait = "schedulers-wait",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
     /// Leaders have not heard of members for long.
@@ -140,6 +153,7 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     let mut problems = regions::find(poll, census);
     problems.extend(stores::find(poll, unix_ms));
     problems.extend(repairs::find(poll));
+    problems.extend(balance::find(poll));
     problems.extend(poll.pd_error.as_ref().map(|error| {
         let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
         Problem::new(Kind::PdSilent, text)

@@ -9,7 +9,7 @@ use types::seed::Rng;
 use super::common::{CLUSTER, Port, get_region, header, report, soon};
 use super::operators::{leader_on, reported, sync};
 
-async fn raw(port: &Port, request: &[u8]) -> Vec<u8> {
+pub async fn raw(port: &Port, request: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(port.address.strip_prefix("http://").unwrap()).await.unwrap();
     // The server may hang up on garbage.
     drop(socket.write_all(request).await);
@@ -37,7 +37,7 @@ async fn ask(port: &Port, method: &str, path: &str, body: &str) -> (u16, String)
     (status, body.to_owned())
 }
 
-async fn get(port: &Port, path: &str) -> Value {
+pub async fn get(port: &Port, path: &str) -> Value {
     let (status, value) = call(port, "GET", path, "").await;
     assert_eq!(status, 200, "{path}: {value}");
     value
@@ -135,7 +135,7 @@ async fn tools_learn_whom_they_talk_to() {
     let leader = get(&port, "/leader").await;
     assert_eq!((&members["leader"], &members["members"]), (&leader, &json!([leader])));
     assert!(leader["member_id"].as_u64() > Some(0) && leader["client_urls"][0].is_string(), "{leader}");
-    assert_eq!(get(&port, "/schedulers").await, json!([]));
+    assert_eq!(get(&port, "/schedulers").await.as_array().map(Vec::len), Some(4));
     assert_eq!(get(&port, "/health").await[0]["health"], true);
     assert_eq!(get(&port, "/version").await, get(&port, "/status").await);
     for (path, expected) in [("/health", "\"health\":true"), ("/version", "version"), ("/metrics", "raftyard_")] {

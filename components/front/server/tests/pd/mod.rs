@@ -1,5 +1,6 @@
 //! The coordinator's port on real sockets, asked by generated clients, over a coordinator whose journal is in memory.
 
+mod balance;
 mod births;
 mod common;
 mod compat;

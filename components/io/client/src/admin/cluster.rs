@@ -440,6 +440,20 @@ mod tests {
         assert_eq!(kinds(other).await, ["status-silent"]);
     }
 
+    #[tokio::test]
+    async fn other_coordinators_serve_no_schedulers() {
+        for (refusal, is_served) in [(NO_PATH, false), ("404 page not found", false), ("there is no store 4", true)] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let cluster = Cluster::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
+            let server = tokio::spawn(serve(listener, move |_| (404, json!(refusal))));
+            let error = cluster.evict(StoreId(4)).await.unwrap_err();
+            assert_eq!(matches!(error, AskError::NotServed), !is_served, "{error}");
+            server.abort();
+        }
+        let broken = |path: &str| if path.contains("balance") { (500, json!("no")) } else { released(path) };
+        assert_eq!(kinds(broken).await, ["not-checked"]);
+    }
+
     #[test]
     fn settings_that_stop_repairs_are_noticed() {
         let halted_by = |schedule: Value| settings(&json!({ "schedule": schedule })).halted_by;

@@ -57,6 +57,11 @@ pub enum AskError {
         /// Where it was asked.
         address: String,
     },
+    /// The coordinator does not know the paths of schedulers and rules.
+    #[error(
+        "this coordinator does not serve the commands for schedulers and rules: upgrade it, or use pd-ctl if it is TiKV's pd-server"
+    )]
+    NotServed,
     /// An answer is not what was expected.
     #[error("{who} sent an invalid answer: {problem}; does it run another version?")]
     Answer {
@@ -165,6 +170,7 @@ impl AskError {
             Self::NoStatusAddress(_) => "RY-CTL-011",
             Self::Partly { .. } => "RY-CTL-012",
             Self::Stranger { .. } => "RY-CTL-014",
+            Self::NotServed => "RY-CTL-018",
         })
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's runtime.
 
+mod balance;
 mod cluster;
 mod error;
 mod gathered;

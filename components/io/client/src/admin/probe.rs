@@ -49,14 +49,17 @@ async fn probe_anew(cluster: &Cluster, stores: &[Store]) -> Probes {
 /// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing when the
 /// coordinator does not name the stores.
 pub async fn mark_regions(cluster: &Cluster, answers: &mut [Value]) {
-    let (Ok(mut stores), settings) = tokio::join!(cluster.stores(), cluster.settings()) else { return };
+    let (stores, settings, balance) = tokio::join!(cluster.stores(), cluster.settings(), cluster.balance_if_served());
+    let Ok(mut stores) = stores else { return };
+    // Without the rules, the setting does not tell the number of a region's replicas.
+    let (settings, balance) = settings.ok().zip(balance.ok()).unwrap_or_default();
     let regions: Vec<Region> = answers.iter().filter_map(|answer| Region::deserialize(answer).ok()).collect();
     // Other stores have no say in these regions.
     let holders: BTreeSet<u64> = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
     stores.retain(|store| holders.contains(&store.store.id));
     let mut probes = probe_anew(cluster, &stores).await;
     probes.miss_lost_stores(&stores, &regions);
-    let poll = Poll { settings: settings.unwrap_or_default(), probes, regions, ..Poll::default() };
+    let poll = Poll { settings, balance, probes, regions, ..Poll::default() };
     annotate(answers, &Overview::new(&poll, 0));
 }
 

@@ -90,11 +90,12 @@ impl Watch {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, regions, operators, settings, coordinator, ()) = tokio::join!(
+        let (stores, regions, operators, settings, balance, coordinator, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
+            self.cluster.balance_if_served(),
             self.cluster.coordinator(),
             probe(&mut poll.probes, &self.cluster, known)
         );
@@ -113,6 +114,9 @@ impl Watch {
                 (poll.regions, poll.region_count) = (regions, count);
                 poll.operators = or_default(operators, "its operators", &mut poll);
                 poll.settings = or_default(settings, "its settings", &mut poll);
+                // Without the rules, the number of a region's replicas is not known.
+                poll.settings.replicas.take_if(|_| balance.is_err());
+                poll.balance = or_default(balance, "its schedulers and rules", &mut poll);
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
             }
             Err(error) => {

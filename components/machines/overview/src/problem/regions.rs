@@ -6,6 +6,7 @@ use types::StoreId;
 use types::range::HexKey;
 
 use super::{Kind, Problem, agree, capital, name};
+use crate::answers::Region;
 use crate::census::{Census, is_missing};
 use crate::poll::{Doubt, Poll};
 use crate::quorum::Loss;
@@ -70,11 +71,17 @@ fn without_region(poll: &Poll) -> Option<Problem> {
 
 fn short_of_replicas(poll: &Poll, census: &Census) -> Option<Problem> {
     let short = poll.regions.iter().filter(|region| census.short.contains(&region.id));
+    let has_rule = |region: &Region| poll.rule_of(region).is_some();
+    let asks = match (short.clone().any(has_rule), short.clone().all(has_rule)) {
+        (false, _) => "replication.max-replicas",
+        (true, false) => "a rule or replication.max-replicas",
+        (true, true) => "a rule",
+    };
     let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(poll, region, peer)));
     let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
     let is_listed = |id: &u64| poll.stores.iter().any(|store| store.store.id == *id);
     let why = if stores.is_empty() {
-        "there are fewer voters than replication.max-replicas asks for".to_owned()
+        format!("there are fewer voters than {asks} asks for")
     } else if poll.pd_error.is_none() && !stores.iter().any(is_listed) {
         let was = agree(&stores, "was", "were");
         format!("{} {was} given up, and no other store has taken over yet", name("store", &stores))

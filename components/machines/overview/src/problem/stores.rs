@@ -58,6 +58,13 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         let percent = status.available() * 100 / status.capacity();
         add(Kind::DiskNearlyFull, format!("The disk of store {id} is nearly full: {percent} % of it is free."));
     }
+    let is_slow = poll.balance.store(id).is_some_and(|store| store.slowness == "slow");
+    if is_slow {
+        let text = format!(
+            "Store {id} is slow: writes wait for its log or for apply, so it is to lead no region. Look at its disk."
+        );
+        add(Kind::StoreSlow, text);
+    }
     let Some(now) = now else { return problems };
     match &now.vitals {
         Some(vitals) if poll.lasting.contains(&Doubt::Hang(id)) => {
@@ -67,6 +74,7 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
                 format!("Store {id} hangs: a round of its work has not ended for {seconds} s. Look at its disk."),
             );
         }
+        _ if is_slow => {}
         Some(vitals) if vitals.log_write_ms >= SLOW_WRITE_MS => {
             let ms = vitals.log_write_ms;
             add(Kind::StoreSlow, format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more."));

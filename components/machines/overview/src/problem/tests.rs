@@ -405,3 +405,87 @@ fn what_was_not_examined_is_not_well() {
     poll.region_count = 3;
     assert_eq!(kinds(&poll), [Kind::NotChecked, Kind::NotChecked]);
 }
+
+/// [`proven`] under a coordinator that tells this of its schedulers.
+fn balanced(balance: Value) -> Poll {
+    Poll { balance: serde_json::from_value(balance).unwrap(), ..proven() }
+}
+
+#[test]
+fn replicas_are_counted_by_the_rule_of_their_region() {
+    let rules = |first: u64, second: u64| json!({ "rules": [{ "end_key": "6D", "replicas": first }, { "start_key": "6D", "replicas": second }] });
+    assert_eq!(
+        texts(&balanced(rules(3, 5))),
+        ["Region 9 lacks a replica: there are fewer voters than a rule asks for."]
+    );
+    let mut poll = balanced(rules(1, 3));
+    poll.regions[0].peers.retain(|peer| peer.store_id == 2);
+    assert_eq!(find(&poll), []);
+    poll.balance.rules.remove(0);
+    assert_eq!(find(&poll)[0].region_ids, [7]);
+}
+
+#[test]
+fn slow_and_shedding_stores_are_named_once() {
+    let mut poll = balanced(json!({ "stores": [{ "id": 1, "slowness": "slow" }, { "id": 3, "is_shedding": true }] }));
+    for log_write_ms in [0, 400] {
+        vitals(&mut poll, 1).log_write_ms = log_write_ms;
+        let found: Vec<_> =
+            find(&poll).into_iter().map(|found| (found.kind, found.store_ids, found.is_critical)).collect();
+        assert_eq!(found, [(Kind::StoreSlow, vec![1], false), (Kind::StoreSheds, vec![3], false)]);
+    }
+    let poll =
+        balanced(json!({ "stores": [{ "id": 1, "slowness": "overloaded" }, { "id": 2, "slowness": "overloaded" }] }));
+    assert_eq!(kinds(&poll), [Kind::StoresOverloaded]);
+    assert!(texts(&poll)[0].starts_with("Stores 1 and 2 are slow."));
+}
+
+#[test]
+fn an_unmet_rule_and_a_long_wait_for_reports_are_problems() {
+    assert_eq!(kinds(&balanced(json!({ "unfit_regions": 2 }))), [Kind::RuleUnmet]);
+    assert_eq!(kinds(&balanced(json!({ "waiting_seconds": 119 }))), []);
+    assert_eq!(kinds(&balanced(json!({ "waiting_seconds": 120 }))), [Kind::SchedulersWait]);
+}
+
+#[test]
+fn evictions_and_pauses_are_shown_and_healthy() {
+    let overview = lasting(&balanced(json!({
+        "schedulers": [
+            { "name": "load", "is_paused": true, "pause_left_seconds": 61 },
+            { "name": "fill", "is_paused": true },
+            { "name": "leaders" },
+        ],
+        "stores": [{ "id": 1, "is_evicted": true }, { "id": 3, "slowness": "recovering" }],
+    })));
+    assert_eq!(overview.problems, []);
+    let expected = [
+        "Store 1 is evicted: `raftyard ctl scheduler unevict 1` lets store 1 lead again.",
+        "The scheduler load is paused for 2 more minutes.",
+        "The scheduler fill is paused until `raftyard ctl scheduler resume fill`.",
+        "Store 3 was slow a while ago, and gets no leaders yet.",
+    ];
+    assert_eq!(overview.notices, expected);
+}
+
+#[test]
+fn an_eviction_is_a_problem_only_while_it_stands_still() {
+    let evicted = |leaders: u64| {
+        balanced(json!({
+            "schedulers": [{ "name": "evict", "state": "working", "refusal": "No peer has caught up." }],
+            "stores": [{ "id": 2, "is_evicted": true, "leaders": leaders }],
+        }))
+    };
+    assert_eq!(texts(&evicted(2)), ["Store 2 is evicted, and still leads 2 regions. No peer has caught up."]);
+    let (mut doubts, mut later) = (Doubts::default(), evicted(1));
+    doubts.weigh(&mut evicted(2), Instant::ORIGIN);
+    doubts.weigh(&mut later, Instant::ORIGIN + GRACE);
+    assert!(!doubts.is_open(Instant::ORIGIN) && later.lasting.is_empty());
+
+    let mut poll = evicted(2);
+    (poll.balance.schedulers[0].state, poll.balance.schedulers[0].is_paused) = ("paused".to_owned(), true);
+    assert!(texts(&poll)[0].contains("resume evict"), "{:?}", texts(&poll));
+    poll.probes.answers.get_mut(&StoreId(2)).unwrap().leaders = Some(0);
+    assert_eq!(kinds(&poll), [], "the store knows better than its reports");
+    silence(&mut poll, &[2]);
+    assert!(!kinds(&poll).contains(&Kind::EvictionStalled));
+}

@@ -4,7 +4,6 @@
 //! |---|---|---|
 //! | `/cluster`, `/cluster/status`, `/members`, `/leader` | GET | tells of the cluster, and who the coordinator is |
 //! | `/health`, `/ping`, `/version`, `/status` | GET | tells whether the coordinator serves, and which build it is |
-//! | `/schedulers` | GET | an empty list: what the coordinator does with regions has no names |
 //! | `/stores` | GET | lists stores; `?state=up`, `offline` or `tombstone` chooses, once or more, else all but the last |
 //! | `/store/{id}` | GET | one of them |
 //! | `/store/{id}` | DELETE | lets it leave: it is emptied first |
@@ -19,26 +18,37 @@
 //! | `/operators/records` | GET | what has ended, the newest last; `?from=` in seconds since the Unix epoch |
 //! | `/operators/{region}` | GET, DELETE | a region's operator: its status, its end |
 //! | `/config`, `/config/replicate`, `/config/schedule` | GET, POST | how regions are placed |
+//! | `/balance` | GET | what the schedulers do, the stores' scores, and the rules |
+//! | `/balance/pauses/{scheduler}`, `/balance/evictions/{store}` | POST, DELETE | begins or ends a pause, or an eviction |
+//! | `/balance/rules`, `/balance/rules/{id}` | GET, POST; DELETE | rules for ranges of keys |
+//! | `/schedulers`, `/scheduler-config` | as in PD | pauses and evictions under PD's names |
+//! | `/hotspot/regions/read`, `write`, `/hotspot/stores` | GET | hot regions, and the stores' flows |
+//!
+//! PD's other schedulers, its own rules and its store weights answer 501.
 //!
 //! Outside of that prefix are `/health`, `/ping`, `/version`, the process's `/status` and Prometheus' `/metrics`.
 //!
 //! Keys are upper-case hex in answers. Errors are a JSON string that says what is wrong.
 
+mod balance;
 mod cluster;
 mod config;
+mod hot;
 mod operators;
 mod regions;
+mod rules;
+mod schedulers;
 mod stores;
 
 use std::fmt::Display;
 use std::sync::Arc;
 
-use axum::extract::Request;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post};
+use axum::routing::{any, delete, get, post};
 use axum::{Json, Router};
 use coordinator::CoordinatorError;
 use serde_json::{Value, json};
@@ -65,7 +75,6 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/ping", get(async || ()))
         .route("/version", get(cluster::version))
         .route("/status", get(cluster::version))
-        .route("/schedulers", get(async || Json(json!([]))))
         .route("/stores", get(stores::list))
         .route("/store/{id}", get(stores::one).delete(stores::leave))
         .route("/store/{id}/state", post(stores::set_state))
@@ -82,11 +91,13 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/config", get(config::all).post(config::set))
         .route("/config/replicate", get(config::replication).post(config::set_replication))
         .route("/config/schedule", get(config::schedule).post(config::set_schedule))
+        .merge(balancing())
+        .merge(left_to_pd_server())
         .fallback(async || no_path())
         .method_not_allowed_fallback(async || -> Refused {
             refuse(StatusCode::METHOD_NOT_ALLOWED, "not with this method")
         })
-        .layer(axum::extract::DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .with_state(bridge.clone());
     let around = Router::new()
         .route("/health", get(cluster::health))
@@ -101,6 +112,50 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         None => around,
     };
     around.layer(from_fn_with_state(guard, keep_out::<Text>))
+}
+
+/// The paths of schedulers and rules: first this project's own, then PD's.
+fn balancing() -> Router<Bridge> {
+    Router::new()
+        .route("/balance", get(balance::show))
+        .route("/balance/pauses/{scheduler}", post(balance::pause).delete(balance::resume))
+        .route("/balance/evictions/{store}", post(balance::evict).delete(balance::unevict))
+        .route("/balance/rules", get(rules::list).post(rules::set).layer(DefaultBodyLimit::max(rules::MAX_BODY_BYTES)))
+        .route("/balance/rules/{id}", delete(rules::remove))
+        .route("/schedulers", get(schedulers::list).post(schedulers::add))
+        .route("/schedulers/{name}", post(schedulers::pause).delete(schedulers::remove))
+        .route("/scheduler-config/{name}/list", get(schedulers::config))
+        .route("/scheduler-config/{name}/config", post(schedulers::add_store))
+        .route("/scheduler-config/{name}/delete/{store}", delete(schedulers::delete_store))
+        .route("/hotspot/regions/read", get(hot::read))
+        .route("/hotspot/regions/write", get(hot::write))
+        .route("/hotspot/stores", get(hot::stores))
+}
+
+/// PD's paths for which this coordinator has another way.
+fn left_to_pd_server() -> Router<Bridge> {
+    const RULES: &str = "PD's placement rules are not served: `raftyard ctl rule` sets rules for ranges of keys.";
+    const HOT: &str =
+        "Buckets and the history of hot regions are not served: `hot read` and `hot write` show the present.";
+    const DETAILS: &str =
+        "This detail of a scheduler is not served: `raftyard ctl scheduler` shows what each one does.";
+    let paths = [
+        ("/config/rule", RULES),
+        ("/config/rule/{*rest}", RULES),
+        ("/config/rules", RULES),
+        ("/config/rules/{*rest}", RULES),
+        ("/config/rule_group", RULES),
+        ("/config/rule_group/{*rest}", RULES),
+        ("/config/rule_groups", RULES),
+        ("/config/placement-rule", RULES),
+        ("/config/placement-rule/{*rest}", RULES),
+        ("/store/{id}/weight", "Store weights are not served: stores are filled by the capacity of their disks."),
+        ("/schedulers/diagnostic/{name}", DETAILS),
+        ("/scheduler-config/{name}/roles", DETAILS),
+        ("/hotspot/regions/history", HOT),
+        ("/hotspot/buckets", HOT),
+    ];
+    paths.into_iter().fold(Router::new(), |router, (path, why)| router.route(path, any(async move || not_served(why))))
 }
 
 /// Where there is no path: gRPC's clients look for a status of their own.
@@ -132,6 +187,15 @@ type Answer = Result<Json<Value>, Refused>;
 
 fn bad(message: impl Display) -> Refused {
     refuse(StatusCode::BAD_REQUEST, message)
+}
+
+fn not_served(sentence: impl Display) -> Refused {
+    refuse(StatusCode::NOT_IMPLEMENTED, sentence)
+}
+
+/// The answer to a change under `/balance`: an object, so that it can gain fields.
+fn done(message: &str) -> Json<Value> {
+    Json(json!({ "message": message }))
 }
 
 impl From<CoordinatorError> for Refused {

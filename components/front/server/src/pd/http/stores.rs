@@ -95,15 +95,18 @@ pub(super) async fn set_state(
     }
 }
 
-fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
-    let (description, state) = (&store.record.description, store.record.state);
-    let state_name = match (state, store.health) {
+pub(super) fn state_name(store: &StoreView<'_>) -> &'static str {
+    match (store.record.state, store.health) {
         (StoreState::Tombstone, _) => "Tombstone",
         (StoreState::Offline, _) => "Offline",
         (StoreState::Up, StoreHealth::Up) => "Up",
         (StoreState::Up, StoreHealth::Disconnected) => "Disconnected",
         (StoreState::Up, StoreHealth::Down) => "Down",
-    };
+    }
+}
+
+fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
+    let (description, state) = (&store.record.description, store.record.state);
     let label = |(key, value): (&String, &String)| json!({ "key": key, "value": value });
     let counts = view.store_counts(description.id);
     let stats = store.stats.cloned().unwrap_or_default();
@@ -119,7 +122,7 @@ fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
             "start_timestamp": description.start_timestamp,
             "labels": description.labels.iter().map(label).collect::<Vec<_>>(),
             "state": state as u8,
-            "state_name": state_name,
+            "state_name": state_name(store),
             "last_heartbeat": store.last_heartbeat_unix_ms.saturating_mul(1_000_000),
         },
         "status": {
@@ -144,6 +147,11 @@ fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
             "start_time": stats.start_time_s,
         },
     });
+    let scores = view.placement().scores(description.id);
+    for (name, score) in [("load_score", scores.load), ("region_score", scores.fill), ("leader_score", scores.leaders)]
+    {
+        shown["status"][name] = score.into();
+    }
     if let Some(drain) = view.drain(store) {
         shown["draining"] = draining(&drain);
     }

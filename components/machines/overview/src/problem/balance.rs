@@ -1,0 +1,95 @@
+//! What keeps the schedulers from their work, and what people have told the schedulers.
+
+use std::collections::BTreeSet;
+
+use super::{Kind, Problem, agree, capital, name};
+use crate::balance::{Balance, SchedulerNow, StoreBalance};
+use crate::poll::{Doubt, Poll};
+
+/// All regions report once a minute, so schedulers that wait longer miss some region.
+const WAITING_SECONDS: u64 = 120;
+
+pub(super) fn find(poll: &Poll) -> Vec<Problem> {
+    let (balance, mut problems) = (&poll.balance, Vec::new());
+    let overloaded = stores(balance, |store| store.slowness == "overloaded");
+    problems.extend(of_stores(Kind::StoresOverloaded, &overloaded, || {
+        let is = agree(&overloaded, "is", "are");
+        format!(
+            "{is} slow. So many slow stores mean overload, and they keep their leaders. Lower the load, or add stores."
+        )
+    }));
+    let shedding = stores(balance, |store| store.is_shedding);
+    problems.extend(of_stores(Kind::StoreSheds, &shedding, || {
+        let sheds = agree(&shedding, "sheds", "shed");
+        format!("{sheds} replicas for lack of space, as far as other stores have room. Free space, or add a store.")
+    }));
+    if balance.unfit_regions > 0 {
+        let text = format!(
+            "No store fits the rule of {}: the replicas stay where they are. Add a store with the labels that \
+             `raftyard ctl rule show` names, or change the rule.",
+            count(balance.unfit_regions, "region")
+        );
+        problems.push(Problem::new(Kind::RuleUnmet, text));
+    }
+    for doubt in &poll.lasting {
+        if let Doubt::Eviction(store, leaders) = *doubt {
+            let (leaders, why) = (count(leaders, "region"), balance.eviction_obstacle());
+            let text = format!("Store {store} is evicted, and still leads {leaders}. {why}");
+            problems.push(Problem::of_store(Kind::EvictionStalled, store, text));
+        }
+    }
+    if let Some(seconds) = balance.waiting_seconds.filter(|seconds| *seconds >= WAITING_SECONDS) {
+        let text = format!(
+            "The schedulers have waited for {} minutes: stores count more peers than the reports of regions name. \
+             Look for regions without a leader, and for stores that do not reach the coordinator.",
+            seconds / 60
+        );
+        problems.push(Problem::new(Kind::SchedulersWait, text));
+    }
+    problems
+}
+
+/// Sentences about states that are healthy, and must not be forgotten.
+pub(crate) fn notices(balance: &Balance) -> Vec<String> {
+    let mut notices = Vec::new();
+    let evicted = stores(balance, |store| store.is_evicted);
+    if let Some(first) = evicted.first() {
+        let (stores, is) = (capital(&name("store", &evicted)), agree(&evicted, "is", "are"));
+        notices.push(format!(
+            "{stores} {is} evicted: `raftyard ctl scheduler unevict {first}` lets store {first} lead again."
+        ));
+    }
+    notices.extend(balance.schedulers.iter().filter(|scheduler| scheduler.is_paused).map(pause));
+    let recovering = stores(balance, |store| store.slowness == "recovering");
+    if !recovering.is_empty() {
+        let (was, gets) = (agree(&recovering, "was", "were"), agree(&recovering, "gets", "get"));
+        notices.push(format!(
+            "{} {was} slow a while ago, and {gets} no leaders yet.",
+            capital(&name("store", &recovering))
+        ));
+    }
+    notices
+}
+
+fn pause(scheduler: &SchedulerNow) -> String {
+    let name = &scheduler.name;
+    match scheduler.pause_left_seconds {
+        Some(seconds) => format!("The scheduler {name} is paused for {}.", count(seconds.div_ceil(60), "more minute")),
+        None => format!("The scheduler {name} is paused until `raftyard ctl scheduler resume {name}`."),
+    }
+}
+
+fn stores(balance: &Balance, is_meant: impl Fn(&StoreBalance) -> bool) -> BTreeSet<u64> {
+    balance.stores.iter().filter(|store| is_meant(store)).map(|store| store.id).collect()
+}
+
+/// A sentence that begins with the stores, if there are any.
+fn of_stores(kind: Kind, stores: &BTreeSet<u64>, rest: impl FnOnce() -> String) -> Option<Problem> {
+    let text = || format!("{} {}", capital(&name("store", stores)), rest());
+    (!stores.is_empty()).then(|| Problem::new(kind, text()).of_stores(stores))
+}
+
+/// Such as "1 region" and "2 regions".
+fn count(number: u64, word: &str) -> String {
+    format!("{number} {word}{}", if number == 1 { "" } else { "s" })
+}
