@@ -14,6 +14,7 @@ mod merge_hazards;
 mod merge_races;
 mod merges;
 mod narrow_links;
+mod pre_transfer;
 mod quiet;
 mod reads;
 mod rebuild;

@@ -125,3 +125,32 @@ fn slow_writes_raise_the_mean_and_one_stall_does_not() {
     pass(&mut cluster, 32);
     assert_eq!(cluster.handle(0).vitals().log_write, Duration::ZERO, "an idle disk is not known to be slow");
 }
+
+#[test]
+fn the_longest_wait_for_the_log_or_for_apply_is_told_once() {
+    let mut cluster = beating();
+    for (point, millis) in [(FaultPoint::LogWrite, 280), (FaultPoint::StateWrite, 260)] {
+        let (clock, wait) = (cluster.clock.clone(), Duration::from_millis(millis));
+        pass(&mut cluster, 2);
+        assert_eq!(cluster.handle(0).take_longest_wait(), Duration::ZERO);
+        cluster.nodes[0].disk.inject(point, 1, Fault::Stall(Box::new(move || _ = clock.advance(wait))));
+        cluster.put_all(&pairs(2, "slow"));
+        pass(&mut cluster, 2);
+        assert_eq!(cluster.handle(0).take_longest_wait(), wait);
+    }
+}
+
+#[test]
+fn an_unfinished_wait_counts_by_the_ticks_that_it_has_outlasted() {
+    let mut cluster = beating();
+    let hang = |cluster: &mut Cluster, is_busy, ticks| {
+        cluster.nodes[0].stepper.as_ref().unwrap().set_raft_busy(0, is_busy);
+        (0..ticks).for_each(|_| cluster.begin_tick());
+    };
+    hang(&mut cluster, true, 21);
+    assert_eq!(cluster.handle(0).take_longest_wait(), Duration::from_secs(1));
+    assert_eq!(cluster.handle(0).take_longest_wait(), Duration::from_secs(1), "the round goes on");
+    hang(&mut cluster, true, 20);
+    hang(&mut cluster, false, 1);
+    assert_eq!([(); 2].map(|()| cluster.handle(0).take_longest_wait().as_secs()), [2, 0]);
+}

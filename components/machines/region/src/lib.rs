@@ -32,7 +32,7 @@
 //! | `core` | identity, descriptor, raft's node and its storage | `Core` | |
 //! | `health` | which members answer, lag, or have a full disk | | `Health` |
 //! | `log` | writes and applies in progress; compaction, snapshots | `Log` | `LeaderLog` |
-//! | `election` | timeouts, restraint after a start, leader transfers | `Election` | |
+//! | `election` | timeouts, restraint after a start, leader transfers | `Election` | `PreTransfer` |
 //! | `range` | splits, merges, the range guard | `Range` | `LeaderRange` |
 //! | `members` | changes of members, removal | `Members` | `LeaderMembers` |
 //! | `consistency` | comparing the replicas | `Consistency` | |

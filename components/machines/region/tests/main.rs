@@ -13,6 +13,7 @@ mod lagging;
 mod live;
 mod machine;
 mod parts;
+mod pre_transfer;
 mod slow_split;
 mod snapshots;
 mod support;

@@ -23,8 +23,8 @@ use region::{
     RangeInput, Request, SplitRequest, SplitResponder, TransferResponder,
 };
 use types::{
-    Instant, KeyRange, LogIndex, MemberChange, Peer, RegionEpoch, RegionId, RequestError, RequestHeader, Responder,
-    SplitPlan, StoreId, WriteResponder,
+    Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader,
+    Responder, SplitPlan, StoreId, WriteResponder,
 };
 
 use crate::disk::DiskStatus;
@@ -174,6 +174,22 @@ impl StoreHandle {
 
     /// Makes a region's peer on another store its leader. Only on the leader's store.
     pub fn transfer_leader(&self, region: RegionId, to: StoreId, responder: TransferResponder) {
+        self.transfer(region, to, responder, |to, responder| Request::TransferLeader { to, responder });
+    }
+
+    /// [`transfer_leader`](Self::transfer_leader), as soon as the other peer has shown that it has caught up (B7). The region
+    /// serves until then. After four election timeouts the answer is "busy".
+    pub fn transfer_leader_when_caught_up(&self, region: RegionId, to: StoreId, responder: TransferResponder) {
+        self.transfer(region, to, responder, |to, responder| Request::TransferWhenCaughtUp { to, responder });
+    }
+
+    fn transfer(
+        &self,
+        region: RegionId,
+        to: StoreId,
+        responder: TransferResponder,
+        request: fn(PeerId, TransferResponder) -> Request,
+    ) {
         let Some(view) = self.region(region) else {
             return responder.respond(Err(RequestError::RegionNotFound { region }));
         };
@@ -182,7 +198,7 @@ impl StoreHandle {
             return responder.respond(Err(RequestError::Invalid { reason }));
         };
         let responder = self.timed(ProposalKind::TransferLeader, responder);
-        self.request(region, Request::TransferLeader { to: peer.id, responder });
+        self.request(region, request(peer.id, responder));
     }
 
     /// Cuts a region into several. Only on the leader's store, under the epoch for which keys and ids were chosen.

@@ -8,7 +8,7 @@ use snapshot::{Received, Reception, Refusal, Transfer, TransferStatus};
 use types::StoreId;
 
 use super::StoreHandle;
-use crate::env::metrics;
+use crate::env::{StoreState, metrics};
 use crate::peer::Undelivered;
 
 impl StoreHandle {
@@ -20,7 +20,9 @@ impl StoreHandle {
         let here = message.to.store_id == self.shared.env.ident.store;
         // A snapshot's message comes with its data, and is judged before that: see `offer_snapshot`.
         let bare_snapshot = message.note.is_none() && message.raft.get_msg_type() == MessageType::MsgSnapshot;
-        if !here || bare_snapshot || !self.deliver(message) {
+        // A store that replays its logs, or stops, wants no leadership (B7).
+        let unwanted = message.is_pre_transfer() && self.state() != StoreState::Serving;
+        if !here || bare_snapshot || unwanted || !self.deliver(message) {
             metrics.messages_dropped[kind].inc();
         }
     }

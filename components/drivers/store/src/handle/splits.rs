@@ -105,7 +105,12 @@ impl StoreHandle {
 
     /// The regions that may have had traffic since the last call. For one caller, which reports the store's load.
     pub fn take_used_regions(&self) -> BTreeSet<RegionId> {
-        self.shared.regions.flows().take_news(Reader::Reports)
+        self.shared.regions.flows().take_news(Reader::StoreReports)
+    }
+
+    /// As [`take_used_regions`](Self::take_used_regions), for one other caller, which reports the regions under load (C10).
+    pub fn take_regions_with_traffic(&self) -> BTreeSet<RegionId> {
+        self.shared.regions.flows().take_news(Reader::RegionReports)
     }
 
     /// What passed through a region on this store; nothing when none of it was counted yet.

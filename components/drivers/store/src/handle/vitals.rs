@@ -52,4 +52,10 @@ impl StoreHandle {
     pub fn hangs_for(&self) -> Duration {
         self.shared.liveness.hangs_for()
     }
+
+    /// The longest wait for the log or for apply since the last call, unfinished ones included (B7). For one caller, which
+    /// reports whether the store is slow.
+    pub fn take_longest_wait(&self) -> Duration {
+        self.shared.liveness.take_longest_wait()
+    }
 }

@@ -1,6 +1,6 @@
 //! How long the store's threads wait for the disk.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -23,6 +23,10 @@ pub(super) struct Delays {
     apply: Watchdog,
     /// Ticks of the longest unfinished round.
     hung_ticks: AtomicU32,
+    /// The longest finished wait since the last reading, in microseconds.
+    longest_wait_us: AtomicU64,
+    /// The highest value of `hung_ticks` since the last reading.
+    most_hung_ticks: AtomicU32,
     /// The mean of the log's writes, and the store's age in ticks at the last write.
     log_write: Mutex<(Duration, u64)>,
 }
@@ -31,7 +35,9 @@ impl Delays {
     /// Counts a tick. Returns the ticks of the longest unfinished round of a raft poller or the log writer.
     pub(super) fn tick(&self) -> u32 {
         let raft_ticks = self.raft.tick();
-        self.hung_ticks.store(raft_ticks.max(self.apply.tick()), Ordering::Relaxed);
+        let hung_ticks = raft_ticks.max(self.apply.tick());
+        self.hung_ticks.store(hung_ticks, Ordering::Relaxed);
+        self.most_hung_ticks.fetch_max(hung_ticks, Ordering::Relaxed);
         raft_ticks
     }
 }
@@ -53,8 +59,24 @@ impl Liveness {
         self.env.config.tick.saturating_mul(self.delays.hung_ticks.load(Ordering::Relaxed))
     }
 
+    /// A wait for the log or for apply has ended.
+    pub(crate) fn note_wait(&self, wait: Duration) {
+        self.delays.longest_wait_us.fetch_max(wait.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The longest wait for the log or for apply since the last call, unfinished rounds included (B7).
+    pub(crate) fn take_longest_wait(&self) -> Duration {
+        let finished = Duration::from_micros(self.delays.longest_wait_us.swap(0, Ordering::Relaxed));
+        let seen = self.delays.most_hung_ticks.swap(0, Ordering::Relaxed);
+        // A tick may be longer than the time between two calls.
+        let ticks = seen.max(self.delays.hung_ticks.load(Ordering::Relaxed));
+        // The round may have begun right before the first of its ticks.
+        finished.max(self.env.config.tick.saturating_mul(ticks.saturating_sub(1)))
+    }
+
     /// A write of the log has ended.
     pub(crate) fn note_log_write(&self, took: Duration) {
+        self.note_wait(took);
         let mean = (self.log_write_mean() * (MEAN_WEIGHT - 1) + took.min(LONGEST_WRITE)) / MEAN_WEIGHT;
         *self.delays.log_write.lock() = (mean, self.neighbours.age());
     }

@@ -29,6 +29,8 @@ pub(crate) struct ApplyPoller {
     /// For the entries of the round.
     charge: Charge,
     started: Instant,
+    /// Since when the oldest entries of the round have waited for apply.
+    waits_since: Instant,
     watched: Watched,
     /// The region of the present step, for the message after a panic.
     current: RegionId,
@@ -63,6 +65,7 @@ impl ApplyPoller {
             round,
             charge: Charge::default(),
             started: Instant::ORIGIN,
+            waits_since: Instant::ORIGIN,
             current: RegionId(0),
             stops_halfway: false,
             unreported: None,
@@ -87,6 +90,7 @@ impl ApplyPoller {
     fn execute(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) -> Result<(), ApplyError> {
         for ApplyMessage { since, charge, task } in inbox.drain(..) {
             self.charge.join(charge);
+            self.waits_since = self.waits_since.min(since);
             let wait = self.started.since(since).as_secs_f64();
             self.env.metrics.apply_wait_duration.observe(wait);
             self.round.apply(&mut actor.applier, task)?;
@@ -112,7 +116,9 @@ impl ApplyPoller {
         let RoundOutcome { answers, applied, truncations, round, commands, written, .. } = outcome;
         let metrics = &self.env.metrics;
         metrics.apply_commands.inc_by(commands);
-        metrics.apply_duration.observe(clock.now().since(self.started).as_secs_f64());
+        let ended = clock.now();
+        metrics.apply_duration.observe(ended.since(self.started).as_secs_f64());
+        self.liveness.note_wait(ended.since(self.waits_since));
         if commands > 0 {
             self.liveness.note_writes();
         }
@@ -147,6 +153,7 @@ impl Handler<ApplyActor> for ApplyPoller {
     fn begin(&mut self) {
         self.watched.set_busy(true);
         self.started = self.env.clock.now();
+        self.waits_since = self.started;
     }
 
     fn handle(&mut self, actor: &mut ApplyActor, inbox: &mut Vec<ApplyMessage>) {

@@ -62,17 +62,20 @@ const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(crate) enum Reader {
     SplitChecker,
-    Reports,
+    StoreReports,
+    RegionReports,
 }
 
-type News = [Mutex<BTreeSet<RegionId>>; 2];
+const READERS: usize = 3;
+
+type News = [Mutex<BTreeSet<RegionId>>; READERS];
 
 /// The counters of one region. Approximate values are enough for their readers, so they need no memory ordering.
 pub(crate) struct Counters {
     region: RegionId,
     news: Arc<News>,
     /// Whether each reader's list has the region.
-    is_listed: [AtomicBool; 2],
+    is_listed: [AtomicBool; READERS],
     served: ServedRequests,
     written_keys: AtomicU64,
     written_bytes: AtomicU64,
@@ -262,7 +265,9 @@ impl Flows {
         if self.regions.write().remove(&region).is_some() {
             self.news[Reader::SplitChecker as usize].lock().insert(region);
         }
-        self.news[Reader::Reports as usize].lock().remove(&region);
+        for reader in [Reader::StoreReports, Reader::RegionReports] {
+            self.news[reader as usize].lock().remove(&region);
+        }
     }
 
     /// The regions that had traffic, or a change of leader, since this reader asked last.
@@ -327,7 +332,7 @@ mod tests {
         flows.open(RegionId(2));
         for _ in 0..2 {
             flows.note_write(RegionId(2), None, &KeyRange::all());
-            for reader in [Reader::SplitChecker, Reader::Reports] {
+            for reader in [Reader::SplitChecker, Reader::StoreReports, Reader::RegionReports] {
                 assert_eq!(flows.take_news(reader), BTreeSet::from([RegionId(2)]));
                 assert!(flows.take_news(reader).is_empty());
             }

@@ -1,10 +1,14 @@
 //! Messages between two peers of a region.
 
+use bytes::Bytes;
 use lease::PromiseNumber;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 pub use raft::eraftpb::MessageType;
 use types::{FrozenRegion, KeyRange, LogIndex, Peer, RangeChanges, RegionEpoch, RegionId, Term};
+
+/// Sets the context of a pre-transfer apart from the contexts of a read and of a roll call.
+const PRE_TRANSFER_MARK: &[u8] = b"lead";
 
 /// What peers say to each other beside raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,6 +127,22 @@ impl RegionMessage {
     /// Whether the message is a request for a vote or a pre-vote.
     pub(crate) fn asks_for_vote(&self) -> bool {
         matches!(self.raft.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
+    }
+
+    /// Whether the message is a leader's question before a transfer: has the receiver caught up (B7)?
+    pub fn is_pre_transfer(&self) -> bool {
+        self.raft.get_msg_type() == MessageType::MsgHeartbeat && self.pre_transfer_index().is_some()
+    }
+
+    /// The index that the question of a pre-transfer names, or the answer to it.
+    pub(crate) fn pre_transfer_index(&self) -> Option<LogIndex> {
+        let index = self.raft.context.strip_prefix(PRE_TRANSFER_MARK)?;
+        Some(LogIndex(u64::from_be_bytes(index.try_into().ok()?)))
+    }
+
+    /// The context of a heartbeat that asks whether its receiver has applied the log up to an index.
+    pub(crate) fn pre_transfer_context(index: LogIndex) -> Bytes {
+        [PRE_TRANSFER_MARK, &index.0.to_be_bytes()].concat().into()
     }
 
     /// Whether the message says that its own region has ended in another one. A store says so for a peer that was there.

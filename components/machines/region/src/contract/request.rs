@@ -25,6 +25,13 @@ pub enum Request {
         /// Gets the result.
         responder: TransferResponder,
     },
+    /// Transfer the leadership as soon as the target has shown that it has caught up (B7). The region serves until then.
+    TransferWhenCaughtUp {
+        /// The next leader.
+        to: PeerId,
+        /// Gets the result.
+        responder: TransferResponder,
+    },
     /// Split the region.
     Split(SplitRequest),
     /// Merge the region into its neighbour.
@@ -39,7 +46,9 @@ impl Request {
         match self {
             Self::Write(proposal) => Answer::Write(proposal.responder, error),
             Self::Read(read) | Self::ReplicaRead(read) => Answer::Read(read.responder, Err(error)),
-            Self::TransferLeader { responder, .. } => Answer::Transfer(responder, Err(error)),
+            Self::TransferLeader { responder, .. } | Self::TransferWhenCaughtUp { responder, .. } => {
+                Answer::Transfer(responder, Err(error))
+            }
             Self::Split(request) => Answer::Split(request.responder, Err(error)),
             Self::Merge(request) => Answer::Merge(request.responder, Err(error)),
             Self::ChangeMembers(request) => Answer::Members(request.responder, Err(error)),

@@ -1,8 +1,9 @@
 //! Messages that leave the peer, and messages that the peer drops.
 
+use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 use slog::{debug, warn};
-use types::{Peer, RangeChanges, planted};
+use types::{Peer, PeerId, RangeChanges, planted};
 
 use super::Core;
 use crate::contract::{DropReason, Dropped, Effect, Note, RegionMessage};
@@ -28,6 +29,21 @@ impl Core {
     pub(crate) fn send_note(&self, to: Peer, note: Note, effects: &mut Vec<Effect>) {
         assert!(!matches!(note, Note::Gc), "an order to go needs the region's range changes (D9)");
         effects.push(Effect::Send(self.message_to(to, Message::default(), Some(note))));
+    }
+
+    /// Sends a member a heartbeat with the next ready. Raft returns the context with the answer, in every release.
+    pub(crate) fn send_heartbeat_to(&mut self, member: PeerId, context: Bytes) {
+        let heartbeat = Message {
+            msg_type: MessageType::MsgHeartbeat,
+            from: self.peer.id.0,
+            to: member.0,
+            term: self.raft().term,
+            // As in raft's own heartbeats: a member must not commit entries that it may not have.
+            commit: self.matched(member).min(self.committed()).0,
+            context,
+            ..Message::default()
+        };
+        self.raft_mut().msgs.push(heartbeat);
     }
 
     /// Lowers a message's commit index to the last entry that this peer has applied (D17). So no member shows an entry,

@@ -7,8 +7,9 @@
 //! **A peer with many unapplied entries does not become leader.** Raft looks only at the log: a member with the whole log
 //! may win an election, however much it has applied. Such a leader could serve no request before it has applied its whole
 //! backlog. So a peer with a backlog lets others campaign. If a leader transfers the leadership to it, it waits until the
-//! backlog is short, or until the transfer is too old.
+//! backlog is short, or until the transfer is too old. A leader can avoid that wait by a `pre_transfer`.
 
+mod pre_transfer;
 mod restraint;
 mod timeouts;
 mod transfer;
@@ -16,6 +17,7 @@ mod transfer;
 use raft::StateRole;
 use types::{PeerId, Term};
 
+pub(crate) use self::pre_transfer::PreTransfer;
 use self::restraint::Restraint;
 use self::timeouts::ElectionTimeouts;
 pub(crate) use self::transfer::AfterTransfer;

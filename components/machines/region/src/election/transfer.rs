@@ -56,8 +56,8 @@ impl Election {
         self.transfer.is_some()
     }
 
-    /// Checks that a transfer to a member may begin.
-    pub(crate) fn check_transfer(&self, core: &Core, to: PeerId) -> Result<(), RequestError> {
+    /// Checks that this peer leads, that the target is a voter, and that no transfer is on its way.
+    pub(crate) fn check_target(&self, core: &Core, to: PeerId) -> Result<(), RequestError> {
         if !core.leads() {
             return Err(core.not_leader());
         }
@@ -70,6 +70,12 @@ impl Election {
         if self.transfer.is_some() {
             return Err(RequestError::ServerIsBusy { reason: "another leader transfer is on its way" });
         }
+        Ok(())
+    }
+
+    /// Checks that a transfer to a member may begin.
+    pub(crate) fn check_transfer(&self, core: &Core, to: PeerId) -> Result<(), RequestError> {
+        self.check_target(core, to)?;
         if !core.may_succeed(to) {
             return Err(RequestError::ServerIsBusy { reason: "the target's log is too far behind the leader's" });
         }

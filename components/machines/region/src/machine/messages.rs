@@ -53,6 +53,9 @@ impl Region {
             self.core.drop_message(&message, DropReason::DiskFull);
             return Ok(());
         }
+        // Before raft, which returns the context of a heartbeat.
+        self.screen_pre_transfer(&mut message);
+        let answers_pre_transfer = self.answers_pre_transfer(&message);
         let answers_roll_call =
             self.leader.as_mut().is_some_and(|leader| leader.members.note_roll_call_answer(&self.core, &message));
         let RegionMessage { from, raft, range_changes, .. } = message;
@@ -68,6 +71,9 @@ impl Region {
         // In this step: no ready may carry the snapshot, or raft's acknowledgement of it (D10).
         if let Some(snapshot) = snapshot {
             self.settle_snapshot(from, &snapshot, range_changes, effects);
+        }
+        if answers_pre_transfer {
+            self.end_pre_transfer(effects)?;
         }
         if answers_roll_call {
             self.drive_members(effects)?;

@@ -9,6 +9,7 @@ mod lease;
 mod members;
 mod merges;
 mod messages;
+mod pre_transfer;
 mod ready;
 mod removal;
 mod requests;
@@ -27,7 +28,7 @@ use slog::{Logger, info};
 use crate::consistency::Consistency;
 use crate::contract::{Effect, RegionConfig, RegionError, Restored};
 use crate::core::Core;
-use crate::election::Election;
+use crate::election::{Election, PreTransfer};
 use crate::health::Health;
 use crate::lease::{LeaderLease, Lease};
 use crate::log::{LeaderLog, Log};
@@ -59,12 +60,13 @@ struct Leader {
     members: LeaderMembers,
     lease: LeaderLease,
     requests: LeaderRequests,
+    pre_transfer: Option<PreTransfer>,
 }
 
 impl Leader {
     fn new(core: &Core) -> Self {
         let (health, log, range, lease, requests) = Default::default();
-        Self { health, log, range, members: LeaderMembers::new(core), lease, requests }
+        Self { health, log, range, members: LeaderMembers::new(core), lease, requests, pre_transfer: None }
     }
 
     /// Whether a change of the region or of a member is on its way.

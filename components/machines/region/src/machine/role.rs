@@ -40,13 +40,16 @@ impl Region {
     /// Ends the state of a leadership, if the peer has one, and answers its callers.
     pub(super) fn give_up_leadership(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         let Some(leader) = self.leader.take() else { return };
-        let Leader { log, requests, range, members, lease, health: _ } = *leader;
+        let Leader { log, requests, range, members, lease, pre_transfer, health: _ } = *leader;
         // Ends the read lease at once, and so before any vote of this peer can leave (V2).
         drop(lease);
         log.abandon(&mut self.core, effects);
         requests.abandon(error, effects);
         range.abandon(error, effects);
         members.abandon(error, effects);
+        if let Some(pre_transfer) = pre_transfer {
+            pre_transfer.abandon(error.clone(), effects);
+        }
     }
 
     /// Ends the leadership at once. If the best of the members that fit has the whole log, it campaigns without a timeout.

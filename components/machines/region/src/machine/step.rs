@@ -88,6 +88,7 @@ impl Region {
             Request::Read(read) => self.on_read(read, effects),
             Request::ReplicaRead(read) => self.on_replica_read(read, effects),
             Request::TransferLeader { to, responder } => self.on_transfer_leader(to, responder, effects)?,
+            Request::TransferWhenCaughtUp { to, responder } => self.on_transfer_when_caught_up(to, responder, effects),
             Request::Split(request) => self.on_split(request, effects)?,
             Request::Merge(request) => self.on_merge(request, effects)?,
             Request::ChangeMembers(request) => self.on_change_members(request, effects)?,

@@ -34,6 +34,7 @@ impl Region {
             self.requests.tick_writes(&self.core, effects);
         }
         self.election.tick_transfers(&self.core, effects);
+        self.tick_pre_transfer(effects);
         self.tick_merge(effects)?;
         // Before `settle_held`, which asks for the neighbour's end once in a tick.
         self.log.tick();
@@ -148,6 +149,7 @@ impl Region {
             || leader.requests.has_reads()
             || leader.is_changing()
             || leader.lease.is_forfeited()
+            || leader.pre_transfer.is_some()
             || self.election.is_transferring()
             || self.range.is_frozen()
             || core.descriptor().is_joint()

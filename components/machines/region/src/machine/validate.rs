@@ -116,9 +116,13 @@ impl Region {
         require(self.core.raft().state != StateRole::Candidate || asked, DropReason::UnaskedVote)
     }
 
+    /// Whether the peer may campaign when its leader says so.
+    pub(super) fn obeys_timeout_now(&self) -> bool {
+        !self.election.is_replaying(&self.core) && !self.election.is_silent() && self.may_campaign()
+    }
+
     fn check_timeout_now(&self, message: &Message) -> Verdict {
-        let replaying = self.election.is_replaying(&self.core);
-        require(!replaying && !self.election.is_silent() && self.may_campaign(), DropReason::Restrained)?;
+        require(self.obeys_timeout_now(), DropReason::Restrained)?;
         // The leader sends it to a member that has all of its log, so that member knows the leader and its term.
         let from_leader = self.core.leader_id() == Some(PeerId(message.from));
         require(Term(message.term) == self.core.term() && from_leader, DropReason::SecondLeader)

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::MessageType;
 use types::PeerId;
 
 use crate::contract::RegionMessage;
@@ -83,19 +83,10 @@ impl RollCall {
     }
 
     fn call_missing(&self, core: &mut Core) {
-        let context = self.context();
-        let missing = core.descriptor().peers.iter().filter(|member| !self.has_answered(core, member.id));
-        let calls = missing.map(|member| Message {
-            msg_type: MessageType::MsgHeartbeat,
-            from: core.peer().id.0,
-            to: member.id.0,
-            term: core.raft().term,
-            // As in raft's own heartbeats: a member must not commit entries that it may not have.
-            commit: core.matched(member.id).min(core.committed()).0,
-            context: context.clone(),
-            ..Message::default()
-        });
-        let calls: Vec<Message> = calls.collect();
-        core.raft_mut().msgs.extend(calls);
+        let members = core.descriptor().peers.iter().map(|member| member.id);
+        let missing: Vec<PeerId> = members.filter(|member| !self.has_answered(core, *member)).collect();
+        for member in missing {
+            core.send_heartbeat_to(member, self.context());
+        }
     }
 }

@@ -93,6 +93,11 @@ impl Cluster {
         Input::Request(Request::TransferLeader { to: PeerId(to), responder: self.note(name, |()| Answer::Done) })
     }
 
+    /// A scheduler's leader transfer, with a name.
+    pub fn transfer_when_caught_up(&self, to: u64, name: &str) -> Input {
+        Input::Request(Request::TransferWhenCaughtUp { to: PeerId(to), responder: self.note(name, |()| Answer::Done) })
+    }
+
     /// An operator's split of a region at keys, as this member knows the region. A new region's peers are numbered by the
     /// region and their place: those of region 2 are 21, 22 and so on.
     pub fn split(&self, region: &RegionDescriptor, cuts: &[(&str, u64)], right_derive: bool, name: &str) -> Input {

@@ -1,0 +1,70 @@
+//! A peer gets a leadership only when its store can serve (B7).
+
+use std::sync::Arc;
+
+use engine::memory::CrashPoint;
+use store::StoreState;
+use types::{RegionId, RequestError, Responder, StoreId};
+
+use crate::support::moves::lead;
+use crate::support::{Answer, Cluster};
+
+/// Two sleeping regions that the first store leads. Returns the left one.
+fn asleep() -> (Cluster, RegionId) {
+    let mut cluster = Cluster::new(3, 2);
+    cluster.network.carry_liveness(None);
+    cluster.elect_all();
+    let regions = [0, 1].map(|at| cluster.regions[at].id);
+    pass(&mut cluster, 20);
+    for region in regions {
+        lead(&mut cluster, region, 0);
+    }
+    pass(&mut cluster, 120);
+    (cluster, regions[0])
+}
+
+fn pass(cluster: &mut Cluster, ticks: u32) {
+    (0..ticks).for_each(|_| cluster.tick());
+}
+
+fn transfer_to_second(cluster: &mut Cluster, region: RegionId) -> Answer<Result<(), RequestError>> {
+    let answer: Answer<Result<(), RequestError>> = Answer::default();
+    let slot = Arc::clone(&answer);
+    let responder = Responder::new(move |result| *slot.lock().unwrap() = Some(result));
+    cluster.handle(0).transfer_leader_when_caught_up(region, StoreId(2), responder);
+    cluster.settle();
+    answer
+}
+
+#[test]
+fn a_sleeping_region_keeps_its_lease_while_it_waits_for_a_dead_target() {
+    let (mut cluster, region) = asleep();
+    cluster.kill(1);
+    let answer = transfer_to_second(&mut cluster, region);
+    cluster.tick_until("the answer", |cluster| {
+        assert!(cluster.handle(0).lease(region).is_some());
+        answer.lock().unwrap().is_some()
+    });
+    assert!(matches!(*answer.lock().unwrap(), Some(Err(RequestError::ServerIsBusy { .. }))));
+}
+
+#[test]
+fn a_store_that_replays_the_log_of_another_region_gets_no_leadership() {
+    let (mut cluster, region) = asleep();
+    cluster.nodes[1].stepper.as_mut().unwrap().flush();
+    for _ in 0..3 {
+        cluster.put(0, "key9999", "value");
+        cluster.settle();
+    }
+    cluster.kill(1);
+    cluster.nodes[1].disk.crash_at(CrashPoint::OLDEST);
+    cluster.slow.insert(1);
+    cluster.open(1).unwrap();
+    pass(&mut cluster, 40);
+    let answer = transfer_to_second(&mut cluster, region);
+    pass(&mut cluster, 20);
+    assert_eq!((cluster.handle(1).state(), cluster.leader(region)), (StoreState::Starting, Some(0)));
+    cluster.slow.clear();
+    pass(&mut cluster, 3);
+    assert_eq!((cluster.leader(region), answer.lock().unwrap().take()), (Some(1), Some(Ok(()))));
+}
