@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use placement::{
-    CommandKind, DownPeer, Flow, PlacementError, RegionCommand, RegionInfo, RegionLoad, RegionReport, SplitPolicy,
+    CommandKind, DownPeer, Flow, PlacementError, Rates, RegionCommand, RegionInfo, RegionLoad, RegionReport, Sample,
+    SplitPolicy,
 };
 use proto::convert::ConvertError;
 use proto::coordinator::Merges;
@@ -105,6 +106,7 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
         start_time_s: stats.start_time,
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
+        is_slow: stats.is_slow,
         bytes_written: stats.bytes_written,
         keys_written: stats.keys_written,
         bytes_read: stats.bytes_read,
@@ -138,6 +140,7 @@ pub fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
         start_time: stats.start_time_s,
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
+        is_slow: stats.is_slow,
         bytes_written: stats.bytes_written,
         keys_written: stats.keys_written,
         bytes_read: stats.bytes_read,
@@ -162,7 +165,7 @@ pub fn store_stats_message(stats: &StoreStats) -> pdpb::StoreStats {
 /// When a part of the message is missing or invalid.
 pub fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionReport, ConvertError> {
     const MESSAGE: &str = "RegionHeartbeatRequest";
-    let load = region_load(&message);
+    let (load, sample) = traffic(&message).unzip();
     let region = message.region.ok_or(ConvertError::Missing { message: MESSAGE, field: "region" })?;
     let leader = message.leader.ok_or(ConvertError::Missing { message: MESSAGE, field: "leader" })?;
     let mut descriptor = RegionDescriptor::try_from(region)?;
@@ -182,15 +185,20 @@ pub fn region_report(message: pdpb::RegionHeartbeatRequest) -> Result<RegionRepo
             keys_read: message.keys_read,
         },
         load,
+        sample,
     })
 }
 
-fn region_load(message: &pdpb::RegionHeartbeatRequest) -> Option<RegionLoad> {
+/// The traffic of a report, as merges and as schedulers weigh it; `None` if the report is about too short a time.
+fn traffic(message: &pdpb::RegionHeartbeatRequest) -> Option<(RegionLoad, Sample)> {
     let (interval, queries) = (message.interval?, message.query_stats.as_ref()?);
-    let kinds = [queries.get, queries.scan, queries.put, queries.delete, queries.delete_range];
     let seconds = interval.end_timestamp.saturating_sub(interval.start_timestamp);
+    let reads = queries.get.saturating_add(queries.scan);
+    let writes = queries.put.saturating_add(queries.delete).saturating_add(queries.delete_range);
     let bytes = message.bytes_read.saturating_add(message.bytes_written);
-    RegionLoad::over(seconds, kinds.into_iter().fold(0, u64::saturating_add), bytes)
+    let load = RegionLoad::over(seconds, reads.saturating_add(writes), bytes)?;
+    let rates = Rates::over(seconds, reads, message.bytes_read, writes, message.bytes_written);
+    Some((load, Sample { rates, seconds: u32::try_from(seconds).unwrap_or(u32::MAX) }))
 }
 
 fn down_peer(stats: pdpb::PeerStats) -> Result<DownPeer, ConvertError> {
@@ -302,12 +310,16 @@ pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         | E::InvalidRegion { .. }
         | E::Invalid { .. }
         | E::Setting(_)
+        | E::Rule(_)
         | E::SafePointBehind { .. } => Some(ErrorType::InvalidValue),
         E::Exhausted { .. }
         | E::StoreNotFound { .. }
         | E::InstanceMismatch { .. }
         | E::StoreBootstrapped { .. }
         | E::TooFewStores { .. }
+        | E::TooFewStoresForRule { .. }
+        | E::NoStoreToLead { .. }
+        | E::RuleNotFound { .. }
         | E::StoreNotSilent { .. }
         | E::StoreNeeded { .. }
         | E::RegionsUnheard { .. }
@@ -369,6 +381,31 @@ mod tests {
             assert!(matches!(region_report(message), Err(ConvertError::Missing { .. })));
         }
         assert!(region_report(whole).is_ok());
+    }
+
+    #[test]
+    fn gets_and_scans_are_reads_and_puts_and_deletes_are_writes() {
+        let sample = |seconds: u64| {
+            let queries =
+                pdpb::QueryStats { get: 1000, scan: 200, put: 300, delete: 40, delete_range: 10, ..Default::default() };
+            let message = pdpb::RegionHeartbeatRequest {
+                interval: Some(pdpb::TimeInterval { start_timestamp: 50, end_timestamp: 50 + seconds }),
+                query_stats: Some(queries),
+                bytes_read: 70 * 4096,
+                bytes_written: 20 * 4096,
+                ..heartbeat(Bytes::new())
+            };
+            region_report(message).unwrap().sample
+        };
+        assert_eq!(sample(10), Some(Sample { rates: Rates { reads: 127, writes: 37 }, seconds: 10 }));
+        assert_eq!((sample(0), sample(RegionLoad::MIN_SECONDS - 1)), (None, None));
+        assert_eq!(region_report(heartbeat(Bytes::new())).unwrap().sample, None);
+    }
+
+    #[test]
+    fn a_store_says_that_it_is_slow() {
+        let stats = store_stats(&pdpb::StoreStats { is_slow: true, ..Default::default() });
+        assert!(stats.is_slow && store_stats_message(&stats).is_slow);
     }
 
     #[test]

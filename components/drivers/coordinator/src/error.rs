@@ -1,6 +1,6 @@
 //! Why the coordinator refused something.
 
-use placement::{ConfigError, PlacementError, ReportError};
+use placement::{ConfigError, PlacementError, ReportError, RuleError};
 use types::codec::DecodeError;
 use types::{ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term};
 
@@ -131,6 +131,39 @@ pub enum CoordinatorError {
         /// On how many stores each region lies.
         replicas: usize,
     },
+    /// Too few stores would be left for the replicas of a rule.
+    #[error(
+        "store {store} cannot leave: the cluster has {up} stores, and rule {rule:?} asks for {replicas} replicas; add a store \
+         or change the rule first, or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
+    )]
+    TooFewStoresForRule {
+        /// The store.
+        store: StoreId,
+        /// How many are up, this one included.
+        up: usize,
+        /// The rule's id.
+        rule: String,
+        /// On how many stores each region of the rule lies.
+        replicas: usize,
+    },
+    /// No store would be left to lead regions.
+    #[error(
+        "store {store} is the last store that can lead: all others are evicted, leaving, exclusive or disconnected; unevict \
+         or start another store first"
+    )]
+    NoStoreToLead {
+        /// The store that was to be evicted or removed.
+        store: StoreId,
+    },
+    /// No such rule.
+    #[error("there is no rule {id:?}: `raftyard ctl rule show` lists the rules")]
+    RuleNotFound {
+        /// What was asked for.
+        id: String,
+    },
+    /// A rule was refused.
+    #[error(transparent)]
+    Rule(#[from] RuleError),
     /// A store that was said to be lost has reported lately.
     #[error(
         "store {store} is not lost: it has been silent for less than {} seconds; stop it and wait, or drain it with `raftyard \
@@ -286,6 +319,10 @@ impl CoordinatorError {
             Self::StoreNotSilent { .. } => "RY-COORDINATOR-029",
             Self::StoreNeeded { .. } => "RY-COORDINATOR-030",
             Self::RegionsUnheard { .. } => "RY-COORDINATOR-031",
+            Self::NoStoreToLead { .. } => "RY-COORDINATOR-032",
+            Self::RuleNotFound { .. } => "RY-COORDINATOR-033",
+            Self::Rule(_) => "RY-COORDINATOR-034",
+            Self::TooFewStoresForRule { .. } => "RY-COORDINATOR-035",
             Self::Placement(error) => return error.code(),
         })
     }

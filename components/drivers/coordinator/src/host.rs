@@ -9,10 +9,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
 
-use observe::metrics::coordinator::{OperatorEvent, StoreCondition};
-use observe::{CoordinatorMetrics, Label};
+use observe::CoordinatorMetrics;
+use observe::metrics::coordinator::OperatorEvent;
 use parking_lot::Mutex;
-use placement::{Obstacle, RegionCommand};
+use placement::{Obstacle, RegionCommand, Scheduler};
 use region::Role;
 use runtime::clock::{Clock, WallClock};
 use slog::{Logger, error, info, warn};
@@ -21,13 +21,13 @@ use types::Term;
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
+use crate::gauges::{scheduler_label, set_gauges};
 use crate::journal::{Journal, LoadDone, WriteDone};
 use crate::machine::{Effect, Input, LoadError, Machine, Totals};
 use crate::request::{Moment, Request};
-use crate::store_info::StoreHealth;
 use crate::view::View;
 
-/// Most requests and queries in the mailbox; ends of writes and loads are always accepted.
+/// Most requests and queries in the mailbox; ends of writes and loads, and one tick, are always accepted.
 pub const MAILBOX_CAPACITY: usize = 16 << 10;
 
 type Query = Box<dyn FnOnce(Result<View<'_>, CoordinatorError>) + Send>;
@@ -62,6 +62,8 @@ struct Mailbox {
     machine: Option<Machine>,
     /// Whether the machine has panicked. Its state is then unknown.
     is_lost: bool,
+    /// Whether a tick is among the letters.
+    has_tick: bool,
 }
 
 struct Shared {
@@ -101,7 +103,7 @@ impl Coordinator {
         around: Surroundings,
     ) -> Result<Self, CoordinatorError> {
         let machine = Some(Machine::new(config)?);
-        let mailbox = Mutex::new(Mailbox { letters: VecDeque::new(), machine, is_lost: false });
+        let mailbox = Mutex::new(Mailbox { letters: VecDeque::new(), machine, is_lost: false, has_tick: false });
         let journal = Box::new(journal);
         Ok(Self(Arc::new_cyclic(|me| Shared { mailbox, journal, around, commands: OnceLock::new(), me: me.clone() })))
     }
@@ -144,6 +146,20 @@ impl Coordinator {
         }
     }
 
+    /// Lets the schedulers work, and pauses end. Call it every [`placement::TICK`]. Does nothing while an earlier tick
+    /// still waits in the mailbox.
+    pub fn tick(&self) {
+        let tick_waits = std::mem::replace(&mut self.0.mailbox.lock().has_tick, true);
+        if !tick_waits {
+            self.0.bring(Letter::Input(Input::Tick { at: self.0.moment() }));
+        }
+    }
+
+    /// Whether a step has panicked. The coordinator then answers nothing, and its process should end.
+    pub fn has_panicked(&self) -> bool {
+        self.0.mailbox.lock().is_lost
+    }
+
     /// Looks at the state as it is now. `look` is called once, perhaps before this returns, on any thread that steps the
     /// machine: it must be short and must not block. It is dropped uncalled when the coordinator is lost.
     pub fn query(&self, look: impl FnOnce(Result<View<'_>, CoordinatorError>) + Send + 'static) {
@@ -154,33 +170,10 @@ impl Coordinator {
         }
     }
 
-    /// Updates the gauges of stores and regions. Call it before the metrics are read.
+    /// Updates the gauges of stores, regions and schedulers. Call it before the metrics are read.
     pub fn refresh_gauges(&self) {
         let metrics = Arc::clone(&self.0.around.metrics);
         self.query(move |view| set_gauges(&metrics, view.ok()));
-    }
-}
-
-fn set_gauges(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
-    metrics.is_leader.set(i64::from(view.is_some()));
-    let regions = view.map(|view| view.region_counts()).unwrap_or_default();
-    metrics.regions.set(regions.known as i64);
-    let placement = view.map(|view| view.placement());
-    metrics.operators_running.set(placement.map_or(0, |placement| placement.operators().len() as i64));
-    metrics.regions_waiting.set(placement.map_or(0, |placement| placement.waiting() as i64));
-    let mut stores = [0; StoreCondition::ALL.len()];
-    for store in view.iter().flat_map(|view| view.stores(false)) {
-        let condition = match store.health {
-            _ if !store.record.is_live() => StoreCondition::Tombstone,
-            StoreHealth::Up if store.record.is_leaving() => StoreCondition::Offline,
-            StoreHealth::Up => StoreCondition::Up,
-            StoreHealth::Disconnected => StoreCondition::Disconnected,
-            StoreHealth::Down => StoreCondition::Down,
-        };
-        stores[condition as usize] += 1;
-    }
-    for condition in StoreCondition::ALL {
-        metrics.stores[*condition].set(stores[*condition as usize]);
     }
 }
 
@@ -206,6 +199,9 @@ impl Shared {
             (OperatorEvent::Replaced, totals.replaced),
         ] {
             metrics.operators[event].inc_by(count);
+        }
+        for scheduler in Scheduler::ALL {
+            metrics.scheduled[scheduler_label(scheduler)].inc_by(totals.scheduled[scheduler as usize]);
         }
         metrics.orders.inc_by(totals.commands);
         metrics.operators_limited.inc_by(totals.limited);
@@ -263,6 +259,7 @@ impl Shared {
                 warn!(self.around.logger, "regions need a new replica, and no store can take it";
                     "regions" => regions, "because" => obstacle.why());
             }
+            Effect::Notice(notice) => notice.log(&self.around.logger),
             Effect::Serving { term } => {
                 self.around.metrics.is_leader.set(1);
                 info!(self.around.logger, "coordinator serves"; "term" => term.0);
@@ -311,8 +308,10 @@ impl Turn<'_> {
     fn next_letter(&mut self) -> Option<Letter> {
         let mut mailbox = self.shared.mailbox.lock();
         let letter = mailbox.letters.pop_front();
-        if letter.is_none() {
-            mailbox.machine = self.machine.take();
+        match letter {
+            None => mailbox.machine = self.machine.take(),
+            Some(Letter::Input(Input::Tick { .. })) => mailbox.has_tick = false,
+            Some(_) => {}
         }
         letter
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use placement::{
     AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
-    StoreLoad, StoreMerges,
+    Slowness, StoreLoad, StoreMerges,
 };
 use types::{Bounds, Instant, PeerId, RegionId, StoreId, Term, planted};
 
@@ -17,8 +17,10 @@ use crate::ids::{self, IdAllocator};
 use crate::machine::{Answer, Totals};
 use crate::meta::Meta;
 use crate::meta_update::{MetaUpdate, check_id_count};
+use crate::notice::Notice;
 use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
+use crate::scheduling::Scheduling;
 use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
 
@@ -69,6 +71,12 @@ pub(crate) struct Leader {
     pub(crate) unplaced: BTreeMap<Obstacle, u64>,
     /// When that was told last.
     unplaced_told: Option<Instant>,
+    /// Changes in scheduling, to be told of.
+    pub(crate) notices: Vec<Notice>,
+    /// What was told last of each store that is not trusted.
+    slowness_told: BTreeMap<StoreId, Slowness>,
+    /// Empty stores that the write under way removes. Placement takes them as leaving.
+    closed: Vec<StoreId>,
     /// Why it must not go on: a store knows of more than was ever given away here.
     pub(crate) outdated: Option<CoordinatorError>,
     /// What the stores say of merges.
@@ -113,6 +121,9 @@ impl Leader {
             stalled: Vec::new(),
             unplaced: BTreeMap::new(),
             unplaced_told: None,
+            notices: Vec::new(),
+            slowness_told: BTreeMap::new(),
+            closed: Vec::new(),
             outdated: None,
             merges: StoreMerges::default(),
             stall_told: BTreeMap::new(),
@@ -129,6 +140,7 @@ impl Leader {
         for store in leader.meta.live_stores() {
             leader.placement.set_store(at.now, store.description.id, &store.description.labels, store.is_leaving());
         }
+        leader.meta.scheduling.put_into_force(&Scheduling::default(), &mut leader.placement, &mut leader.notices);
         let nothing = Plan { writes: Vec::new(), meta: leader.meta.clone(), held: Vec::new() };
         let mut plan = leader.plan_write(config, at).unwrap_or(nothing);
         if planted!("ids-given-again") {
@@ -171,6 +183,29 @@ impl Leader {
                 self.changes.push_back((at, change));
                 None
             }
+        }
+    }
+
+    /// Lets the schedulers work. Pauses end in [`plan_write`](Self::plan_write).
+    pub(crate) fn tick(&mut self, now: Instant) {
+        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
+        let mut take = || ids.take_reserved(bound).map(PeerId);
+        self.placement.tick(now, &mut take, &mut self.commands);
+        let distrusted: Vec<StoreId> = self.slowness_told.keys().copied().collect();
+        for store in distrusted {
+            self.follow_slowness(now, store);
+        }
+    }
+
+    /// Notes a change in how far a store is trusted (B7).
+    fn follow_slowness(&mut self, now: Instant, store: StoreId) {
+        let slowness = self.placement.slowness(now, store);
+        let told = match slowness {
+            Slowness::Normal => self.slowness_told.remove(&store),
+            _ => self.slowness_told.insert(store, slowness),
+        };
+        if told.unwrap_or(Slowness::Normal) != slowness {
+            self.notices.push(Notice::Slowness(store, slowness));
         }
     }
 
@@ -218,6 +253,7 @@ impl Leader {
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
         self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.commands);
+        self.follow_slowness(at.now, store);
         self.bury(at);
         self.look_for_stalls(at.now);
         self.look_for_unplaced(at.now);
@@ -291,12 +327,15 @@ impl Leader {
         Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
     }
 
-    /// Asks for the end of stores that leave and are empty.
+    /// Asks for the end of stores that leave and are empty (C11).
     fn bury(&mut self, at: Moment) {
         let leaving = self.meta.live_stores().filter(|record| record.is_leaving());
         let leaving: Vec<StoreId> = leaving.map(|record| record.description.id).collect();
         for store in leaving {
-            if self.looks_empty(at, store) && !self.is_being_buried(store) && self.changes.len() < self.most_changes {
+            if self.placement.is_empty(at.now, store)
+                && !self.is_being_buried(store)
+                && self.changes.len() < self.most_changes
+            {
                 self.changes.push_back((at, Change::BuryStore { store, reply: Reply::new(drop) }));
             }
         }
@@ -327,21 +366,12 @@ impl Leader {
         }
     }
 
-    /// As far as regions tell, and the store itself where it is heard: it clears what is left of its peers first.
-    fn looks_empty(&self, at: Moment, store: StoreId) -> bool {
-        let holds = self
-            .heard
-            .get(&store)
-            .is_some_and(|heard| heard.stats.region_count > 0 && at.now.since(heard.at.now) <= DISCONNECTED_AFTER);
-        !holds && self.placement.is_vacant(store) && self.placement.table().is_complete()
-    }
-
     fn is_being_buried(&self, id: StoreId) -> bool {
         let asks = |change: &Change| matches!(change, Change::BuryStore { store, .. } if *store == id);
         self.changes.iter().any(|(_, change)| asks(change))
     }
 
-    /// Works out the next write, if something waits for one or the bound of the timestamps is near.
+    /// Works out the next write, if something waits for one, a bound is near, or the record of a pause is due.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
         let newest_request_ms = self.waiting.iter().map(|waiting| waiting.unix_ms).max();
@@ -349,7 +379,7 @@ impl Leader {
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
-        if self.changes.is_empty() && !needs_bound && !needs_ids {
+        if self.changes.is_empty() && !needs_bound && !needs_ids && !self.meta.scheduling.is_due(latest.now) {
             return None;
         }
         let bound = self.oracle.bound_ahead(newest_request_ms.unwrap_or(0).max(believed(latest.unix_ms)));
@@ -368,11 +398,32 @@ impl Leader {
         if needs_ids {
             meta_update.reserve_ids();
         }
+        meta_update.meta.scheduling.count_down(latest.now, &mut meta_update.writes);
         let count = self.changes.len().min(config.capacities.coordinator_batch);
         let held = self.changes.drain(..count).map(|(at, change)| meta_update.execute(at, change)).collect();
         let MetaUpdate { meta, writes, totals, .. } = meta_update;
         self.totals.ids += totals.ids;
+        self.close_removed(latest.now, &meta);
         Some(Plan { writes, meta, held })
+    }
+
+    /// An empty store is removed by one write, without a time in which it leaves. The store is also the first choice
+    /// of the schedulers, and must get no peer while the write is under way (C11).
+    fn close_removed(&mut self, now: Instant, after: &Meta) {
+        for record in self.meta.live_stores().filter(|record| !record.is_leaving()) {
+            let store = record.description.id;
+            if after.live_store(store).is_err() && self.placement.is_empty(now, store) {
+                self.placement.set_store(now, store, &record.description.labels, true);
+                self.closed.push(store);
+            }
+        }
+    }
+
+    /// The planned write was refused: the stores that it would have removed take peers again.
+    pub(crate) fn abandon_plan(&mut self, now: Instant) {
+        for store in self.closed.drain(..) {
+            self.placement.set_store(now, store, &self.meta.stores[&store].description.labels, false);
+        }
     }
 
     /// Shows what was written, and serves the timestamp requests that waited for it.
@@ -385,6 +436,7 @@ impl Leader {
         self.totals.timestamp_windows += u64::from(meta.timestamp_bound_ms > self.meta.timestamp_bound_ms);
         self.tell_placement(config, now, &meta);
         self.meta = meta;
+        self.closed.clear();
         while let Some(first) = self.waiting.front() {
             let Some(outcome) = self.next_timestamps(first.count, first.unix_ms) else { break };
             let first = self.waiting.pop_front().expect("it was just looked at");
@@ -392,7 +444,7 @@ impl Leader {
         }
     }
 
-    /// Tells placement of stores and settings that changed.
+    /// Tells placement of the stores, settings, pauses, evictions and rules that changed.
     fn tell_placement(&mut self, config: &CoordinatorConfig, now: Instant, meta: &Meta) {
         if meta.settings != self.meta.settings {
             let changed = meta.placement(config).expect("settings are checked before they are written");
@@ -407,8 +459,10 @@ impl Leader {
                 self.placement.set_store(now, *store, &record.description.labels, record.is_leaving());
             } else {
                 self.placement.forget_store(now, *store);
+                self.slowness_told.remove(store);
             }
         }
+        meta.scheduling.put_into_force(&self.meta.scheduling, &mut self.placement, &mut self.notices);
     }
 
     /// Refuses all callers that wait for a write.
@@ -428,5 +482,6 @@ fn load(stats: &StoreStats) -> StoreLoad {
         receiving_snapshots: u64::from(stats.receiving_snapshots) + u64::from(stats.applying_snapshots),
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
+        is_slow: stats.is_slow,
     }
 }

@@ -1,13 +1,13 @@
 //! The core of the coordinator: cluster metadata, ids, timestamps and routing, stored in a region of its own.
 //!
-//! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request carries its
+//! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick carries its
 //! [`Moment`]), starts no thread, draws no random number and does no IO. So the simulator runs the same machine.
 //! [`Coordinator`] drives the machine on a [`Journal`]; [`StoreJournal`] is the journal in a region of a `store`. The
 //! gRPC services are in `server`.
 //!
 //! | durable | learned again from heartbeats |
 //! |---|---|
-//! | the cluster's identity, its stores, its first layout, safe points, changed settings, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
+//! | the cluster's identity, its stores, its first layout, safe points, changed settings, pauses, evictions, rules, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
 //!
 //! Invariants:
 //! - **D16.** A new leader first writes an entry of its own term. After that entry is applied, the leader reads the
@@ -21,8 +21,9 @@
 //!   also know both bounds. So a new coordinator that replaces one with a lost disk continues above them too.
 //! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
 //!   has confirmed its bootstrap.
-//! - A leaving store is gone only when every key is in a region that has sent a report, and none of these regions is on
-//!   the store.
+//! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
+//! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings at
+//!   their defaults, a release without schedulers can read all records.
 //! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
 //!
 //! The region has only one member so far. With several members, an old leader that does not know its successor could
@@ -30,12 +31,13 @@
 //! batch of timestamps would first need a read index.
 //!
 //! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
-//! [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
+//! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
 
 pub mod borders;
 pub mod config;
 pub mod convert;
 pub mod error;
+mod gauges;
 pub mod host;
 mod ids;
 pub mod journal;
@@ -45,11 +47,14 @@ pub mod leadership;
 pub mod machine;
 mod meta;
 mod meta_update;
+pub mod notice;
+pub mod pause;
 pub mod record;
 pub mod recovery;
 pub mod request;
 pub mod routing;
 pub mod safe_point;
+mod scheduling;
 pub mod store_info;
 pub mod timestamp;
 pub mod version;
@@ -62,6 +67,8 @@ pub use journal::{Journal, StoreJournal};
 pub use layout::LayoutAnswer;
 pub use leadership::{Leadership, home_region};
 pub use machine::{Effect, Input, Machine};
+pub use notice::Notice;
+pub use pause::{MAX_PAUSE, Pause};
 pub use placement::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
 pub use request::{Change, IdBatch, Moment, Reply, Request, StoreAnswer};

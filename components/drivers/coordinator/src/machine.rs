@@ -22,6 +22,7 @@ use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::leader::{Leader, Plan};
 use crate::meta::{self, Meta};
+use crate::notice::Notice;
 use crate::record::{RawRecord, Record, RecordWrite};
 use crate::request::{Held, Moment, Request};
 use crate::view::View;
@@ -52,6 +53,11 @@ pub enum Input {
         at: Moment,
         /// What.
         request: Request,
+    },
+    /// Comes every [`placement::TICK`]: the schedulers work, and pauses end. Only a machine that serves acts on it.
+    Tick {
+        /// When.
+        at: Moment,
     },
     /// A write ended. Every write must end, once, also one that was begun under an earlier leadership.
     Written {
@@ -126,6 +132,8 @@ pub enum Effect {
         /// Why no store can take their peers.
         obstacle: Obstacle,
     },
+    /// Say that scheduling has changed.
+    Notice(Notice),
     /// The machine serves, as of now.
     Serving {
         /// Under which term.
@@ -237,8 +245,12 @@ impl Machine {
                 self.stand_down(&CoordinatorError::NotLeader, effects);
             }
             Input::Request { at, request } => self.request(at, request, effects),
+            Input::Tick { at } => self.tick(at, effects),
             Input::Written { task, result } => self.written(task, result, effects),
             Input::Loaded { task, result } => self.loaded(task, result, effects),
+        }
+        if let Phase::Serving(leader) = &mut self.phase {
+            effects.extend(leader.notices.drain(..).map(Effect::Notice));
         }
     }
 
@@ -350,6 +362,15 @@ impl Machine {
         }
     }
 
+    fn tick(&mut self, at: Moment, effects: &mut Vec<Effect>) {
+        self.latest = at;
+        if let Phase::Serving(leader) = &mut self.phase {
+            leader.tick(at.now);
+            effects.extend(leader.commands.drain(..).map(Effect::Command));
+            self.write_next(effects);
+        }
+    }
+
     /// Begins the next write, if none is under way and there is something to write.
     fn write_next(&mut self, effects: &mut Vec<Effect>) {
         while let (Phase::Serving(leader), None) = (&mut self.phase, &self.flight) {
@@ -401,7 +422,7 @@ impl Machine {
             }
         };
         let early = planted!("coordinator-loads-early");
-        match meta::load(&records) {
+        match meta::load(&records, self.latest.now) {
             Err(error) => self.fail(error, effects),
             Ok(loaded) if loaded.claim != Some(term) && !early => {}
             Ok(loaded) => match Leader::open(&self.config, loaded.meta, term, self.latest) {
@@ -445,8 +466,9 @@ impl Machine {
         match result {
             Ok(()) => leader.adopt(&self.config, self.latest.now, meta, &mut answers),
             // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused as
-            // well, and the next request tries again: a store that refuses at once would refuse at once for ever.
+            // well, and the next request or tick tries again: a store that refuses at once would refuse at once for ever.
             Err(error @ CoordinatorError::NotWritten(_)) => {
+                leader.abandon_plan(self.latest.now);
                 leader.refuse_waiting(&error, &mut answers);
                 effects.extend(answers.into_iter().map(Effect::Answer));
                 return;

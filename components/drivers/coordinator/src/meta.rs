@@ -6,13 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use placement::PlacementConfig;
 use placement::config::SETTINGS;
-use types::{InstanceId, RegionDescriptor, StoreId, Term};
+use types::{InstanceId, Instant, RegionDescriptor, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::layout::Layout;
+use crate::pause::RunningPause;
 use crate::record::{ClusterRecord, RawRecord, Record};
 use crate::safe_point::{SafePoints, ServiceSafePoint};
+use crate::scheduling::Scheduling;
 use crate::store_info::StoreRecord;
 use crate::version::Version;
 
@@ -29,6 +31,7 @@ pub(crate) struct Meta {
     pub(crate) services: BTreeMap<Bytes, ServiceSafePoint>,
     /// Settings of placement that people changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
+    pub(crate) scheduling: Scheduling,
 }
 
 /// What the region held when it was loaded.
@@ -52,6 +55,7 @@ impl Meta {
             safe_points: SafePoints::default(),
             services: BTreeMap::new(),
             settings: BTreeMap::new(),
+            scheduling: Scheduling::default(),
         }
     }
 
@@ -111,11 +115,11 @@ impl Meta {
     }
 }
 
-/// Reads everything that the region holds.
+/// Reads everything that the region holds. Pauses go on from `now`.
 ///
 /// # Errors
 /// `Failed` when a record is damaged or unknown, or records contradict each other.
-pub(crate) fn load(records: &[RawRecord]) -> Result<Loaded, CoordinatorError> {
+pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, CoordinatorError> {
     let mut loaded = Loaded::default();
     let mut cluster = None;
     let mut meta = Meta::fresh(ClusterRecord { id: 0.into(), replicas: 0, created_unix_ms: 0 });
@@ -132,8 +136,16 @@ pub(crate) fn load(records: &[RawRecord]) -> Result<Loaded, CoordinatorError> {
             Record::SafePoints(points) => meta.safe_points = points,
             Record::Service(service, point) => drop(meta.services.insert(service, point)),
             Record::Setting(name, value) => drop(meta.settings.insert(name, value)),
+            Record::Pause(scheduler, pause) => {
+                meta.scheduling.pauses.insert(scheduler, RunningPause::begin(now, pause));
+            }
+            Record::Eviction(store) => {
+                meta.scheduling.evicted.insert(store);
+            }
+            Record::Rule(rule) => drop(Arc::make_mut(&mut meta.scheduling.rules).insert(rule.id.clone(), rule)),
         }
     }
+    meta.scheduling.checked_rules()?;
     meta.layout = join_layout(layout_head, layout_regions)?.map(Arc::new);
     match cluster {
         Some(cluster) => loaded.meta = Some(Meta { cluster, ..meta }),

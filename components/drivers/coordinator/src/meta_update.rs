@@ -29,6 +29,10 @@ const MAX_SPLIT_REGIONS: u32 = 1024;
 /// Most peers of a region that splits; more than any region has on its way from one membership to another.
 const MAX_SPLIT_PEERS: usize = 64;
 
+/// Settings at whose records a release without schedulers stops. At their defaults they have no record.
+const SCHEDULER_SETTINGS: [&str; 3] =
+    ["schedule.load-floor", "schedule.replica-rest-time", "schedule.leader-rest-time"];
+
 /// Several changes that are written together. Memory goes on showing the state before it until the write has succeeded.
 pub(crate) struct MetaUpdate<'a> {
     pub(crate) config: &'a CoordinatorConfig,
@@ -50,11 +54,24 @@ impl MetaUpdate<'_> {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
             Change::PutStore { store, reply } => reply.hold(self.put_store(*store)),
-            Change::RemoveStore { store, reply } => reply.hold(self.remove_store(store)),
+            Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
-            Change::BuryStore { store, reply } => reply.hold(self.bury_store(store)),
+            Change::BuryStore { store, reply } => reply.hold(self.bury_store(at.now, store)),
             Change::RestoreStore { store, reply } => reply.hold(self.restore_store(store)),
             Change::Configure { settings, reply } => reply.hold(self.configure(settings)),
+            Change::PauseScheduler { scheduler, duration, reply } => {
+                reply.hold(self.meta.scheduling.pause(at.now, scheduler, duration, &mut self.writes))
+            }
+            Change::ResumeScheduler { scheduler, reply } => {
+                self.meta.scheduling.resume(scheduler, &mut self.writes);
+                reply.hold(Ok(()))
+            }
+            Change::EvictStore { store, reply } => reply.hold(self.evict_store(at.now, store)),
+            Change::UnevictStore { store, reply } => reply.hold(self.unevict_store(store)),
+            Change::SetRules { rules, reply } => {
+                reply.hold(self.meta.scheduling.set_rules(rules, self.placement, &mut self.writes))
+            }
+            Change::RemoveRule { id, reply } => reply.hold(self.meta.scheduling.remove_rule(id, &mut self.writes)),
             Change::AskSplit { region, count, reply } => reply.hold(self.ask_split(&region, count)),
             Change::GetLayout { store, instance, reply } => reply.hold(self.get_layout(store, instance)),
             Change::ConfirmBootstrap { store, instance, reply } => reply.hold(self.confirm_bootstrap(store, instance)),
@@ -107,6 +124,9 @@ impl MetaUpdate<'_> {
     }
 
     fn set_store(&mut self, store: StoreRecord) {
+        if !store.is_live() {
+            self.meta.scheduling.unevict(store.description.id, &mut self.writes);
+        }
         let unchanged = self.meta.stores.get(&store.description.id).is_some_and(|known| **known == store);
         if !unchanged {
             self.write(&Record::Store(store.clone()));
@@ -176,20 +196,39 @@ impl MetaUpdate<'_> {
     }
 
     /// A store that holds nothing is gone at once; any other leaves, and is gone when it is asked again once it is empty.
-    fn remove_store(&mut self, store: StoreId) -> Result<StoreState, CoordinatorError> {
+    fn remove_store(&mut self, now: Instant, store: StoreId) -> Result<StoreState, CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
         let has_layout = self.meta.layout.is_some();
         if has_layout && record.state == StoreState::Up {
-            let up = self.meta.live_stores().filter(|other| other.state == StoreState::Up).count();
-            let replicas = self.placement.config().max_replicas;
-            if up <= replicas {
-                return Err(CoordinatorError::TooFewStores { store, up, replicas });
-            }
+            self.check_others_suffice(store)?;
         }
-        let is_gone = !has_layout || self.is_empty(store);
+        let is_gone = !has_layout || self.placement.is_empty(now, store);
         let state = if is_gone { StoreState::Tombstone } else { StoreState::Offline };
         self.set_store(StoreRecord { state, ..record });
         Ok(state)
+    }
+
+    /// Checks that the other stores can take the replicas and the leaders of a store that is up.
+    fn check_others_suffice(&self, store: StoreId) -> Result<(), CoordinatorError> {
+        let up = 1 + self.others_up(store).count();
+        let replicas = self.placement.config().max_replicas;
+        if up <= replicas {
+            return Err(CoordinatorError::TooFewStores { store, up, replicas });
+        }
+        if let Some(rule) = self.meta.scheduling.rules.values().find(|rule| up <= rule.replicas) {
+            let (rule, replicas) = (rule.id.clone(), rule.replicas);
+            return Err(CoordinatorError::TooFewStoresForRule { store, up, rule, replicas });
+        }
+        if self.others_up(store).all(|other| self.meta.scheduling.evicted.contains(&other)) {
+            return Err(CoordinatorError::NoStoreToLead { store });
+        }
+        Ok(())
+    }
+
+    /// The other stores that were not told to leave.
+    fn others_up(&self, store: StoreId) -> impl Iterator<Item = StoreId> {
+        let up = self.meta.live_stores().filter(|record| record.state == StoreState::Up);
+        up.map(|record| record.description.id).filter(move |other| *other != store)
     }
 
     /// The store becomes a tombstone while regions still name it. It can never register again, so the other stores must
@@ -220,21 +259,36 @@ impl MetaUpdate<'_> {
     }
 
     /// People may have told it to stay since it was seen to be empty.
-    fn bury_store(&mut self, store: StoreId) -> Result<StoreState, CoordinatorError> {
+    fn bury_store(&mut self, now: Instant, store: StoreId) -> Result<StoreState, CoordinatorError> {
         match self.meta.live_store(store)?.state {
-            StoreState::Offline => self.remove_store(store),
+            StoreState::Offline => self.remove_store(now, store),
             state => Ok(state),
         }
-    }
-
-    /// Whether no region can have a peer on a store. As long as a key is in no region that has reported, one might.
-    fn is_empty(&self, store: StoreId) -> bool {
-        self.placement.is_vacant(store) && self.placement.table().is_complete()
     }
 
     fn restore_store(&mut self, store: StoreId) -> Result<(), CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
         self.set_store(StoreRecord { state: StoreState::Up, ..record });
+        Ok(())
+    }
+
+    fn evict_store(&mut self, now: Instant, store: StoreId) -> Result<(), CoordinatorError> {
+        self.meta.live_store(store)?;
+        let evicted = &self.meta.scheduling.evicted;
+        let can_lead = |other: StoreId| {
+            let known = self.placement.cluster().store(other);
+            !evicted.contains(&other) && known.is_some_and(|known| known.is_connected(now) && !known.is_exclusive())
+        };
+        if !evicted.contains(&store) && !self.others_up(store).any(can_lead) {
+            return Err(CoordinatorError::NoStoreToLead { store });
+        }
+        self.meta.scheduling.evict(store, &mut self.writes);
+        Ok(())
+    }
+
+    fn unevict_store(&mut self, store: StoreId) -> Result<(), CoordinatorError> {
+        self.meta.live_store(store)?;
+        self.meta.scheduling.unevict(store, &mut self.writes);
         Ok(())
     }
 
@@ -246,9 +300,14 @@ impl MetaUpdate<'_> {
         // All of them, because one may have changed another: a level of isolation goes with its label.
         let before = self.meta.placement(self.config)?;
         for name in SETTINGS {
-            let value = placement.get(name);
-            if let Some(value) = value.filter(|value| before.get(name).as_ref() != Some(value)) {
-                self.write(&Record::Setting(name.to_owned(), value.clone()));
+            let changed = placement.get(name).filter(|value| before.get(name).as_ref() != Some(value));
+            let Some(value) = changed else { continue };
+            let record = Record::Setting(name.to_owned(), value.clone());
+            if SCHEDULER_SETTINGS.contains(&name) && self.config.placement.get(name).as_ref() == Some(&value) {
+                self.writes.push(record.delete());
+                self.meta.settings.remove(name);
+            } else {
+                self.write(&record);
                 self.meta.settings.insert(name.to_owned(), value);
             }
         }

@@ -2,11 +2,14 @@
 //! byte by byte.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
 use types::codec::{DecodeError, Reader, Writer};
-use types::{ClusterId, InstanceId, RegionDescriptor, StoreId, Term};
+use types::{ClusterId, InstanceId, KeyRange, RegionDescriptor, StoreId, Term};
 
+use crate::pause::Pause;
 use crate::safe_point::{SafePoints, ServiceSafePoint};
 use crate::store_info::{StoreDescription, StoreRecord, StoreState};
 
@@ -23,6 +26,12 @@ const LAYOUT_REGION_TAG: u8 = 0x07;
 const SAFE_POINTS_TAG: u8 = 0x08;
 const SERVICE_TAG: u8 = 0x09;
 const SETTING_TAG: u8 = 0x0A;
+const PAUSE_TAG: u8 = 0x0B;
+const EVICTION_TAG: u8 = 0x0C;
+const RULE_TAG: u8 = 0x0D;
+
+/// The milliseconds of a pause without an end.
+const UNTIL_RESUMED_MS: u64 = u64::MAX;
 
 /// A key and its value.
 pub type RawRecord = (Bytes, Bytes);
@@ -75,6 +84,12 @@ pub enum Record {
     Service(Bytes, ServiceSafePoint),
     /// A setting of placement that people changed: its name and its text.
     Setting(String, String),
+    /// A scheduler is paused. The time that remains is rounded up to milliseconds.
+    Pause(Scheduler, Pause),
+    /// A store is to lead no region.
+    Eviction(StoreId),
+    /// A rule for a key range (B8).
+    Rule(Rule),
 }
 
 /// The key of a service's safe point: `09 | service id`.
@@ -91,6 +106,9 @@ impl Record {
             Self::LayoutRegion(region) => key.u64(region.id.0).into_bytes().into(),
             Self::Service(service, _) => service_key(service),
             Self::Setting(name, _) => [&[SETTING_TAG], name.as_bytes()].concat().into(),
+            Self::Pause(scheduler, _) => [&[PAUSE_TAG], scheduler.name().as_bytes()].concat().into(),
+            Self::Eviction(store) => key.u64(store.0).into_bytes().into(),
+            Self::Rule(rule) => [&[RULE_TAG], rule.id.as_bytes()].concat().into(),
             _ => key.into_bytes().into(),
         }
     }
@@ -107,6 +125,9 @@ impl Record {
             Self::SafePoints(_) => SAFE_POINTS_TAG,
             Self::Service(..) => SERVICE_TAG,
             Self::Setting(..) => SETTING_TAG,
+            Self::Pause(..) => PAUSE_TAG,
+            Self::Eviction(_) => EVICTION_TAG,
+            Self::Rule(_) => RULE_TAG,
         }
     }
 
@@ -127,6 +148,9 @@ impl Record {
             Self::SafePoints(points) => record.u64(points.gc).u64(points.txn),
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
             Self::Service(service, point) => record.bytes(service).u64(point.safe_point).u64(point.expires_unix_ms),
+            Self::Pause(scheduler, pause) => record.bytes(scheduler.name().as_bytes()).u64(remaining_ms(*pause)),
+            Self::Eviction(store) => record.u64(store.0),
+            Self::Rule(rule) => write_rule(record, rule),
         };
         record.seal(crc32fast::hash).into()
     }
@@ -134,6 +158,11 @@ impl Record {
     /// The write that puts the record where it belongs.
     pub fn put(&self) -> RecordWrite {
         RecordWrite::Put(self.key(), self.encode())
+    }
+
+    /// The write that removes the record.
+    pub fn delete(&self) -> RecordWrite {
+        RecordWrite::Delete(self.key())
     }
 
     /// Reads what [`key`](Self::key) and [`encode`](Self::encode) wrote.
@@ -170,6 +199,9 @@ fn record_name(tag: u8) -> Option<&'static str> {
         SAFE_POINTS_TAG => "safe points",
         SERVICE_TAG => "service safe point",
         SETTING_TAG => "setting",
+        PAUSE_TAG => "pause",
+        EVICTION_TAG => "eviction",
+        RULE_TAG => "rule",
         _ => return None,
     })
 }
@@ -200,6 +232,9 @@ fn read_fields(tag: u8, reader: &mut Reader<'_>) -> Result<Record, DecodeError> 
             ServiceSafePoint { safe_point: reader.u64()?, expires_unix_ms: reader.u64()? },
         ),
         SETTING_TAG => Record::Setting(read_text(reader, "name")?, read_text(reader, "value")?),
+        PAUSE_TAG => Record::Pause(read_name(reader, "scheduler", Scheduler::from_name)?, read_pause(reader)?),
+        EVICTION_TAG => Record::Eviction(reader.u64()?.into()),
+        RULE_TAG => Record::Rule(read_rule(reader)?),
         other => return Err(reader.impossible("tag", other.into())),
     })
 }
@@ -252,6 +287,66 @@ fn read_labels(reader: &mut Reader<'_>) -> Result<BTreeMap<String, String>, Deco
     (0..count).map(|_| Ok((read_text(reader, "label")?, read_text(reader, "label value")?))).collect()
 }
 
+fn remaining_ms(pause: Pause) -> u64 {
+    match pause {
+        Pause::UntilResumed => UNTIL_RESUMED_MS,
+        Pause::For(duration) => u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(UNTIL_RESUMED_MS),
+    }
+}
+
+fn read_pause(reader: &mut Reader<'_>) -> Result<Pause, DecodeError> {
+    Ok(match reader.u64()? {
+        UNTIL_RESUMED_MS => Pause::UntilResumed,
+        remaining_ms => Pause::For(Duration::from_millis(remaining_ms)),
+    })
+}
+
+fn write_rule(record: Writer, rule: &Rule) -> Writer {
+    let record = record.bytes(rule.id.as_bytes()).bytes(&rule.range.start).bytes(&rule.range.end);
+    let record = write_constraints(record.u32(rule.replicas as u32), &rule.constraints);
+    write_constraints(record, &rule.leader_constraints)
+}
+
+fn write_constraints(record: Writer, constraints: &[LabelConstraint]) -> Writer {
+    constraints.iter().fold(record.u32(constraints.len() as u32), |record, LabelConstraint { key, op, values }| {
+        let record = record.bytes(key.as_bytes()).bytes(op.name().as_bytes()).u32(values.len() as u32);
+        values.iter().fold(record, |record, value| record.bytes(value.as_bytes()))
+    })
+}
+
+fn read_rule(reader: &mut Reader<'_>) -> Result<Rule, DecodeError> {
+    Ok(Rule {
+        id: read_text(reader, "id")?,
+        range: KeyRange {
+            start: Bytes::copy_from_slice(reader.bytes()?),
+            end: Bytes::copy_from_slice(reader.bytes()?),
+        },
+        replicas: reader.u32()? as usize,
+        constraints: read_constraints(reader)?,
+        leader_constraints: read_constraints(reader)?,
+    })
+}
+
+fn read_constraints(reader: &mut Reader<'_>) -> Result<Vec<LabelConstraint>, DecodeError> {
+    let count = reader.u32()?;
+    (0..count).map(|_| read_constraint(reader)).collect()
+}
+
+fn read_constraint(reader: &mut Reader<'_>) -> Result<LabelConstraint, DecodeError> {
+    let (key, op, count) = (read_text(reader, "label")?, read_name(reader, "op", LabelOp::from_name)?, reader.u32()?);
+    let values = (0..count).map(|_| read_text(reader, "label value")).collect::<Result<_, _>>()?;
+    Ok(LabelConstraint { key, op, values })
+}
+
+fn read_name<T>(
+    reader: &mut Reader<'_>,
+    field: &'static str,
+    from_name: fn(&str) -> Option<T>,
+) -> Result<T, DecodeError> {
+    let name = read_text(reader, field)?;
+    from_name(&name).ok_or_else(|| reader.impossible(field, name.len() as u64))
+}
+
 fn read_text(reader: &mut Reader<'_>, field: &'static str) -> Result<String, DecodeError> {
     let bytes = reader.bytes()?;
     String::from_utf8(bytes.to_vec()).map_err(|_| reader.impossible(field, bytes.len() as u64))
@@ -259,11 +354,44 @@ fn read_text(reader: &mut Reader<'_>, field: &'static str) -> Result<String, Dec
 
 #[cfg(test)]
 mod tests {
-    use types::{KeyRange, Peer, RegionEpoch};
+    use types::{Peer, RegionEpoch};
 
     use super::*;
 
     fn samples() -> Vec<Record> {
+        [first_samples(), scheduling_samples()].concat()
+    }
+
+    fn scheduling_samples() -> Vec<Record> {
+        let constraint = |key: &str, op, values: &[&str]| LabelConstraint {
+            key: key.to_owned(),
+            op,
+            values: values.iter().map(|value| (*value).to_owned()).collect(),
+        };
+        vec![
+            Record::Pause(Scheduler::Load, Pause::UntilResumed),
+            Record::Pause(Scheduler::Fill, Pause::For(Duration::from_secs(3600))),
+            Record::Pause(Scheduler::Leaders, Pause::For(Duration::from_millis(1))),
+            Record::Pause(Scheduler::Slow, Pause::UntilResumed),
+            Record::Pause(Scheduler::Evict, Pause::UntilResumed),
+            Record::Eviction(StoreId(3)),
+            Record::Rule(Rule {
+                id: "orders".to_owned(),
+                range: KeyRange::new("o", "p"),
+                replicas: 5,
+                constraints: vec![
+                    constraint("zone", LabelOp::In, &["a", "b"]),
+                    constraint("ssd", LabelOp::Exists, &[]),
+                ],
+                leader_constraints: vec![
+                    constraint("zone", LabelOp::NotIn, &["b"]),
+                    constraint("spot", LabelOp::NotExists, &[]),
+                ],
+            }),
+        ]
+    }
+
+    fn first_samples() -> Vec<Record> {
         let description = StoreDescription {
             id: StoreId(3),
             address: "host:1".to_owned(),
@@ -325,9 +453,13 @@ mod tests {
     #[test]
     fn the_bytes_of_version_1_are_fixed() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let actual: Vec<String> =
-            samples().iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();
-        let golden = include_str!("../tests/golden/records.v1.txt");
-        assert_eq!(actual.join("\n"), golden.trim_end());
+        for (samples, golden) in [
+            (first_samples(), include_str!("../tests/golden/records.v1.txt")),
+            (scheduling_samples(), include_str!("../tests/golden/scheduling.v1.txt")),
+        ] {
+            let actual: Vec<String> =
+                samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();
+            assert_eq!(actual.join("\n"), golden.trim_end());
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! What can be asked of the coordinator, and the promise that each request is answered exactly once.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport};
+use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport, Rule, Scheduler};
 use types::request::Unanswered;
 use types::{Bounds, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, StoreId};
 
@@ -144,6 +146,50 @@ pub enum Change {
         /// Told when it is in force.
         reply: Reply<()>,
     },
+    /// A scheduler begins no operator for some time. This replaces an earlier pause of the scheduler.
+    PauseScheduler {
+        /// The scheduler.
+        scheduler: Scheduler,
+        /// For how long, from 1 ms to [`MAX_PAUSE`](crate::MAX_PAUSE); `None` until it is resumed.
+        duration: Option<Duration>,
+        /// Told when the pause is in force.
+        reply: Reply<()>,
+    },
+    /// The pause of a scheduler ends, if it has one.
+    ResumeScheduler {
+        /// The scheduler.
+        scheduler: Scheduler,
+        /// Told when the scheduler may work.
+        reply: Reply<()>,
+    },
+    /// A store gives its leaders away and gets none, as before maintenance. Refused if no other store could lead.
+    EvictStore {
+        /// The store.
+        store: StoreId,
+        /// Told when the eviction is in force. The leaders move afterwards.
+        reply: Reply<()>,
+    },
+    /// The eviction of a store ends, if it has one.
+    UnevictStore {
+        /// The store.
+        store: StoreId,
+        /// Told when the store may lead.
+        reply: Reply<()>,
+    },
+    /// Adds rules for key ranges, or replaces those with the same ids (B8). All of them are taken over, or none.
+    SetRules {
+        /// The rules.
+        rules: Vec<Rule>,
+        /// Told when they are in force.
+        reply: Reply<()>,
+    },
+    /// The keys of a rule follow the `replication` settings again.
+    RemoveRule {
+        /// The rule's id.
+        id: String,
+        /// Told when the rule is gone.
+        reply: Reply<()>,
+    },
     /// A region is about to split.
     AskSplit {
         /// The region, as its leader knows it.
@@ -252,6 +298,12 @@ impl Change {
             | Self::LoseStore { reply, .. }
             | Self::RestoreStore { reply, .. }
             | Self::Configure { reply, .. }
+            | Self::PauseScheduler { reply, .. }
+            | Self::ResumeScheduler { reply, .. }
+            | Self::EvictStore { reply, .. }
+            | Self::UnevictStore { reply, .. }
+            | Self::SetRules { reply, .. }
+            | Self::RemoveRule { reply, .. }
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),
             Self::RemoveStore { reply, .. } | Self::BuryStore { reply, .. } => reply.answer(Err(error)),
             Self::AskSplit { reply, .. } => reply.answer(Err(error)),

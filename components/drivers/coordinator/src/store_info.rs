@@ -125,6 +125,8 @@ pub struct StoreStats {
     pub is_busy: bool,
     /// Whether it is stopping.
     pub is_stopping: bool,
+    /// Whether its writes wait too long (B7).
+    pub is_slow: bool,
     /// Bytes written.
     pub bytes_written: u64,
     /// Keys written.

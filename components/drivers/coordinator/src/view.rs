@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use placement::{Drain, Placement, RegionCounts, RegionInfo, Route, StoreCounts};
+use placement::{Drain, Placement, RegionCounts, RegionInfo, Route, Scheduler, StoreCounts};
 use types::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::leader::Leader;
+use crate::pause::Pause;
 use crate::routing::{clamp_limit, scan_ranges};
 use crate::safe_point::{SafePoints, ServiceSafePoint};
 use crate::store_info::{StoreHealth, StoreRecord, StoreView};
@@ -64,6 +65,17 @@ impl<'a> View<'a> {
     /// Operators, their history, and how regions are placed.
     pub fn placement(&self) -> &'a Placement {
         &self.leader.placement
+    }
+
+    /// How long a scheduler stays paused; `None` if it is not paused.
+    pub fn pause(&self, scheduler: Scheduler) -> Option<Pause> {
+        self.leader.meta.scheduling.pauses.get(&scheduler).map(|pause| pause.remaining(self.now))
+    }
+
+    /// The paused schedulers, and how long each stays paused.
+    pub fn pauses(&self) -> impl Iterator<Item = (Scheduler, Pause)> + use<'a> {
+        let now = self.now;
+        self.leader.meta.scheduling.pauses.iter().map(move |(scheduler, pause)| (*scheduler, pause.remaining(now)))
     }
 
     /// What lies on a store, by what regions report.

@@ -9,3 +9,4 @@ mod hosted;
 mod machine;
 mod operators;
 mod recovery;
+mod scheduling;

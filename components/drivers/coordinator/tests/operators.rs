@@ -13,7 +13,7 @@ use types::{
 use crate::common::{Bench, End, Outcomes, description, reply};
 
 /// Three regions on stores 1 to 3, and store 4 beside them; all have reported.
-fn bench() -> Bench {
+pub fn bench() -> Bench {
     let mut bench = Bench::serving();
     bench.lay_out();
     let ids = bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap();
@@ -26,7 +26,7 @@ fn bench() -> Bench {
     bench
 }
 
-fn regions(bench: &Bench) -> Vec<RegionDescriptor> {
+pub fn regions(bench: &Bench) -> Vec<RegionDescriptor> {
     bench.machine.view(bench.at).unwrap().regions().map(|info| info.descriptor().clone()).collect()
 }
 
@@ -39,7 +39,7 @@ fn report(region: &RegionDescriptor, leader: usize, term: u64) -> RegionReport {
     }
 }
 
-fn region_heartbeat(
+pub fn region_heartbeat(
     bench: &mut Bench,
     region: &RegionDescriptor,
     leader: usize,
@@ -48,7 +48,7 @@ fn region_heartbeat(
     bench.ask(|reply| Request::RegionHeartbeat { report: Box::new(report(region, leader, term)), reply })
 }
 
-fn hear_stores(bench: &mut Bench, stores: &[(u64, u32)]) {
+pub fn hear_stores(bench: &mut Bench, stores: &[(u64, u32)]) {
     for (store, region_count) in stores {
         let stats = StoreStats {
             store: StoreId(*store),
@@ -61,19 +61,19 @@ fn hear_stores(bench: &mut Bench, stores: &[(u64, u32)]) {
     }
 }
 
-fn admin_request(bench: &mut Bench, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
+pub fn admin_request(bench: &mut Bench, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
     bench.ask(|reply| Request::Admin { region, admin_request: Box::new(admin_request), reply }).map(drop)
 }
 
-fn remove(bench: &mut Bench, store: u64) -> Result<StoreState, CoordinatorError> {
+pub fn remove(bench: &mut Bench, store: u64) -> Result<StoreState, CoordinatorError> {
     bench.ask(|reply| Change::RemoveStore { store: StoreId(store), reply })
 }
 
-fn state(bench: &Bench, store: u64) -> StoreState {
+pub fn state(bench: &Bench, store: u64) -> StoreState {
     bench.machine.view(bench.at).unwrap().store(StoreId(store)).unwrap().record.state
 }
 
-fn configure(bench: &mut Bench, settings: &[(&str, &str)]) -> Result<(), CoordinatorError> {
+pub fn configure(bench: &mut Bench, settings: &[(&str, &str)]) -> Result<(), CoordinatorError> {
     let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     bench.ask(|reply| Change::Configure { settings, reply })
 }

@@ -50,6 +50,8 @@ pub struct Bench {
     pub stalled: Vec<(StoreId, placement::Drain)>,
     /// Numbers of regions that were said to find no store, with the reasons.
     pub unplaced: Vec<(u64, placement::Obstacle)>,
+    /// Changes in scheduling that were told of.
+    pub notices: Vec<coordinator::Notice>,
 }
 
 pub fn config() -> CoordinatorConfig {
@@ -82,6 +84,7 @@ impl Bench {
             commands: Vec::new(),
             stalled: Vec::new(),
             unplaced: Vec::new(),
+            notices: Vec::new(),
         }
     }
 
@@ -107,6 +110,7 @@ impl Bench {
                 Effect::Command(command) => self.commands.push(command),
                 Effect::Stalled { store, drain } => self.stalled.push((store, drain)),
                 Effect::Unplaced { regions, obstacle } => self.unplaced.push((regions, obstacle)),
+                Effect::Notice(notice) => self.notices.push(notice),
                 Effect::Write { task, term, writes } => self.tasks.push_back(Task::Write(task, term, writes)),
                 Effect::Load { task } => self.tasks.push_back(Task::Load(task)),
                 Effect::Serving { .. } | Effect::StoodDown | Effect::NotLoaded(_) => {}
@@ -190,6 +194,21 @@ impl Bench {
         }
         self.leads = false;
         self.machine = Machine::new(self.config.clone()).unwrap();
+    }
+
+    /// Loses the process, and starts another that serves.
+    pub fn restart(&mut self) {
+        self.crash(false);
+        self.elect();
+        self.settle();
+    }
+
+    pub fn tick(&mut self) {
+        self.step(Input::Tick { at: self.at });
+    }
+
+    pub fn view(&self) -> coordinator::View<'_> {
+        self.machine.view(self.at).unwrap()
     }
 
     pub fn request(&mut self, request: impl Into<Request>) {

@@ -29,6 +29,7 @@ use super::recovery::{RecoverFrom, survey_stores};
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
+use super::ticker::tick_until_panic;
 use super::unix_seconds;
 use super::{check, engines};
 use crate::config::Config;
@@ -183,6 +184,12 @@ async fn start(
     let coordinator = Coordinator::new(settings.coordinator_config(ident.cluster), journal, inside.clone())?;
     observer.leadership.attach(&coordinator);
     let running = store.start(&ThreadSpawner)?;
+    let ticks = tick_until_panic(coordinator.clone());
+    runtime.spawn(async move {
+        ticks.await;
+        let cause = "the coordinator has failed, with the message that stands above".to_owned();
+        observer.store_failed(&StoreError::Panic { region: home_region(STORE).id, cause });
+    });
 
     let id = NonZeroU64::new(STORE.0).expect("the store's id is above zero");
     let scheme = if security.is_encrypted() { "https" } else { "http" };

@@ -25,6 +25,7 @@ mod runtime;
 mod serving;
 pub mod store_node;
 mod survey;
+mod ticker;
 
 use ::runtime::clock::{SystemWallClock, WallClock};
 

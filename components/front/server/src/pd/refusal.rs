@@ -56,6 +56,7 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         E::Busy { .. } | E::Placement(PlacementError::TooMany { .. }) => Status::resource_exhausted(message),
         E::Failed { .. } | E::Config { .. } | E::Exhausted { .. } => Status::internal(message),
         E::StoreNotFound { .. }
+        | E::RuleNotFound { .. }
         | E::Placement(
             PlacementError::RegionUnknown { .. }
             | PlacementError::StoreUnknown { .. }
@@ -66,6 +67,7 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::InvalidRegion { .. }
         | E::Invalid { .. }
         | E::Setting(_)
+        | E::Rule(_)
         | E::Placement(PlacementError::SplitKeys { .. }) => Status::invalid_argument(message),
         E::StoreTombstone { .. }
         | E::DuplicateAddress { .. }
@@ -73,6 +75,8 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::InstanceMismatch { .. }
         | E::StoreBootstrapped { .. }
         | E::TooFewStores { .. }
+        | E::TooFewStoresForRule { .. }
+        | E::NoStoreToLead { .. }
         | E::StoreNotSilent { .. }
         | E::StoreNeeded { .. }
         | E::RegionsUnheard { .. }
