@@ -62,6 +62,15 @@ impl fmt::Debug for Job {
     }
 }
 
+/// Which program the coordinator is. Only ours gives bounds in its answer to a store's heartbeat. Before the first answer, the
+/// agent takes the coordinator for ours.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum CoordinatorKind {
+    #[default]
+    Ours,
+    PdServer,
+}
+
 /// What an agent works with.
 pub struct Surroundings {
     /// The store.

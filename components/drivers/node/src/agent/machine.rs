@@ -58,7 +58,7 @@ impl Agent {
     pub fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.registration.deadline(),
-            self.store_reports.deadline(),
+            Some(self.store_reports.deadline()),
             self.region_reports.deadline(),
             self.operators.deadline(),
             self.consistency.deadline(),
@@ -79,11 +79,11 @@ impl Agent {
             self.take_event(now, event, out);
         }
         // After the answers and events: a part that they have freed begins its next work in this step.
-        let around = &self.around;
+        let (around, coordinator) = (&self.around, self.store_reports.coordinator());
         self.registration.advance(now, out);
         self.store_reports.advance(now, around, out);
-        self.operators.advance(now, around, &changed);
-        self.region_reports.advance(now, around, changed);
+        self.operators.advance(now, around, coordinator, &changed);
+        self.region_reports.advance(now, around, coordinator, changed);
         self.orphans.advance(orphans, out);
         self.consistency.advance(now, around);
     }
@@ -104,7 +104,7 @@ impl Agent {
         match event {
             Event::Inspected(statuses) => self.region_reports.inspected(now, around, statuses, out),
             Event::Measured(sizes) => self.region_reports.measured(now, around, sizes, out),
-            Event::EnginesRead(figures) => self.store_reports.engines_read(around, figures, out),
+            Event::EnginesRead(figures) => self.store_reports.engines_read(figures),
             Event::Remembered => self.store_reports.remembered(),
             Event::Operator(region, progress) => self.operators.go_on(now, around, region, progress, out),
             Event::IdsWanted(request) => self.id_calls.ask(around, request, out),

@@ -10,6 +10,8 @@
 //! - The store's threads only post to the [`Inbox`]. They never wait for the agent or the coordinator.
 //! - An operator step is for one epoch and one leader. So a step that comes late or twice does no harm.
 //! - The heartbeats of a region leave in the order in which the region had these states.
+//! - The news that the store is slow does not wait for the disk (B7).
+//! - The rules B7 and C10 add nothing to the conversation with pd-server.
 //! - A store's id and instance are durable before the coordinator hears of them (D14).
 //!
 //! Reading order: `machine` with `contract` and `call`, `inbox`, `reports`, `operators`, `splits`, `orphans`, `consistency`, `join`.
@@ -26,6 +28,8 @@ mod operators;
 mod orphans;
 mod reports;
 mod splits;
+#[cfg(test)]
+mod tests;
 mod timer;
 
 pub use call::{Answer, Call, CallError, CallErrorKind, CallId, Outcome};

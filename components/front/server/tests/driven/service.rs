@@ -216,7 +216,13 @@ impl Pd for Member {
                 state.recovery_answers.push(report);
             }
             let recovery_plan = state.recovery.map(|step| RecoveryPlan { step });
-            StoreHeartbeatResponse { header, cluster_version: "8.5.6".to_owned(), recovery_plan, ..Default::default() }
+            StoreHeartbeatResponse {
+                header,
+                cluster_version: "8.5.6".to_owned(),
+                recovery_plan,
+                bounds: state.bounds,
+                ..Default::default()
+            }
         })
     }
 

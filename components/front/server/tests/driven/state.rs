@@ -45,6 +45,8 @@ pub struct State {
     pub heartbeats: Vec<RegionHeartbeatRequest>,
     pub regions: BTreeMap<u64, RegionHeartbeatRequest>,
     pub stats: Vec<StoreStats>,
+    /// With bounds in its answers, stores take the coordinator for ours.
+    pub bounds: Option<proto::coordinator::Bounds>,
     /// Regions whose operators were cancelled.
     pub cancelled: Vec<u64>,
     /// The round of a recovery that waits for the next store, and what stores answered.
@@ -78,6 +80,7 @@ impl State {
             heartbeats: Vec::new(),
             regions: BTreeMap::new(),
             stats: Vec::new(),
+            bounds: None,
             cancelled: Vec::new(),
             recovery: None,
             recovery_answers: Vec::new(),

@@ -20,7 +20,7 @@ use types::{Instant, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, 
 
 use self::decode::{Step, decode};
 use super::call::{Call, Caller, Outcome};
-use super::contract::{Output, Surroundings};
+use super::contract::{CoordinatorKind, Output, Surroundings};
 use super::inbox::Event;
 use super::splits::{RequestedSplit, SplitRequests};
 
@@ -60,6 +60,7 @@ struct Cancellation {
 /// The steps that are under way.
 pub(super) struct Operators {
     election_timeout: Duration,
+    coordinator: CoordinatorKind,
     split_requests: SplitRequests,
     /// Each region with a step, as it was when the step began.
     running: BTreeMap<RegionId, Arc<RegionDescriptor>>,
@@ -70,7 +71,14 @@ pub(super) struct Operators {
 impl Operators {
     pub(super) fn new(election_timeout: Duration, split_requests: SplitRequests) -> Self {
         let (running, waits, cancellations) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { election_timeout, split_requests, running, waits, cancellations }
+        Self {
+            election_timeout,
+            coordinator: CoordinatorKind::default(),
+            split_requests,
+            running,
+            waits,
+            cancellations,
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -142,7 +150,7 @@ impl Operators {
                 Some(to) if is_incoming(to, &status.members) => {
                     self.waits.insert(region, (now + self.election_timeout, Wait::Candidate(to)));
                 }
-                Some(to) => transfer(around, region, to),
+                Some(to) => self.transfer(around, region, to),
             },
             Progress::Middle(Ok(key)) => self.split(around, region, vec![key]),
             Progress::Middle(Err(reason)) => self.end(around, region, Err(reason)),
@@ -193,7 +201,14 @@ impl Operators {
     }
 
     /// Goes on with the steps whose deadlines have come, or whose regions have changed.
-    pub(super) fn advance(&mut self, now: Instant, around: &Surroundings, changed: &BTreeSet<RegionId>) {
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        around: &Surroundings,
+        coordinator: CoordinatorKind,
+        changed: &BTreeSet<RegionId>,
+    ) {
+        self.coordinator = coordinator;
         let due = self.waits.iter().filter(|(region, (deadline, _))| *deadline <= now || changed.contains(region));
         for region in due.map(|(region, _)| *region).collect::<Vec<_>>() {
             self.check_wait(now, around, region);
@@ -205,7 +220,7 @@ impl Operators {
             (deadline, Wait::Candidate(_)) if now < deadline => {}
             (_, Wait::Candidate(to)) => {
                 self.waits.remove(&region);
-                transfer(around, region, to);
+                self.transfer(around, region, to);
             }
             (deadline, Wait::Merge(into)) => {
                 // The store shows a frozen region with its old epoch until the neighbour has decided.
@@ -219,6 +234,15 @@ impl Operators {
                 };
                 self.end(around, region, result);
             }
+        }
+    }
+
+    fn transfer(&self, around: &Surroundings, region: RegionId, to: StoreId) {
+        let done = responder(around, region, Progress::Done);
+        match self.coordinator {
+            // The schedulers may not know yet that the target has died or has just started (B7).
+            CoordinatorKind::Ours => around.store.transfer_leader_when_caught_up(region, to, done),
+            CoordinatorKind::PdServer => around.store.transfer_leader(region, to, done),
         }
     }
 
@@ -277,10 +301,6 @@ fn next_leader(named: &[StoreId], members: &[MemberStatus]) -> Option<StoreId> {
 
 fn is_incoming(store: StoreId, members: &[MemberStatus]) -> bool {
     members.iter().any(|member| member.peer.store_id == store && member.peer.role == PeerRole::IncomingVoter)
-}
-
-fn transfer(around: &Surroundings, region: RegionId, to: StoreId) {
-    around.store.transfer_leader(region, to, responder(around, region, Progress::Done));
 }
 
 fn propose_split(around: &Surroundings, mut split: Box<RequestedSplit>) {

@@ -62,7 +62,13 @@ impl RegionFlows {
         (passed, interval)
     }
 
-    /// Forgets a region that is no longer led here.
+    /// Whether the clock was put back to before the region's last report. The next interval would be shorter than the time
+    /// in which its traffic has passed.
+    pub(super) fn is_ahead_of(&self, region: RegionId, now: u64) -> bool {
+        self.0.get(&region).is_some_and(|(since, _)| now < *since)
+    }
+
+    /// Forgets a region's last report. Its next report counts as its first.
     pub(super) fn forget(&mut self, region: RegionId) {
         self.0.remove(&region);
     }
@@ -91,6 +97,13 @@ mod tests {
         assert_eq!(take(125, 60), (5, 53, 60));
         assert_eq!(take(3, 70), (0, 60, 70), "the counts began again");
         assert_eq!(take(9, 60), (0, 70, 71), "the clock was put back");
+    }
+
+    #[test]
+    fn a_clock_that_was_put_back_is_noticed() {
+        let (mut flows, region) = (RegionFlows::default(), RegionId(1));
+        flows.take(region, written(5), 10);
+        assert_eq!([9, 10].map(|now| flows.is_ahead_of(region, now)), [true, false]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! What a store tells the coordinator: a heartbeat of each region that it leads (`regions`), and a heartbeat of its own (`store`).
 //!
-//! `health`, `sizes` and `flows` have the figures of a region. `slow` has the store's slow score, and `recovery` its answer to
-//! pd-server's unsafe recovery.
+//! `health`, `sizes` and `flows` have the figures of a region. For our coordinator, `warm` finds the regions under load, and
+//! `slowness` decides whether the store is slow. For pd-server, `slow` has the slow score, and `recovery` the answer to an unsafe
+//! recovery.
 
 mod flows;
 mod health;
@@ -9,7 +10,9 @@ mod recovery;
 mod regions;
 mod sizes;
 mod slow;
+mod slowness;
 mod store;
+mod warm;
 
 pub(super) use self::regions::RegionReports;
 pub(super) use self::sizes::Measurements;

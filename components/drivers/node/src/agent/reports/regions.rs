@@ -2,26 +2,29 @@
 //!
 //! The coordinator expects a heartbeat of each region in each interval, and sends operator steps as answers. So sleeping regions
 //! are reported too, which does not wake them. They take turns, a small part at a time. A region is also reported at once when
-//! its leader, members or range change, and soon after a member has caught up.
+//! its leader, members or range change, and soon after a member has caught up. Our coordinator also hears often of the
+//! regions under load (C10).
 //!
 //! Heartbeats are made in rounds: ask the regions for their status, measure the missing sizes, send. Only one round runs at a time,
 //! so an older status never overtakes a newer one.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::pdpb::RegionHeartbeatRequest;
+use proto::pdpb::{RegionHeartbeatRequest, TimeInterval};
 use region::{Inspector, RegionStatus, Role};
 use store::StoreHandle;
-use types::{Instant, RegionId, planted};
+use types::{Instant, RegionId, Term, planted};
 
 use super::flows::{RegionFlows, Traffic, queries};
 use super::health::{Health, Silence};
 use super::sizes::Measurements;
+use super::warm::WarmRegions;
 use crate::agent::config::AgentConfig;
-use crate::agent::contract::{Output, Surroundings};
+use crate::agent::contract::{CoordinatorKind, Output, Surroundings};
 use crate::agent::inbox::{Event, Inbox};
 use crate::agent::timer::Timer;
 
@@ -40,8 +43,14 @@ const EMPTY_REGION_BYTES: u64 = 1 << 20;
 /// Tells the coordinator of every region that the store leads.
 pub(in crate::agent) struct RegionReports {
     config: AgentConfig,
+    coordinator: CoordinatorKind,
     turns: Turns,
     unhealthy: Unhealthy,
+    warm: WarmRegions,
+    /// When each region that is led here has changed last.
+    changed_at: BTreeMap<RegionId, Instant>,
+    /// The term and the version of each region's last heartbeat.
+    reported: BTreeMap<RegionId, (Term, u64)>,
     /// The regions that the next round reports.
     due: BTreeSet<RegionId>,
     round: Option<Round>,
@@ -62,8 +71,12 @@ impl RegionReports {
     pub(in crate::agent) fn new(now: Instant, config: AgentConfig) -> Self {
         Self {
             config,
+            coordinator: CoordinatorKind::default(),
             turns: Turns::new(now, config.region_interval),
             unhealthy: Unhealthy::new(now),
+            warm: WarmRegions::new(now),
+            changed_at: BTreeMap::new(),
+            reported: BTreeMap::new(),
             due: BTreeSet::new(),
             round: None,
             sizes: Measurements::default(),
@@ -73,8 +86,9 @@ impl RegionReports {
     }
 
     pub(in crate::agent) fn deadline(&self) -> Option<Instant> {
-        let deadlines = self.unhealthy.deadline().into_iter().chain([self.turns.timer.deadline()]);
-        deadlines.min().filter(|_| self.round.is_none())
+        let warm = (self.coordinator == CoordinatorKind::Ours).then(|| self.warm.deadline());
+        let deadlines = [Some(self.turns.timer.deadline()), self.unhealthy.deadline(), warm];
+        deadlines.into_iter().flatten().min().filter(|_| self.round.is_none())
     }
 
     /// Has every region reported that is led here.
@@ -84,7 +98,15 @@ impl RegionReports {
     }
 
     /// Begins a round, if one is needed and none is under way.
-    pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, changed: BTreeSet<RegionId>) {
+    pub(in crate::agent) fn advance(
+        &mut self,
+        now: Instant,
+        around: &Surroundings,
+        coordinator: CoordinatorKind,
+        changed: BTreeSet<RegionId>,
+    ) {
+        self.coordinator = coordinator;
+        self.changed_at.extend(changed.iter().map(|region| (*region, now)));
         self.due.extend(changed);
         if self.round.is_some() {
             return;
@@ -95,6 +117,10 @@ impl RegionReports {
                 self.sizes.forget(region);
             }
             due.insert(region);
+        }
+        if coordinator == CoordinatorKind::Ours {
+            let traffic = |region| (region, Traffic::of(store, region));
+            due.extend(self.warm.take(now, || store.take_regions_with_traffic().into_iter().map(traffic)));
         }
         let mut asked = &due | &self.unhealthy.take(now);
         asked.retain(|region| {
@@ -124,7 +150,9 @@ impl RegionReports {
         out: &mut Vec<Output>,
     ) {
         statuses.retain(|status| status.role == Role::Leader);
-        statuses.sort_unstable_by_key(|status| status.descriptor.id);
+        // The lately changed first: after a lost connection, the coordinator's routes to these regions may be wrong (C10).
+        let changed_at = |region: RegionId| self.changed_at.get(&region).copied();
+        statuses.sort_by_cached_key(|status| (Reverse(changed_at(status.descriptor.id)), status.descriptor.id));
         let missing = self.sizes.missing(&statuses);
         self.round.as_mut().expect("only a round inspects").statuses = statuses;
         if missing.is_empty() {
@@ -161,8 +189,7 @@ impl RegionReports {
     fn heartbeat(&mut self, around: &Surroundings, status: &RegionStatus, health: &Health) -> RegionHeartbeatRequest {
         let region = status.descriptor.id;
         let size = self.sizes.get(region);
-        let traffic = Traffic::of(&around.store, region);
-        let (Traffic { flow, served }, interval) = self.flows.take(region, traffic, around.unix_seconds());
+        let (Traffic { flow, served }, interval) = self.take_traffic(around, status);
         RegionHeartbeatRequest {
             region: Some((&status.descriptor).into()),
             leader: Some(status.peer.into()),
@@ -182,11 +209,31 @@ impl RegionReports {
         }
     }
 
+    /// The traffic that a heartbeat tells. Our coordinator moves regions by it, so it must have passed under one leadership and
+    /// through the present range.
+    fn take_traffic(&mut self, around: &Surroundings, status: &RegionStatus) -> (Traffic, TimeInterval) {
+        let (region, present) = (status.descriptor.id, (status.term, status.descriptor.epoch.version));
+        let (traffic, now) = (Traffic::of(&around.store, region), around.unix_seconds());
+        let has_changed = self.reported.insert(region, present) != Some(present);
+        if has_changed {
+            self.warm.restart(region, traffic);
+        }
+        if self.coordinator == CoordinatorKind::Ours && (has_changed || self.flows.is_ahead_of(region, now)) {
+            self.flows.forget(region);
+        }
+        let (passed, interval) = self.flows.take(region, traffic, now);
+        self.warm.reported(region, passed, interval.end_timestamp - interval.start_timestamp);
+        (passed, interval)
+    }
+
     /// Forgets a region that is no longer led here.
     fn forget(&mut self, region: RegionId) {
         self.sizes.forget(region);
         self.flows.forget(region);
         self.silence.forget(region);
+        self.warm.forget(region);
+        self.changed_at.remove(&region);
+        self.reported.remove(&region);
         self.unhealthy.regions.remove(&region);
     }
 }

@@ -62,6 +62,11 @@ impl SlowScore {
     /// The score after an interval, given how long writes took, and the age of the store's oldest unfinished round.
     pub(super) fn after(&mut self, interval: Duration, durations: &Histogram, hangs_for: Duration) -> u64 {
         self.update(interval, Writes::count(durations), hangs_for >= HANG);
+        self.get()
+    }
+
+    /// The score after the last interval.
+    pub(super) fn get(&self) -> u64 {
         self.score.round() as u64
     }
 

@@ -1,4 +1,8 @@
-//! The store's own heartbeat. The next heartbeat waits until the answer to the last one is dealt with.
+//! The store's own heartbeat.
+//!
+//! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so the
+//! coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow, or ceases to be, a heartbeat
+//! with the last figures of the engines leaves at once (B7). Only one call is open at a time, so heartbeats keep their order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,9 +21,10 @@ use types::{Instant, RegionId};
 use super::flows::{Traffic, interval, queries};
 use super::recovery;
 use super::slow::SlowScore;
+use super::slowness::Slowness;
 use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
 use crate::agent::config::AgentConfig;
-use crate::agent::contract::{Output, Surroundings};
+use crate::agent::contract::{CoordinatorKind, Output, Surroundings};
 use crate::agent::inbox::Event;
 use crate::agent::timer::Timer;
 
@@ -32,32 +37,47 @@ const RECOVERY_ROUNDS: u32 = 2;
 /// Tells the coordinator the store's figures, and keeps the coordinator's answer on disk.
 pub(in crate::agent) struct StoreReports {
     config: AgentConfig,
+    coordinator: CoordinatorKind,
     timer: Timer,
     stage: Stage,
+    disk_work: Option<DiskWork>,
+    figures: EngineFigures,
+    /// Whether a regular heartbeat has its figures, and has not left yet.
+    has_new_figures: bool,
     /// The traffic as of the last heartbeat that arrived.
     reported: TrafficAt,
     /// Only the regions that have had traffic since then.
     latest: TrafficAt,
     slow: SlowScore,
+    slowness: Slowness,
+    /// The flag of the last heartbeat that arrived.
+    has_said_slow: bool,
+    /// Whether a second was sampled since the last heartbeat. So news that does not arrive is repeated once in a second.
+    may_send_news: bool,
     /// The store's state in the last answer.
     state: Option<NodeState>,
     has_left: bool,
 }
 
-/// What the last heartbeat waits for.
+/// Which call is open.
 enum Stage {
     Idle,
-    /// The figures of the engines.
-    Reading,
-    /// The answer.
+    /// A heartbeat.
     Sent(Box<StoreStats>),
-    /// The answer to the refusal of a recovery. `told` is written afterwards.
+    /// The refusal of a recovery. `told` is written afterwards.
     Refusing {
         stats: Box<StoreStats>,
         round: u32,
         told: Option<Told>,
     },
-    /// The write of the answer. The store allows only one such write at a time.
+}
+
+/// The job of a heartbeat that waits for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DiskWork {
+    /// Reads the figures of the engines.
+    Reading,
+    /// Writes the answer. The store allows only one such write at a time.
     Remembering,
 }
 
@@ -88,47 +108,83 @@ impl StoreReports {
         Self {
             config,
             timer: Timer::new(now, config.store_interval),
+            coordinator: CoordinatorKind::default(),
             stage: Stage::Idle,
+            disk_work: None,
+            figures: EngineFigures::default(),
+            has_new_figures: false,
             reported: TrafficAt { unix_s: config.started_unix_s, regions: new_traffic(store).collect() },
             latest: TrafficAt { unix_s: config.started_unix_s, regions: BTreeMap::new() },
             slow: SlowScore::default(),
+            slowness: Slowness::new(now),
+            has_said_slow: false,
+            may_send_news: false,
             state: None,
             has_left: false,
         }
     }
 
-    pub(in crate::agent) fn deadline(&self) -> Option<Instant> {
-        matches!(self.stage, Stage::Idle).then(|| self.timer.deadline())
+    pub(in crate::agent) fn coordinator(&self) -> CoordinatorKind {
+        self.coordinator
     }
 
-    /// Begins a heartbeat, if one is due.
+    pub(in crate::agent) fn deadline(&self) -> Instant {
+        let sample = self.slowness.deadline();
+        if self.is_idle() { sample.min(self.timer.deadline()) } else { sample }
+    }
+
+    fn is_idle(&self) -> bool {
+        matches!(self.stage, Stage::Idle) && self.disk_work.is_none()
+    }
+
+    fn says_slow(&self) -> bool {
+        self.coordinator == CoordinatorKind::Ours && self.slowness.is_slow()
+    }
+
+    /// Begins or sends a heartbeat, if one is due.
     pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
-        if !matches!(self.stage, Stage::Idle) || !self.timer.fire(now) {
+        self.sample(now, around);
+        if !matches!(self.stage, Stage::Idle) {
             return;
         }
-        let store = around.store.clone();
-        let done = around.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
-        out.push(Output::job(move || done.respond(Some(EngineFigures::read(&store)))));
-        self.stage = Stage::Reading;
+        let (store, metrics) = (&around.store, &around.store_metrics);
+        if std::mem::take(&mut self.has_new_figures) {
+            self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
+            self.send(around, out);
+        } else if self.may_send_news && self.says_slow() != self.has_said_slow {
+            self.send(around, out);
+        } else if self.is_idle() && self.timer.fire(now) {
+            let store = store.clone();
+            let done = around.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
+            out.push(Output::job(move || done.respond(Some(EngineFigures::read(&store)))));
+            self.disk_work = Some(DiskWork::Reading);
+        }
     }
 
-    /// Sends the heartbeat.
-    pub(in crate::agent) fn engines_read(
-        &mut self,
-        around: &Surroundings,
-        figures: EngineFigures,
-        out: &mut Vec<Output>,
-    ) {
-        assert!(matches!(self.stage, Stage::Reading), "no heartbeat waited for the engines");
-        let (store, metrics) = (&around.store, &around.store_metrics);
+    fn sample(&mut self, now: Instant, around: &Surroundings) {
+        let was_slow = self.says_slow();
+        self.may_send_news |= self.slowness.sample(now, || around.store.take_longest_wait());
+        match (was_slow, self.says_slow()) {
+            (false, true) => warn!(around.logger, "this store is slow: its writes wait long for the log or for apply"),
+            (true, false) => info!(around.logger, "this store is no longer slow"),
+            _ => {}
+        }
+    }
+
+    pub(in crate::agent) fn engines_read(&mut self, figures: EngineFigures) {
+        assert_eq!(self.disk_work.take(), Some(DiskWork::Reading), "no heartbeat waited for the engines");
+        (self.figures, self.has_new_figures) = (figures, true);
+    }
+
+    fn send(&mut self, around: &Surroundings, out: &mut Vec<Output>) {
+        let metrics = &around.store_metrics;
         self.latest.unix_s = around.unix_seconds();
-        self.latest.regions.extend(new_traffic(store));
-        let slow_score = self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
-        let stats = Box::new(StoreStats { slow_score, ..self.stats(around, figures) });
+        self.latest.regions.extend(new_traffic(&around.store));
+        let stats = Box::new(self.stats(around));
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
-        self.stage = Stage::Sent(stats.clone());
+        (self.stage, self.may_send_news) = (Stage::Sent(stats.clone()), false);
         out.push(Output::call(Caller::StoreReports, Call::StoreHeartbeat { stats, recovery: None }));
     }
 
@@ -138,8 +194,11 @@ impl StoreReports {
             Answer::StoreHeartbeat(answer) => answer,
             other => other.unexpected(),
         });
-        self.stage = match (std::mem::replace(&mut self.stage, Stage::Idle), outcome) {
+        match (std::mem::replace(&mut self.stage, Stage::Idle), outcome) {
             (Stage::Sent(stats), Ok(answer)) => {
+                self.coordinator =
+                    if answer.bounds.is_some() { CoordinatorKind::Ours } else { CoordinatorKind::PdServer };
+                self.has_said_slow = stats.is_slow;
                 self.delivered(&around.store);
                 self.log_answer(&answer, logger);
                 let told = told(&around.store, &answer);
@@ -148,41 +207,52 @@ impl StoreReports {
                         error!(logger, "the coordinator wants to recover regions by force, which this build refuses: regions \
                             that lost most of their voters have no leader until those stores are back"; "step" => plan.step);
                         out.push(refuse_recovery(&stats, plan.step));
-                        Stage::Refusing { stats, round: 1, told }
+                        self.stage = Stage::Refusing { stats, round: 1, told };
                     }
-                    None => remember(around, told, out),
+                    None => self.remember(around, told, out),
                 }
             }
             // For good: a store that has left never comes back under its id.
             (Stage::Sent(_), Err(error))
-                if error.kind == CallErrorKind::Refused(ErrorType::StoreTombstone) && !self.has_left =>
+                if error.kind == CallErrorKind::Refused(ErrorType::StoreTombstone)
+                    && !self.has_left
+                    && self.disk_work.is_none() =>
             {
                 self.has_left = true;
                 warn!(logger, "this store has left the cluster and holds nothing of it: it may be stopped for good");
-                remember(around, Some(Told { state: types::StoreState::Tombstone, ..Told::default() }), out)
+                self.remember(around, Some(Told { state: types::StoreState::Tombstone, ..Told::default() }), out);
             }
-            (Stage::Sent(_), Err(error)) => {
-                debug!(logger, "store heartbeat not delivered"; "reason" => %error);
-                Stage::Idle
-            }
+            (Stage::Sent(_), Err(error)) => debug!(logger, "store heartbeat not delivered"; "reason" => %error),
             (Stage::Refusing { stats, round, told }, Ok(answer)) => match &answer.recovery_plan {
                 Some(plan) if round < RECOVERY_ROUNDS => {
                     out.push(refuse_recovery(&stats, plan.step));
-                    Stage::Refusing { stats, round: round + 1, told }
+                    self.stage = Stage::Refusing { stats, round: round + 1, told };
                 }
-                _ => remember(around, told, out),
+                _ => self.remember(around, told, out),
             },
             (Stage::Refusing { told, .. }, Err(error)) => {
                 warn!(logger, "the refusal is not delivered"; "reason" => %error);
-                remember(around, told, out)
+                self.remember(around, told, out);
             }
-            (Stage::Idle | Stage::Reading | Stage::Remembering, _) => unreachable!("a call has one outcome"),
-        };
+            (Stage::Idle, _) => unreachable!("a call has one outcome"),
+        }
+    }
+
+    /// Writes an answer, unless the disk has other work of a heartbeat. The next answer says the same, or something newer.
+    fn remember(&mut self, around: &Surroundings, told: Option<Told>, out: &mut Vec<Output>) {
+        let Some(told) = told.filter(|_| self.disk_work.is_none()) else { return };
+        let (store, done) = (around.store.clone(), around.inbox.responder(|_: Option<()>| Event::Remembered));
+        // A store that cannot write fails by itself, and says why.
+        out.push(Output::job(move || done.respond(store.remember_told(told).ok())));
+        self.disk_work = Some(DiskWork::Remembering);
     }
 
     pub(in crate::agent) fn remembered(&mut self) {
-        assert!(matches!(self.stage, Stage::Remembering), "no answer of the coordinator was being written");
-        self.stage = Stage::Idle;
+        assert_eq!(
+            self.disk_work.take(),
+            Some(DiskWork::Remembering),
+            "no answer of the coordinator was being written"
+        );
     }
 
     /// The next heartbeat reports only the traffic after this one.
@@ -194,7 +264,7 @@ impl StoreReports {
         }
     }
 
-    fn stats(&self, around: &Surroundings, figures: EngineFigures) -> StoreStats {
+    fn stats(&self, around: &Surroundings) -> StoreStats {
         let (store, split) = (&around.store, &self.config.split);
         // The reserved space is not for data: a full disk has nothing left, and gets no replica.
         let DiskStatus { capacity, available, .. } = store.disk();
@@ -218,7 +288,7 @@ impl StoreReports {
             store_id: store.ident().store.0,
             capacity,
             available,
-            used_size: figures.used_bytes,
+            used_size: self.figures.used_bytes,
             // A leaving store is gone when this is zero, so removed peers count until they are deleted.
             region_count: store.counts().peers as u32,
             sending_snap_count: snapshots.sending,
@@ -229,6 +299,8 @@ impl StoreReports {
             is_busy: state == StoreState::Starting,
             is_apply_busy: state == StoreState::Starting,
             is_stopping: state == StoreState::Stopping,
+            slow_score: self.slow.get(),
+            is_slow: self.says_slow(),
             bytes_written: sum(|traffic| traffic.flow.written_bytes),
             keys_written: sum(|traffic| traffic.flow.written_keys),
             bytes_read: sum(|traffic| traffic.flow.read_bytes),
@@ -237,7 +309,7 @@ impl StoreReports {
             peer_stats: busiest(passed),
             damaged_regions_id: around.inbox.differing().findings().iter().map(|found| found.descriptor.id.0).collect(),
             interval: Some(interval(self.reported.unix_s, self.latest.unix_s)),
-            known_bounds: figures.told.map(|told| told.bounds.into()),
+            known_bounds: self.figures.told.map(|told| told.bounds.into()),
             merges: Some(Merges {
                 max_region_bytes: split.max_region_bytes,
                 max_region_keys: split.max_region_keys,
@@ -274,14 +346,6 @@ fn told(store: &StoreHandle, answer: &StoreHeartbeatResponse) -> Option<Told> {
         // pd-server gives no bounds. Its answer counts only if it has taken a removed store back.
         None => store.is_removed().then_some(Told { state, ..Told::default() }),
     }
-}
-
-fn remember(around: &Surroundings, told: Option<Told>, out: &mut Vec<Output>) -> Stage {
-    let Some(told) = told else { return Stage::Idle };
-    let (store, done) = (around.store.clone(), around.inbox.responder(|_: Option<()>| Event::Remembered));
-    // A store that cannot write fails by itself, and says why.
-    out.push(Output::job(move || done.respond(store.remember_told(told).ok())));
-    Stage::Remembering
 }
 
 /// Ends a recovery of regions without a majority: pd-server would wait for it, and schedule nothing meanwhile.
