@@ -1,5 +1,5 @@
-//! Changing the cluster while it runs: splits, merges, moves, and stores that come and go. It is asked for as people ask a cluster of
-//! processes, over HTTP; see [`crate::ctl`].
+//! Changing the cluster while it runs: splits, merges, moves, schedulers, and stores that come and go. It is asked for as people ask a
+//! cluster of processes, over HTTP; see [`crate::ctl`].
 
 use std::fs;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::admin::{self, AskError, Whom, read};
 use client::http::Method;
-use overview::answers::{OperatorState, Region};
+use overview::answers::{Operator, OperatorState, Region};
 use serde_json::{Value, json};
 use slog::info;
 use tokio::time::{Instant, sleep};
@@ -15,7 +15,9 @@ use types::{KeyRange, RegionId, StoreId};
 
 use super::cluster::Cluster;
 use super::error::PlaygroundError;
+use super::prompt::SchedulerRequest;
 use crate::ctl::operator::{merge, move_peer};
+use crate::ctl::scheduler::told;
 
 /// How long an answer is waited for.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,13 +55,42 @@ impl Cluster {
     }
 
     /// Has the coordinator move regions at once: all stores share one disk, however full that is, and are here to be
-    /// played with.
+    /// played with. Regions rest only briefly, so that each of several new stores is filled.
     ///
     /// # Errors
     /// When it does not answer.
     pub fn hurry(&self) -> Result<(), PlaygroundError> {
-        let settings = json!({ "schedule.low-space-ratio": "1", "schedule.store-limit": "1000" });
+        let settings = json!({
+            "schedule.low-space-ratio": "1",
+            "schedule.store-limit": "1000",
+            "schedule.replica-rest-time": "10s",
+            "schedule.leader-rest-time": "10s",
+        });
         self.wait(self.ctl().pd(Method::Post, "/config", Some(settings))).map(drop)
+    }
+
+    /// The operators under way.
+    ///
+    /// # Errors
+    /// When the coordinator does not answer.
+    pub fn operators(&self) -> Result<Vec<Operator>, PlaygroundError> {
+        Ok(read(Whom::Pd, self.wait(self.ctl().pd(Method::Get, "/operators?object", None))?)?)
+    }
+
+    /// Shows or steers the schedulers; gives the answer as text.
+    ///
+    /// # Errors
+    /// When the coordinator refuses.
+    pub fn scheduler(&self, request: SchedulerRequest) -> Result<String, PlaygroundError> {
+        let ctl = self.ctl();
+        let answer = match request {
+            SchedulerRequest::Show => return Ok(told(&self.wait(ctl.balance())?)),
+            SchedulerRequest::Pause(name, duration) => self.wait(ctl.pause(&name, duration))?,
+            SchedulerRequest::Resume(name) => self.wait(ctl.resume(&name))?,
+            SchedulerRequest::Evict(store) => self.wait(ctl.evict(store))?,
+            SchedulerRequest::Unevict(store) => self.wait(ctl.unevict(store))?,
+        };
+        Ok(read(Whom::Pd, answer["message"].clone())?)
     }
 
     /// Cuts regions at keys. Gives the regions that there are then around them.

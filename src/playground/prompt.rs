@@ -1,6 +1,7 @@
 //! The commands of the prompt.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
@@ -71,13 +72,19 @@ pub enum PromptCommand {
         #[arg(value_name = "TO")]
         to: u64,
     },
-    /// Start one more store.
+    /// Start one more store; the coordinator fills it.
     AddStore,
     /// Empty a store, end it and remove its data.
     RemoveStore {
         /// The store's id.
         #[arg(value_name = "STORE")]
         store: u64,
+    },
+    /// Show the schedulers; or pause NAME [TIME], resume NAME, evict STORE, unevict STORE.
+    Scheduler {
+        /// What is asked for; see [`SchedulerRequest::new`].
+        #[arg(value_name = "[ACTION…]")]
+        words: Vec<String>,
     },
     /// Cut the network between sides of stores, such as 1|2 3; stores not named are one side.
     Partition {
@@ -87,7 +94,7 @@ pub enum PromptCommand {
     },
     /// Reconnect all stores.
     Heal,
-    /// Show the regions as they change, until Enter.
+    /// Show the stores, the moves and the regions as they change, until Enter.
     Watch,
     /// Set a key.
     Put {
@@ -261,6 +268,45 @@ pub fn help() -> String {
     rows.collect::<String>() + "Quote words with spaces: put \"two words\" \"a value\"."
 }
 
+/// What `scheduler` is asked for. The coordinator checks the names of schedulers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SchedulerRequest {
+    /// What each scheduler does, and the scores of the stores.
+    Show,
+    /// Pause a scheduler or all of them; without a duration, until `resume`.
+    Pause(String, Option<Duration>),
+    /// End a pause.
+    Resume(String),
+    /// Take all leaders from a store.
+    Evict(StoreId),
+    /// Let a store lead again.
+    Unevict(StoreId),
+}
+
+impl SchedulerRequest {
+    /// From the words behind `scheduler`, which are those of `raftyard ctl scheduler`.
+    ///
+    /// # Errors
+    /// When they ask for nothing of this.
+    pub fn new(words: &[String]) -> Result<Self, PromptError> {
+        let request = || {
+            Some(match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+                [] | ["show"] => Self::Show,
+                ["pause", name] => Self::Pause(name.to_owned(), None),
+                ["pause", name, time] => Self::Pause(name.to_owned(), Some(types::units::duration(time)?)),
+                ["resume", name] => Self::Resume(name.to_owned()),
+                ["evict", store] => Self::Evict(StoreId(store.parse().ok()?)),
+                ["unevict", store] => Self::Unevict(StoreId(store.parse().ok()?)),
+                _ => return None,
+            })
+        };
+        request().ok_or_else(|| PromptError::Usage {
+            problem: format!("{:?} is not valid", words.join(" ")),
+            usage: "scheduler [pause NAME|all [90s] | resume NAME|all | evict STORE | unevict STORE]".to_owned(),
+        })
+    }
+}
+
 /// What a scan covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanRequest {
@@ -382,6 +428,28 @@ mod tests {
     }
 
     #[test]
+    fn schedulers_are_asked_with_the_words_of_ctl() {
+        let asked = |line: &str| {
+            let Some(PromptCommand::Scheduler { words }) = parse(line).unwrap() else { panic!("{line}") };
+            SchedulerRequest::new(&words)
+        };
+        for (line, request) in [
+            ("scheduler", SchedulerRequest::Show),
+            ("scheduler pause all", SchedulerRequest::Pause("all".into(), None)),
+            ("scheduler pause fill 2m", SchedulerRequest::Pause("fill".into(), Some(Duration::from_secs(120)))),
+            ("scheduler resume fill", SchedulerRequest::Resume("fill".into())),
+            ("scheduler evict 2", SchedulerRequest::Evict(StoreId(2))),
+            ("scheduler unevict 2", SchedulerRequest::Unevict(StoreId(2))),
+        ] {
+            assert_eq!(asked(line), Ok(request), "{line}");
+        }
+        for wrong in ["pause", "pause fill soon", "evict two", "resume fill 2m", "stop"] {
+            let error = asked(&format!("scheduler {wrong}")).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{wrong:?} is not valid; usage: scheduler [pause")), "{error}");
+        }
+    }
+
+    #[test]
     fn a_last_number_limits_a_scan() {
         let scan = |line: &str| {
             let Some(PromptCommand::Scan { words }) = parse(line).unwrap() else { panic!("{line} is a scan") };
@@ -414,6 +482,7 @@ mod tests {
             "move REGION FROM TO",
             "add-store",
             "remove-store STORE",
+            "scheduler [ACTION…]",
             "partition STORE",
             "heal",
             "watch",

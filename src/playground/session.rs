@@ -16,7 +16,7 @@ use super::error::PlaygroundError;
 use super::load::Load;
 use super::moves::Removal;
 use super::network::Sides;
-use super::prompt::{self, PromptCommand, ScanRequest};
+use super::prompt::{self, PromptCommand, ScanRequest, SchedulerRequest};
 use super::traffic::Traffic;
 use super::watch::Watch;
 use super::words::Readable;
@@ -203,9 +203,10 @@ impl Session {
             }
             PromptCommand::AddStore => {
                 let store = self.cluster.add()?;
-                format!("store {store} has joined; `move` gives it regions")
+                format!("store {store} has joined; `watch` shows how the coordinator fills it")
             }
             PromptCommand::RemoveStore { store } => self.remove_store(store.into())?,
+            PromptCommand::Scheduler { words } => self.cluster.scheduler(SchedulerRequest::new(&words)?)?,
             PromptCommand::Partition { words } => self.partition(prompt::sides(&words)?)?,
             PromptCommand::Heal => {
                 self.cluster.network().heal();
@@ -267,15 +268,14 @@ impl Session {
         Ok("the network is cut; `heal` reconnects the stores".to_owned())
     }
 
-    /// Shows the regions until Enter; where commands come from a pipe, shows them once.
+    /// Shows the cluster until Enter; where commands come from a pipe, shows it once.
     fn watch(&mut self, console: &mut Console) -> Result<(), PlaygroundError> {
         if !console.is_terminal() {
-            return Ok(writeln!(io::stdout(), "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?);
+            return Ok(writeln!(io::stdout(), "{}", self.glance(None)?)?);
         }
         let mut watch = Watch::begin();
         loop {
-            let limit = watch.rows().map_or(REGIONS_AT_START, |rows| rows.saturating_sub(tables::LINES_AROUND_REGIONS));
-            watch.show(tables::regions(&self.cluster.regions(), limit))?;
+            watch.show(self.glance(watch.rows())?)?;
             match console.entered(&self.around.runtime, &self.around.interrupt, WATCH_LOOK) {
                 Ok(false) => {}
                 ended => {
@@ -285,6 +285,15 @@ impl Session {
                 }
             }
         }
+    }
+
+    /// The shares of the stores, the moves under way, and as many regions as fit into a terminal with so many rows.
+    fn glance(&self, rows: Option<usize>) -> Result<String, PlaygroundError> {
+        let above =
+            format!("{}\n{}", tables::shares(&self.cluster.stores()), tables::moves(&self.cluster.operators()?));
+        let taken = above.lines().count() + tables::LINES_AROUND_REGIONS;
+        let limit = rows.map_or(REGIONS_AT_START, |rows| rows.saturating_sub(taken));
+        Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions(), limit)))
     }
 
     fn scan(&self, request: ScanRequest) -> Result<String, PlaygroundError> {

@@ -1,8 +1,11 @@
 //! Tables of stores and regions.
 
+use std::collections::BTreeMap;
+
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::BinaryBytes;
+use overview::answers::Operator;
 use store::StoreState;
 use types::{KeyRange, RegionId, StoreId};
 
@@ -11,6 +14,9 @@ use super::words::Readable;
 
 /// Lines of a table of regions that are not regions, with the line that says how many more there are, and one for the cursor.
 pub const LINES_AROUND_REGIONS: usize = 6;
+
+/// The length of the bar of the store with the most replicas.
+const BAR_WIDTH: usize = 24;
 
 /// A table of stores.
 pub fn stores(rows: &[StoreRow]) -> Table {
@@ -24,6 +30,31 @@ pub fn stores(rows: &[StoreRow]) -> Table {
         table.add_row([row.id.to_string(), state, row.address.clone(), status, regions, leaders, disk]);
     }
     table
+}
+
+/// A line for each store, with its replicas and leaders as numbers and as a bar. The solid part of the bar is the leaders.
+pub fn shares(rows: &[StoreRow]) -> String {
+    let most = rows.iter().filter_map(|row| Some(row.running.as_ref()?.regions)).max().unwrap_or(0).max(1);
+    let length = |count: usize| (count * BAR_WIDTH).div_ceil(most);
+    let line = |row: &StoreRow| match &row.running {
+        Some(running @ RunningStoreRow { state: StoreState::Serving, failure: None, .. }) => {
+            let (replicas, leaders) = (running.regions, running.leaders);
+            let bar = "█".repeat(length(leaders)) + &"░".repeat(length(replicas).saturating_sub(length(leaders)));
+            format!("store {:<5} replicas {replicas:<5} leaders {leaders:<5} {bar}", row.id.0).trim_end().to_owned()
+        }
+        other => format!("store {:<5} {}", row.id.0, state(other.as_ref())),
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// One line that counts the operators of each kind.
+pub fn moves(operators: &[Operator]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for operator in operators {
+        *counts.entry(&operator.desc).or_default() += 1;
+    }
+    let counts: Vec<String> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    format!("moves under way: {}", if counts.is_empty() { "none".to_owned() } else { counts.join(", ") })
 }
 
 fn state(running: Option<&RunningStoreRow>) -> String {
@@ -126,6 +157,39 @@ mod tests {
         let rows: Vec<_> = (0..5).map(|id| region(id, KeyRange::all(), None)).collect();
         assert!(regions(&rows, 3).ends_with("… and 2 more: `regions` shows them all"));
         assert!(!regions(&rows, 5).contains('…'));
+    }
+
+    #[test]
+    fn shares_are_bars_beside_the_largest() {
+        let row = |id, counts: Option<(usize, usize)>| StoreRow {
+            id: StoreId(id),
+            address: String::new(),
+            status_address: String::new(),
+            running: counts.map(|(regions, leaders)| RunningStoreRow {
+                state: StoreState::Serving,
+                regions,
+                leaders,
+                disk_bytes: 0,
+                failure: None,
+            }),
+        };
+        let shown = shares(&[row(1, Some((12, 4))), row(2, None), row(3, Some((3, 0))), row(68, Some((0, 0)))]);
+        let expected = [
+            "store 1     replicas 12    leaders 4     ████████░░░░░░░░░░░░░░░░",
+            "store 2     killed",
+            "store 3     replicas 3     leaders 0     ░░░░░░",
+            "store 68    replicas 0     leaders 0",
+        ];
+        assert_eq!(shown, expected.join("\n"));
+        assert_eq!(shares(&[row(1, Some((0, 0)))]), "store 1     replicas 0     leaders 0");
+    }
+
+    #[test]
+    fn moves_are_counted_by_kind() {
+        let operator = |desc: &str| Operator { desc: desc.to_owned(), ..Operator::default() };
+        let operators = ["balance-leaders", "balance-fill", "balance-fill"].map(operator);
+        assert_eq!(moves(&operators), "moves under way: 2 balance-fill, 1 balance-leaders");
+        assert_eq!(moves(&[]), "moves under way: none");
     }
 
     #[test]

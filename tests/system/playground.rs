@@ -162,6 +162,57 @@ fn lines_are_edited_on_a_terminal() {
     assert_eq!(status, Some(0), "a person sees what fails:\n{said}");
 }
 
+/// Types a command on a terminal.
+fn enter(terminal: &mut Terminal, command: &str) {
+    terminal.wait_for("raftyard> ");
+    terminal.press(&format!("{command}\r"));
+}
+
+/// Watches until no move is under way, and the replicas and leaders of the stores, in the order of their ids, are as wanted.
+fn watch_until(terminal: &mut Terminal, what: &str, is_wanted: impl Fn(&[(usize, usize)]) -> bool) {
+    enter(terminal, "watch");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let shown = terminal.wait_for("┌");
+        let number = |text: &str| text.split_whitespace().next()?.parse().ok();
+        let share = |rest: &str| Some((number(rest)?, number(rest.split_once(" leaders ")?.1)?));
+        let shares: Vec<(usize, usize)> = shown.split(" replicas ").skip(1).filter_map(share).collect();
+        if shown.contains("moves under way: none") && is_wanted(&shares) {
+            return terminal.press("\r");
+        }
+        assert!(Instant::now() < deadline, "it did not come about that {what}:\n{shown}");
+    }
+}
+
+#[test]
+fn a_new_store_is_filled_and_a_restarted_store_leads_again() {
+    let mut terminal = Terminal::start(&["playground", "--regions", "16"], 24, 100);
+    let is_even =
+        |stores: &[(usize, usize)]| stores.len() == 4 && stores.iter().all(|store| matches!(store, (11..=13, 3..=5)));
+    enter(&mut terminal, "add-store");
+    watch_until(&mut terminal, "the new store has its share", is_even);
+
+    enter(&mut terminal, "kill 2");
+    watch_until(&mut terminal, "three stores lead all regions", |stores| {
+        stores.len() == 3 && stores.iter().map(|(_, leaders)| leaders).sum::<usize>() == 16
+    });
+    enter(&mut terminal, "restart 2");
+    watch_until(&mut terminal, "the restarted store leads again", is_even);
+
+    enter(&mut terminal, "scheduler evict 1");
+    watch_until(&mut terminal, "the evicted store leads nothing", |stores| matches!(stores, [(11..=13, 0), _, _, _]));
+    enter(&mut terminal, "scheduler");
+    terminal.wait_for("evicted");
+    enter(&mut terminal, "scheduler unevict 1");
+    watch_until(&mut terminal, "the store leads again after its eviction", is_even);
+
+    enter(&mut terminal, "scheduler pause filling");
+    terminal.wait_for("error: ");
+    enter(&mut terminal, "quit");
+    let (status, said) = terminal.end();
+    assert_eq!(status, Some(0), "{said}");
+}
+
 /// The rows of a table that have this in one of their cells.
 fn rows<'a>(table: &'a str, cell: &str) -> Vec<&'a str> {
     let cells = |row: &str| row.split(['│', '┆']).any(|found| found.trim() == cell);
@@ -176,6 +227,8 @@ fn regions_are_split_and_moved_while_stores_come_and_go() {
         "put pear yellow",
         "split m",
         "regions",
+        // Otherwise the coordinator moves the regions itself.
+        "scheduler pause all",
         "add-store",
         "move 4 1 12",
         " regions",
@@ -193,7 +246,7 @@ fn regions_are_split_and_moved_while_stores_come_and_go() {
     let parts = answer(&said, "split m");
     assert_eq!((rows(&parts, "8").len(), rows(&parts, "4").len(), rows(&parts, "m").len()), (1, 1, 2), "{said}");
     assert_eq!(rows(&answer(&said, "regions"), "1, 2, 3").len(), 2, "{said}");
-    assert_eq!(answer(&said, "add-store"), "store 12 has joined; `move` gives it regions", "{said}");
+    assert_eq!(answer(&said, "add-store"), "store 12 has joined; `watch` shows how the coordinator fills it", "{said}");
     assert_eq!(answer(&said, "move 4 1 12"), "region 4 has moved from store 1 to store 12", "{said}");
     assert_eq!(rows(&answer(&said, " regions"), "2, 3, 12").len(), 1, "{said}");
     assert!(answer(&said, "remove-store 2").ends_with("store 2 is empty and gone"), "{said}");
