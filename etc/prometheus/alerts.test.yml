@@ -233,6 +233,63 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardOperatorsTimeOut"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreSlow
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_store_status{store="1", status="slow"}', values: 0x29 1x9 0x9 1x9 0x180}
+      - {series: 'raftyard_pd_store_status{store="1", status="recovering"}', values: 0x39 1x9 0x190}
+    promql_expr_test:
+      - {eval_time: 40m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreSlow"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoresOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_store_status{store="1", status="overloaded"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 30m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoresOverloaded"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreShedsReplicas
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_store_status{store="1", status="shedding"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 40m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreShedsReplicas"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreStaysEvicted
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_store_status{store="1", status="evicted"}', values: 0x29 1x449 0x60}
+    promql_expr_test:
+      - {eval_time: 6h, expr: *firing, exp_samples: []}
+      - {eval_time: 7h, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreStaysEvicted"}', value: 1}]}
+      - {eval_time: 8h30m, expr: *firing, exp_samples: []}
+  - name: RaftyardSchedulerStaysPaused
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_scheduler_state{scheduler="fill", state="paused"}', values: 0x29 1x449 0x60}
+    promql_expr_test:
+      - {eval_time: 6h, expr: *firing, exp_samples: []}
+      - {eval_time: 7h, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSchedulerStaysPaused"}', value: 1}]}
+      - {eval_time: 8h30m, expr: *firing, exp_samples: []}
+  - name: RaftyardSchedulersWait
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_scheduler_state{scheduler="fill", state="unprepared"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 40m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSchedulersWait"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardNoStoreFits
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_pd_regions_unplaced', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 40m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardNoStoreFits"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardCertificateEndsSoon
     interval: 1m
     input_series:

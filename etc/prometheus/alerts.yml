@@ -110,7 +110,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Move leaders away from store {{ $labels.store }}, or add a store: the store refuses requests."
+          summary: "Add a store, or have clients send less: store {{ $labels.store }} refuses requests."
           runbook: docs/operations.md#requests-are-refused
       - alert: RaftyardConnectionsRefused
         expr: rate(raftyard_grpc_connection_refused_total[5m]) > 0
@@ -200,6 +200,57 @@ groups:
         annotations:
           summary: "Run `raftyard ctl operator history`, and look at the stores whose operators take too long."
           runbook: docs/operations.md#operators-take-too-long
+
+      - alert: RaftyardStoreSlow
+        # A store that relapses is slow and recovering in turn.
+        expr: sum by (cluster, store) (raftyard_pd_store_status{status=~"slow|recovering"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Look at the disk and the processors of store {{ $labels.store }}: the store is slow, and gets no leaders."
+          runbook: docs/operations.md#a-store-is-slow
+      - alert: RaftyardStoresOverloaded
+        expr: sum by (cluster) (raftyard_pd_store_status{status="overloaded"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Add a store, or have clients send less: {{ $value }} stores are slow, too many to take their leaders away."
+          runbook: docs/operations.md#a-store-is-slow
+      - alert: RaftyardStoreShedsReplicas
+        expr: raftyard_pd_store_status{status="shedding"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Free space on the disk of store {{ $labels.store }}, or add a store: the disk stays nearly full."
+          runbook: docs/operations.md#a-disk-fills-up
+      - alert: RaftyardStoreStaysEvicted
+        expr: raftyard_pd_store_status{status="evicted"} > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl scheduler unevict {{ $labels.store }}` if the maintenance has ended: the store leads nothing."
+          runbook: docs/operations.md#balancing-is-held-back
+      - alert: RaftyardSchedulerStaysPaused
+        expr: raftyard_pd_scheduler_state{state="paused"} > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl scheduler resume {{ $labels.scheduler }}` if the pause is no longer needed."
+          runbook: docs/operations.md#balancing-is-held-back
+      - alert: RaftyardSchedulersWait
+        expr: sum by (cluster) (raftyard_pd_scheduler_state{state="unprepared"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`: too many regions have not reported, so nothing is balanced."
+          runbook: docs/operations.md#balancing-is-held-back
+      - alert: RaftyardNoStoreFits
+        expr: raftyard_pd_regions_unplaced > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Add a store that fits, or change the rule that `raftyard ctl health` names: {{ $value }} regions cannot get a replica."
+          runbook: docs/operations.md#no-store-fits
 
       - alert: RaftyardCertificateEndsSoon
         expr: (raftyard_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
