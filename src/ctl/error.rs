@@ -41,13 +41,13 @@ pub enum CtlError {
     #[error(transparent)]
     RuleFile(#[from] RuleFileError),
     /// The leaders do not leave an evicted store.
-    #[error("store {store} stays evicted, but still leads {leaders} of its regions. {why}")]
+    #[error("store {store} stays evicted, but still leads {leaders} of its regions: {why}")]
     StillLeads {
         /// The store.
         store: StoreId,
         /// The regions that it leads.
         leaders: u64,
-        /// The reason, as a whole sentence.
+        /// The reason.
         why: String,
     },
     /// Another command has ended an eviction during the wait.

@@ -39,17 +39,16 @@ impl Balance {
         self.rules[..begun].last().filter(|rule| rule.range().encloses(range))
     }
 
-    /// Why evicted stores keep leaders, as a whole sentence.
+    /// Why evicted stores keep leaders, as the end of a sentence.
     pub fn eviction_obstacle(&self) -> String {
         let evictor = self.evictor();
         let known = match evictor.map(|evictor| evictor.state.as_str()) {
-            Some("paused") => "The scheduler evict is paused: `raftyard ctl scheduler resume evict` resumes it.",
-            Some("halted") => "The setting schedule.halt-scheduling stops all schedulers.",
-            Some("waiting for reports") => "The schedulers wait for the reports of regions.",
-            _ => "`raftyard ctl operator history` shows how the transfers ended.",
+            Some("paused") => "the scheduler evict is paused, until `raftyard ctl scheduler resume evict`",
+            Some("halted") => "the setting schedule.halt-scheduling stops all schedulers",
+            Some("waiting for reports") => "the schedulers wait for the reports of regions",
+            _ => "`raftyard ctl operator history` shows how the transfers ended",
         };
-        let refusal = evictor.filter(|evictor| !evictor.is_stopped()).and_then(|evictor| evictor.refusal.as_deref());
-        refusal.unwrap_or(known).to_owned()
+        evictor.and_then(|evictor| evictor.refusal.as_deref()).unwrap_or(known).to_owned()
     }
 }
 
@@ -65,7 +64,7 @@ pub struct SchedulerNow {
     pub running: u64,
     /// The operators that it has begun since the coordinator began to lead.
     pub begun: u64,
-    /// Its best refused move, as a whole sentence (B9).
+    /// Its best refused move, in words (B9).
     pub refusal: Option<String>,
     /// Whether it has a pause. The state may name another reason first.
     pub is_paused: bool,

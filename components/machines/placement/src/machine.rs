@@ -123,6 +123,12 @@ impl Placement {
         regions
     }
 
+    /// How many of the [`unplaced`](Self::unplaced) regions have a rule (B8). A store may have the rule's labels and still be unfit.
+    pub fn unplaced_with_rule(&self) -> u64 {
+        let regions = self.unplaced.keys().filter_map(|region| self.table().region(*region));
+        regions.filter(|info| self.rules().of(&info.descriptor().range).is_some()).count() as u64
+    }
+
     /// Whether no region has a peer on a store, and no operator adds one.
     pub fn is_vacant(&self, store: StoreId) -> bool {
         self.cluster.counts(store).regions == 0 && self.controller.influence(store).adding == 0

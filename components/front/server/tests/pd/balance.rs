@@ -1,9 +1,10 @@
 //! Schedulers, evictions and rules over HTTP: under this project's paths, and as `pd-ctl` asks.
 
+use proto::metapb;
 use proto::pdpb::*;
 use serde_json::{Value, json};
 
-use super::common::{Port, report};
+use super::common::{Port, put_store, report, store};
 use super::http::{call, get, raw};
 use super::operators::{leader_on, reported, sync};
 
@@ -133,6 +134,24 @@ async fn rules_are_set_shown_and_removed() {
     assert_eq!(call(&port, "DELETE", "/balance/rules/%62", "").await.0, 200);
     assert_eq!(call(&port, "DELETE", "/balance/rules/b", "").await.0, 404);
     assert_eq!(get(&port, "/balance/rules").await, json!([late]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_that_no_store_fits_any_more_is_counted() {
+    let port = Port::laid_out().await;
+    let (mut client, mut stream, regions) = reported(&port).await;
+    let on_hdd = |id| {
+        let labels = vec![metapb::StoreLabel { key: "disk".to_owned(), value: "hdd".to_owned() }];
+        metapb::Store { labels, ..store(id) }
+    };
+    let rule = json!({ "id": "a", "start_key": "71", "replicas": 3, "label_constraints": [{ "key": "disk", "op": "notExists" }] });
+    assert_eq!(status(&port, "POST", "/balance/rules", json!([rule])).await, 200);
+    for (relabelled, expected) in [(16, 0), (3, 1)] {
+        put_store(&mut client, on_hdd(relabelled)).await.unwrap();
+        stream.say(report(&regions[2], leader_on(&regions[2], 1), 6)).await;
+        sync(&mut stream).await;
+        assert_eq!(get(&port, "/balance").await["unfit_regions"], expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -34,7 +34,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     for doubt in &poll.lasting {
         if let Doubt::Eviction(store, leaders) = *doubt {
             let (leaders, why) = (count(leaders, "region"), balance.eviction_obstacle());
-            let text = format!("Store {store} is evicted, and still leads {leaders}. {why}");
+            let text = format!("Store {store} is evicted, and still leads {leaders}: {why}.");
             problems.push(Problem::of_store(Kind::EvictionStalled, store, text));
         }
     }

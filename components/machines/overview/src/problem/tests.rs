@@ -471,18 +471,18 @@ fn evictions_and_pauses_are_shown_and_healthy() {
 fn an_eviction_is_a_problem_only_while_it_stands_still() {
     let evicted = |leaders: u64| {
         balanced(json!({
-            "schedulers": [{ "name": "evict", "state": "working", "refusal": "No peer has caught up." }],
+            "schedulers": [{ "name": "evict", "state": "working", "refusal": "no peer has caught up" }],
             "stores": [{ "id": 2, "is_evicted": true, "leaders": leaders }],
         }))
     };
-    assert_eq!(texts(&evicted(2)), ["Store 2 is evicted, and still leads 2 regions. No peer has caught up."]);
+    assert_eq!(texts(&evicted(2)), ["Store 2 is evicted, and still leads 2 regions: no peer has caught up."]);
     let (mut doubts, mut later) = (Doubts::default(), evicted(1));
     doubts.weigh(&mut evicted(2), Instant::ORIGIN);
     doubts.weigh(&mut later, Instant::ORIGIN + GRACE);
     assert!(!doubts.is_open(Instant::ORIGIN) && later.lasting.is_empty());
 
     let mut poll = evicted(2);
-    (poll.balance.schedulers[0].state, poll.balance.schedulers[0].is_paused) = ("paused".to_owned(), true);
+    (poll.balance.schedulers[0].state, poll.balance.schedulers[0].refusal) = ("paused".to_owned(), None);
     assert!(texts(&poll)[0].contains("resume evict"), "{:?}", texts(&poll));
     poll.probes.answers.get_mut(&StoreId(2)).unwrap().leaders = Some(0);
     assert_eq!(kinds(&poll), [], "the store knows better than its reports");

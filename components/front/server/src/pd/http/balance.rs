@@ -7,7 +7,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use coordinator::{Change, Pause, StoreView, View};
 use overview::balance::{Balance, SchedulerNow, Scores, StoreBalance};
-use placement::{Obstacle, Scheduler, SchedulerState, Unfit};
+use placement::{Scheduler, SchedulerState};
 use serde::Deserialize;
 use serde_json::json;
 use types::StoreId;
@@ -30,7 +30,8 @@ fn balance(view: &View<'_>) -> Balance {
         schedulers: Scheduler::ALL.into_iter().map(|each| scheduler(view, each)).collect(),
         stores: view.stores(true).map(|each| store(view, &each)).collect(),
         rules: rules::all(view),
-        unfit_regions: placement.unplaced().get(&Obstacle::NoStore(Unfit::Rule)).copied().unwrap_or(0),
+        unfit_regions: placement.unplaced_with_rule(),
+        // Schedulers wait for reports only at the beginning of a leadership.
         waiting_seconds: Scheduler::ALL.into_iter().any(waits).then(|| view.led_for().as_secs()),
     }
 }
