@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = parse_seeds)]
     pub(crate) seeds: Option<Range<u64>>,
 
-    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, or all of these in turn.
+    /// Which faults there are: calm, network, crash, disk, clock, everything, idle, static, balance, or all of these in turn.
     #[arg(long, default_value = "everything", value_parser = parse_profiles)]
     pub(crate) profile: Profiles,
 

@@ -72,3 +72,8 @@ fn everything() {
 fn static_mode() {
     the_same_thrice(Profile::Static);
 }
+
+#[test]
+fn balance() {
+    the_same_thrice(Profile::Balance);
+}

@@ -177,7 +177,8 @@ impl Simulation {
         }
     }
 
-    pub(crate) fn tell_coordinator(&mut self, at: usize, after: Duration, what: ToCoordinator) {
+    pub(crate) fn tell_coordinator(&mut self, at: usize, after: Duration, mut what: ToCoordinator) {
+        self.model_heartbeat(at, &mut what);
         let cargo = Cargo::ToCoordinator { store: self.nodes[at].store, what: Box::new(what) };
         self.send(after, Packet { from: Endpoint(at), to: Endpoint(self.home()), cargo });
     }

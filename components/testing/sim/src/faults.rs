@@ -571,7 +571,7 @@ impl Simulation {
     }
 
     /// Asks a store to transfer its leaderships. `pick` chooses each target among the stores of the region's other voters.
-    fn hand_over(&mut self, at: usize, pick: impl Fn(&[StoreId]) -> Option<StoreId>) -> Result<(), Wrong> {
+    pub(crate) fn hand_over(&mut self, at: usize, pick: impl Fn(&[StoreId]) -> Option<StoreId>) -> Result<(), Wrong> {
         if self.nodes[at].is_paused(self.now) {
             return Ok(());
         }

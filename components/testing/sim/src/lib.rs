@@ -16,10 +16,12 @@
 //! people tell it), `delivery` and `wire` (the network), `serving` (the calls
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
-//! `static_mode` for members without a coordinator, and [`cluster`] for tests of programs that embed a store.
+//! `balance` for the checkers of the schedulers, `static_mode` for members without a coordinator, and [`cluster`] for
+//! tests of programs that embed a store.
 
 mod absence;
 mod agent;
+mod balance;
 pub mod call;
 mod capacities;
 mod cell;

@@ -22,6 +22,8 @@ pub enum Profile {
     Idle,
     /// The faults of `Everything`. The simulator's own runs apply them to embedded members without a coordinator.
     Static,
+    /// A few faults in a cluster with the sizes, loads and disks of production. Afterwards stores join.
+    Balance,
 }
 
 /// A kind of fault.
@@ -119,11 +121,21 @@ const IDLE: Mixture = &[
     (Weather, 2),
     (Pause, 2),
 ];
+const BALANCE: Mixture = &[(MoveLeader, 4), (StopInOrder, 1), (KillMachine, 2), (CutOff, 2), (Weather, 1)];
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Self; 8] =
-        [Self::Calm, Self::Network, Self::Crash, Self::Disk, Self::Clock, Self::Everything, Self::Idle, Self::Static];
+    pub const ALL: [Self; 9] = [
+        Self::Calm,
+        Self::Network,
+        Self::Crash,
+        Self::Disk,
+        Self::Clock,
+        Self::Everything,
+        Self::Idle,
+        Self::Static,
+        Self::Balance,
+    ];
 
     /// The name, as it is written on the command line.
     pub const fn name(self) -> &'static str {
@@ -136,6 +148,7 @@ impl Profile {
             Self::Everything => "everything",
             Self::Idle => "idle",
             Self::Static => "static",
+            Self::Balance => "balance",
         }
     }
 
@@ -148,6 +161,7 @@ impl Profile {
             Self::Clock => CLOCK.to_vec(),
             Self::Everything | Self::Static => [CALM, NETWORK, CRASH, DISK, CLOCK].concat(),
             Self::Idle => IDLE.to_vec(),
+            Self::Balance => BALANCE.to_vec(),
         }
     }
 }

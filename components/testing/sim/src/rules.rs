@@ -56,7 +56,8 @@ fn draw_constraint(dice: &mut Dice) -> LabelConstraint {
     LabelConstraint { key: key.to_owned(), op, values }
 }
 
-fn fits(store: StoreId, constraints: &[LabelConstraint]) -> bool {
+/// Whether a store's labels pass all constraints.
+pub(crate) fn fits(store: StoreId, constraints: &[LabelConstraint]) -> bool {
     constraints.iter().all(|constraint| {
         let value = labels(store).into_iter().find(|(key, _)| *key == constraint.key).map(|(_, value)| value);
         let is_listed = constraint.values.iter().any(|listed| Some(listed.as_str()) == value);

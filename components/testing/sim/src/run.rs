@@ -122,6 +122,9 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 
 /// The cluster of a seed, in which nothing runs yet.
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
+    if settings.profile == Profile::Balance {
+        return crate::balance::prepare(settings);
+    }
     let (seed, is_static) = (settings.seed, settings.profile == Profile::Static);
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
@@ -209,11 +212,13 @@ impl Simulation {
         self.rest_clients()?;
         self.start_again()?;
         self.settle()?;
+        self.play_scene()?;
         self.check_sleep(settings.profile)?;
         self.serve_clients()?;
         self.read_back()?;
         self.check_reports()?;
         self.come_to_rest_settled()?;
+        self.check_rest()?;
         self.finish()
     }
 

@@ -96,6 +96,7 @@ impl Simulation {
         self.plan_by_own_clock(TICK, self.home(), life, Due::Schedule);
         if self.shape.balances {
             self.tell_operator(coordinator::Coordinator::tick)?;
+            self.check_swings()?;
         }
         self.look_at_schedulers(life);
         self.follow_directives(life)

@@ -53,7 +53,7 @@ pub(crate) struct Shape {
     /// A store that takes no liveness heartbeats until the disturbance ends, like an earlier release before its upgrade.
     pub(crate) old_store: Option<StoreId>,
     /// How long a member must be silent until its leader reports it as down.
-    max_peer_down: Duration,
+    pub(crate) max_peer_down: Duration,
     /// The time between two consistency checks of a store whose regions never sleep; zero for none.
     consistency_interval: Duration,
 }

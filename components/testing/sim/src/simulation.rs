@@ -10,6 +10,7 @@ use runtime::clock::Clock;
 use types::{Instant, RegionId, StoreId};
 
 use crate::agent::Calls;
+use crate::balance::Balance;
 use crate::call::{Call, CallId, ClientId, Reply, Wires};
 use crate::cell::{Cell, Outgoing};
 use crate::chance::Dice;
@@ -172,6 +173,7 @@ pub(crate) struct Simulation {
     pub(crate) moves: Moves,
     pub(crate) directives: Directives,
     pub(crate) scheduling: Scheduling,
+    pub(crate) balance: Balance,
     /// The store that was told to leave, and may be told to stay.
     pub(crate) draining: Option<StoreId>,
     pub(crate) burial_race: Option<BurialRace>,
@@ -278,6 +280,7 @@ impl Simulation {
             moves: Moves::none(),
             directives: Directives::none(),
             scheduling: Scheduling::default(),
+            balance: Balance::default(),
             draining: None,
             burial_race: None,
             is_someone_absent: false,

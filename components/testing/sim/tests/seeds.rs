@@ -95,3 +95,8 @@ fn many_regions_that_sleep() {
 fn members_without_a_coordinator() {
     runs(Profile::Static);
 }
+
+#[test]
+fn stores_that_join_a_balanced_cluster() {
+    runs(Profile::Balance);
+}

@@ -224,4 +224,31 @@ bugs! {
     followers_that_ask_no_questions: "no-question", "Q4", Calm,
         "Fortified peers never ask whether their leader still leads.",
         &[("sleep", ""), ("settling", "")];
+    moves_planned_without_those_under_way: "operators-not-counted", "B4", Balance,
+        "Scores leave out the operators under way, so many moves aim at the same difference.",
+        &[("swings", "begins, but")];
+    fill_that_undoes_the_moves_for_load: "fill-ignores-load", "B2", Balance,
+        "Fill moves a replica although that makes the load less even.",
+        &[("swings", "would make them less even")];
+    hot_regions_that_merge: "hot-regions-merge", "B2", Balance,
+        "Small regions merge although they are hot.",
+        &[("rest", "merge-region")];
+    load_without_a_floor: "no-load-floor", "B2", Balance,
+        "Any load counts, so it is balanced below the floor, and keeps larger disks empty.",
+        &[("swings", "begins, but"), ("rest", "passes the wide band")];
+    moves_beside_a_dead_member: "unhealthy-moves", "B2", Balance,
+        "A replica moves while another member of its region is dead or behind.",
+        &[("swings", "not all members are healthy")];
+    one_band_to_start_and_to_stop: "one-band", "B3", Balance,
+        "A balancer starts at the band at which it stops, so sizes that jitter move replicas.",
+        &[("rest", "minutes within the bands")];
+    a_store_that_sheds_and_takes_replicas: "sheds-while-target", "B5", Balance,
+        "A store sheds replicas above a fixed mark, which lies below a high low-space-ratio.",
+        &[("swings", "sheds region")];
+    leaders_for_a_full_store: "leaders-to-full-store", "B5", Balance,
+        "A full store gets leaders, which it would give away again.",
+        &[("swings", "the target is full")];
+    all_stores_evicted_as_slow: "all-evicted", "B7", Balance,
+        "Stores count as slow although all of them say so, and nothing is balanced any more.",
+        &[("rest", "passes the wide band")];
 }

@@ -1,0 +1,104 @@
+//! The checker `rest`: in a steady cluster the rules hold, no allowed move passes a wide band, and two hours bring no operator
+//! (B1 to B3).
+
+use std::time::Duration;
+
+use placement::PlacementConfig;
+
+use super::forecast::Forecast;
+use crate::simulation::{Simulation, Wrong};
+
+/// For so long operators may still come. Regions rest and cool down for minutes, a slow store is distrusted for up to an hour,
+/// and merges begin after an hour.
+const CATCH_UP: Duration = Duration::from_secs(90 * 60);
+
+/// For so long no operator may come afterwards.
+const REST: Duration = Duration::from_secs(2 * 60 * 60);
+
+/// The time between two reports of a region.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// The time between two ticks: after a tick without an operator, and after one with an operator.
+const IDLE_TICK: Duration = Duration::from_secs(60);
+const BUSY_TICK: Duration = Duration::from_secs(2);
+
+/// A reported size differs from the model's by so many percent at most.
+const JITTER_PERCENT: u64 = 25;
+
+impl Simulation {
+    /// Runs on a settled cluster, and changes nothing in it. A static cluster has no placement.
+    pub(crate) fn check_rest(&self) -> Result<(), Wrong> {
+        if self.static_cluster.is_some() {
+            return Ok(());
+        }
+        let copy = self.ask_coordinator(|view| (view.placement().clone(), view.now()));
+        let (mut placement, now) = copy.ok_or("rest: the coordinator of a settled cluster does not serve")?;
+        let (cluster, mut config) = (self.steady()?, placement.config().clone());
+        // The settings of the heal phase may still be on their way to the coordinator's disk.
+        config.halt_scheduling = false;
+        config.replica_schedule_limit = PlacementConfig::default().replica_schedule_limit;
+        // Tiny regions would all merge, and leave nothing to balance. The model's small regions are hot, and must stay.
+        if cluster.model.is_none() {
+            config.merge_schedule_limit = 0;
+        }
+        placement.set_config(config);
+        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.clone());
+        catch_up(&mut forecast)?;
+        stay_at_rest(&mut forecast)
+    }
+}
+
+/// Carries out the operators that are still due. Then the cluster must be as it should be.
+fn catch_up(forecast: &mut Forecast) -> Result<(), Wrong> {
+    let (end, mut report_at, mut pause) = (forecast.now + CATCH_UP, forecast.now, IDLE_TICK);
+    while forecast.now < end {
+        forecast.pass(pause);
+        if forecast.now >= report_at {
+            report_at = forecast.now + REPORT_INTERVAL;
+            forecast.report_all()?;
+        }
+        forecast.tick()?;
+        pause = if forecast.placement.operators().len() == 0 { IDLE_TICK } else { BUSY_TICK };
+        forecast.finish_operators()?;
+    }
+    let (cluster, config, minutes) = (&forecast.cluster, forecast.placement.config(), CATCH_UP.as_secs() / 60);
+    let open_move = || cluster.open_move(config).map(|step| format!("{step} is allowed, and passes the wide band"));
+    let wrong = cluster.breach(config).or_else(open_move);
+    wrong.map_or(Ok(()), |wrong| Err(format!("rest: after {minutes} steady minutes {wrong}")))
+}
+
+/// Requires that no operator comes.
+fn stay_at_rest(forecast: &mut Forecast) -> Result<(), Wrong> {
+    let (start, mut report_at) = (forecast.now, forecast.now);
+    while forecast.now < start + REST {
+        forecast.pass(IDLE_TICK);
+        if forecast.now >= report_at {
+            report_at = forecast.now + REPORT_INTERVAL;
+            jitter(forecast);
+            forecast.report_all()?;
+        }
+        forecast.tick()?;
+        if let Some(operator) = forecast.placement.operators().next() {
+            let (region, name, minutes) =
+                (operator.region(), operator.name(), forecast.now.since(start).as_secs() / 60);
+            return Err(format!(
+                "rest: after {minutes} minutes within the bands, region {region} gets the operator {name}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Changes the model's sizes a little, unless a move would then pass a wide band.
+fn jitter(forecast: &mut Forecast) {
+    let Some(model) = &mut forecast.cluster.model else { return };
+    let mut regions = forecast.cluster.regions.clone();
+    for region in regions.values_mut() {
+        let percent = model.dice.within(100 - JITTER_PERCENT, 100 + JITTER_PERCENT);
+        region.report.approximate_bytes = model.figures(&region.report.descriptor.range.start).bytes * percent / 100;
+    }
+    let before = std::mem::replace(&mut forecast.cluster.regions, regions);
+    if !forecast.cluster.is_within_bands(forecast.placement.config()) {
+        forecast.cluster.regions = before;
+    }
+}
