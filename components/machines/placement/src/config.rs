@@ -34,7 +34,7 @@ pub enum ConfigError {
 }
 
 /// The names of all settings.
-pub const SETTINGS: [&str; 19] = [
+pub const SETTINGS: [&str; 22] = [
     "replication.max-replicas",
     "replication.location-labels",
     "replication.isolation-level",
@@ -54,6 +54,9 @@ pub const SETTINGS: [&str; 19] = [
     "schedule.enable-joint-consensus",
     "schedule.enable-location-replacement",
     "schedule.halt-scheduling",
+    "schedule.load-floor",
+    "schedule.replica-rest-time",
+    "schedule.leader-rest-time",
 ];
 
 /// How regions are placed.
@@ -67,9 +70,9 @@ pub struct PlacementConfig {
     pub isolation_level: String,
     /// A peer whose store was silent for longer is replaced.
     pub max_store_down_time: Duration,
-    /// Most operators of checkers that only move leaders, at a time.
+    /// Most operators of checkers and balancers that only move leaders, at a time.
     pub leader_schedule_limit: usize,
-    /// Most other operators of checkers at a time.
+    /// Most other operators of checkers and balancers at a time. Balancers take half of them at most.
     pub replica_schedule_limit: usize,
     /// A store that sends or receives that many snapshots takes part in no more.
     pub max_snapshot_count: u64,
@@ -95,8 +98,15 @@ pub struct PlacementConfig {
     pub enable_joint_consensus: bool,
     /// Whether a peer moves when another location isolates the replicas better.
     pub enable_location_replacement: bool,
-    /// Whether checkers stand still.
+    /// Whether checkers and schedulers stand still.
     pub halt_scheduling: bool,
+    /// A store's load counts only above this. The default is below the load at which a store splits a region, so that the
+    /// parts move apart.
+    pub load_floor: u64,
+    /// After a scheduler or a person has moved a replica, no balancer moves a replica of that region for so long.
+    pub replica_rest_time: Duration,
+    /// After a scheduler or a person has moved a leadership, no balancer moves it for so long.
+    pub leader_rest_time: Duration,
 }
 
 impl Default for PlacementConfig {
@@ -121,6 +131,9 @@ impl Default for PlacementConfig {
             enable_joint_consensus: true,
             enable_location_replacement: true,
             halt_scheduling: false,
+            load_floor: 2000,
+            replica_rest_time: Duration::from_secs(10 * 60),
+            leader_rest_time: Duration::from_secs(60),
         }
     }
 }
@@ -156,6 +169,9 @@ impl PlacementConfig {
             "schedule.enable-joint-consensus" => self.enable_joint_consensus = value.switch()?,
             "schedule.enable-location-replacement" => self.enable_location_replacement = value.switch()?,
             "schedule.halt-scheduling" => self.halt_scheduling = value.switch()?,
+            "schedule.load-floor" => self.load_floor = value.number(0..=1 << 40)?,
+            "schedule.replica-rest-time" => self.replica_rest_time = value.duration()?,
+            "schedule.leader-rest-time" => self.leader_rest_time = value.duration()?,
             _ => unreachable!("{name} is in SETTINGS and has no arm here"),
         }
         if !self.isolation_level.is_empty() && !self.location_labels.contains(&self.isolation_level) {
@@ -186,6 +202,9 @@ impl PlacementConfig {
             "schedule.enable-joint-consensus" => self.enable_joint_consensus.to_string(),
             "schedule.enable-location-replacement" => self.enable_location_replacement.to_string(),
             "schedule.halt-scheduling" => self.halt_scheduling.to_string(),
+            "schedule.load-floor" => self.load_floor.to_string(),
+            "schedule.replica-rest-time" => Spelled(self.replica_rest_time).to_string(),
+            "schedule.leader-rest-time" => Spelled(self.leader_rest_time).to_string(),
             _ => return None,
         })
     }
@@ -294,6 +313,9 @@ mod tests {
             "false",
             "false",
             "true",
+            "500",
+            "5m",
+            "10s",
         ]) {
             config.set(name, value).unwrap();
             assert_eq!(config.get(name).unwrap(), value, "{name}");

@@ -57,7 +57,7 @@ impl Placement {
             return Some(obstacle);
         }
         // The proposal is never carried out, so any id will do.
-        match checker::check(self.context(now), region, &mut || Some(PeerId(u64::MAX))) {
+        match checker::mend(self.context(now), region, &mut || Some(PeerId(u64::MAX))) {
             Verdict::Waits(obstacle) => Some(obstacle),
             Verdict::Fine | Verdict::Act(_) => None,
         }

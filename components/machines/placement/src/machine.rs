@@ -10,21 +10,26 @@ use crate::admin::{self, AdminRequest};
 use crate::checker::obstacle::Obstacle;
 use crate::checker::{self, PeerIds, Verdict};
 use crate::config::PlacementConfig;
+use crate::evidence;
+pub use crate::evidence::PREPARE_TIMEOUT;
 use crate::operator::command::RegionCommand;
 use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
 use crate::operator::error::PlacementError;
-use crate::operator::{Ending, Operator, OperatorId, Priority};
+use crate::operator::{Ending, Operator, OperatorId, Priority, Scheduler};
 use crate::plan::candidates::{Context, Unfit};
+use crate::policy::{Policy, Rules};
+use crate::scheduler::{Balancer, Budget, SchedulerState};
 use crate::table::{Cluster, RegionReport, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
-
-/// Checkers act after that time even when not all regions have reported.
-pub const PREPARE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// How many regions that wait are looked at when a store reports.
 const PATROL_ON_STORE_HEARTBEAT: usize = 1024;
 
 /// How many regions that wait are looked at when an operator ends.
 const PATROL_ON_END: usize = 16;
+/// How many regions that wait are looked at in a tick.
+const PATROL_ON_TICK: usize = 64;
+/// The time between two sweeps over the traces of old operators.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Placement. See the crate's documentation.
 #[derive(Clone, Debug)]
@@ -33,11 +38,21 @@ pub struct Placement {
     cluster: Cluster,
     controller: Controller,
     scatterer: Scatterer,
+    balancers: [Balancer; 3],
+    policy: Policy,
     merges: StoreMerges,
     /// When it began.
     since: Instant,
     /// Whether enough is known for checkers to act.
     is_prepared: bool,
+    /// Whether enough is known for balancers to act.
+    may_balance: bool,
+    /// When each leaving store was told to leave; at the earliest, when this placement began.
+    told_to_leave: BTreeMap<StoreId, Instant>,
+    /// When the traces of old operators were swept last.
+    expired: Instant,
+    /// The regions in `waiting` whose repair waits for a limit.
+    delayed: BTreeSet<RegionId>,
     /// Regions for which something is to be done that was not possible when they were looked at.
     waiting: BTreeSet<RegionId>,
     /// Regions that need a new peer and found no store for it when they were looked at last, with the reason.
@@ -62,9 +77,15 @@ impl Placement {
             cluster: Cluster::new(table),
             controller: Controller::default(),
             scatterer: Scatterer::default(),
+            balancers: Balancer::all(),
+            policy: Policy::default(),
             merges: StoreMerges::default(),
             since: now,
             is_prepared: false,
+            may_balance: false,
+            told_to_leave: BTreeMap::new(),
+            expired: now,
+            delayed: BTreeSet::new(),
             waiting: BTreeSet::new(),
             unplaced: BTreeMap::new(),
             patrolled: RegionId(0),
@@ -92,8 +113,38 @@ impl Placement {
     }
 
     pub(crate) fn context(&self, now: Instant) -> Context<'_> {
-        let Self { config, cluster, controller, merges, .. } = self;
-        Context { config, now, cluster, controller, merges: *merges }
+        let Self { config, cluster, controller, merges, policy, delayed, .. } = self;
+        Context { config, now, cluster, controller, merges: *merges, policy, repairs_wait: !delayed.is_empty() }
+    }
+
+    pub(crate) fn balancer(&self, scheduler: Scheduler) -> Option<&Balancer> {
+        self.balancers.iter().find(|balancer| balancer.scheduler() == scheduler)
+    }
+
+    /// Why a scheduler may make no operator.
+    pub(crate) fn stopped(&self, scheduler: Scheduler) -> Option<SchedulerState> {
+        let is_prepared = self.is_prepared && (self.may_balance || scheduler.evicts());
+        let states = [
+            (self.config.halt_scheduling, SchedulerState::Halted),
+            (self.policy.paused.contains(&scheduler), SchedulerState::Paused),
+            (!is_prepared, SchedulerState::Unprepared),
+        ];
+        states.into_iter().find_map(|(is_so, state)| is_so.then_some(state))
+    }
+
+    /// The rules for key ranges.
+    pub fn rules(&self) -> &Rules {
+        &self.policy.rules
+    }
+
+    /// The stores that are to lead no region.
+    pub fn evicted(&self) -> &BTreeSet<StoreId> {
+        &self.policy.evicted
+    }
+
+    /// The schedulers that are paused.
+    pub fn paused(&self) -> &BTreeSet<Scheduler> {
+        &self.policy.paused
     }
 
     /// A region's operator.
@@ -134,6 +185,12 @@ impl Placement {
         self.cluster.counts(store).regions == 0 && self.controller.influence(store).adding == 0
     }
 
+    /// Whether a store may be buried: it is vacant, and the reports that say so are new enough (C11).
+    pub fn is_empty(&self, now: Instant, store: StoreId) -> bool {
+        self.is_vacant(store)
+            && evidence::proves_empty(self.context(now), store, self.told_to_leave.get(&store).copied())
+    }
+
     /// What happened since the last call, for metrics.
     pub fn drain_totals(&mut self) -> Totals {
         std::mem::take(&mut self.controller.totals)
@@ -143,9 +200,33 @@ impl Placement {
     pub fn set_config(&mut self, config: PlacementConfig) {
         if self.config != config {
             self.config = config;
-            let all: Vec<RegionId> = self.cluster.regions().map(|region| region.id()).collect();
-            self.waiting.extend(all);
+            self.check_all();
         }
+    }
+
+    /// Changes the rules for key ranges. All regions are looked at again.
+    pub fn set_rules(&mut self, rules: Rules) {
+        if self.policy.rules != rules {
+            self.policy.rules = rules;
+            self.check_all();
+        }
+    }
+
+    /// Changes the stores that are to lead no region.
+    pub fn set_evicted(&mut self, evicted: BTreeSet<StoreId>) {
+        for store in evicted.symmetric_difference(&self.policy.evicted) {
+            self.waiting.extend(self.cluster.regions_on(*store));
+        }
+        self.policy.evicted = evicted;
+    }
+
+    /// Changes the schedulers that are paused. Their operators under way go on.
+    pub fn set_paused(&mut self, paused: BTreeSet<Scheduler>) {
+        self.policy.paused = paused;
+    }
+
+    fn check_all(&mut self) {
+        self.waiting.extend(self.cluster.regions().map(RegionReport::id));
     }
 
     /// What the stores say of merges. Regions merge only while every store understands merges.
@@ -162,7 +243,11 @@ impl Placement {
         let begins_to_leave = is_leaving && known.is_none_or(|known| !known.is_leaving);
         let (heard, load) = known.map_or((self.since, None), |known| (known.heard, known.load));
         self.cluster.set_store(StoreState { id: store, labels: labels.clone(), is_leaving, heard, load });
+        if !is_leaving {
+            self.told_to_leave.remove(&store);
+        }
         if begins_to_leave {
+            self.told_to_leave.insert(store, now);
             self.waiting.extend(self.cluster.regions_on(store));
             self.waiting.extend(self.controller.give_up_target(now, store, "the store it adds a peer to leaves"));
         }
@@ -174,6 +259,8 @@ impl Placement {
         self.waiting.extend(self.cluster.regions_on(store));
         self.cluster.forget_store(store);
         self.controller.forget_store(store);
+        self.balancers.iter_mut().for_each(|balancer| balancer.forget_store(store));
+        self.told_to_leave.remove(&store);
     }
 
     /// Puts the cluster's first layout into the table, so that clients have routes before the first reports.
@@ -188,7 +275,9 @@ impl Placement {
     /// A region is gone, or its keys are in other regions. Its operator goes on when it reports again, or times out.
     pub fn forget_region(&mut self, region: RegionId) {
         self.cluster.table_mut().forget(region);
+        self.controller.forget_region(region);
         self.waiting.remove(&region);
+        self.delayed.remove(&region);
         self.unplaced.remove(&region);
     }
 
@@ -208,11 +297,44 @@ impl Placement {
             }
             known.heard = now;
             known.load = Some(load);
+            self.policy.slow.heard(now, &self.cluster, store, load.is_slow);
+            let must_hand_over = self.policy.store_bar(now, store).is_some() && self.cluster.counts(store).leaders > 0;
+            if must_hand_over || self.cluster.store(store).is_some_and(|known| self.context(now).is_shedding(known)) {
+                self.waiting.extend(self.cluster.regions_on(store));
+            }
         }
         self.waiting.extend(self.controller.expire(&self.config, now));
         self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
         self.repeat_commands(now, commands);
+        self.prepare(now);
         self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, commands);
+    }
+
+    /// Lets the schedulers work. The caller calls it once in each [`TICK`](crate::TICK).
+    pub fn tick(&mut self, now: Instant, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
+        if now.since(self.expired) >= EXPIRY_INTERVAL {
+            self.expired = now;
+            self.controller.expire_recent(&self.config, now);
+        }
+        // The patrol comes before the balancers, so that repairs get the free places first (B6).
+        self.patrol(now, PATROL_ON_TICK, ids, commands);
+        self.may_balance =
+            self.may_balance || evidence::suffices_for_balancers(&self.cluster, now, now.since(self.since));
+        for at in 0..self.balancers.len() {
+            if self.stopped(self.balancers[at].scheduler()).is_some() {
+                self.balancers[at].stop();
+                continue;
+            }
+            let mut budget = Budget::default();
+            loop {
+                let Self { config, cluster, controller, merges, policy, delayed, balancers, .. } = self;
+                let repairs_wait = !delayed.is_empty();
+                let context = Context { config, now, cluster, controller, merges: *merges, policy, repairs_wait };
+                let Some((region, proposal)) = balancers[at].next(context, &mut budget, ids) else { break };
+                let region = self.cluster.region(region).expect("the balancer has found it in the table").clone();
+                commands.extend(self.begin(now, &region, proposal).1);
+            }
+        }
     }
 
     /// A region's leader reports. Returns the command for this region. Commands for other regions, which waited for the end of
@@ -235,13 +357,14 @@ impl Placement {
         let region = self.cluster.region(id).expect("its leader has just reported").clone();
         let merged = self.controller.heard_target(now, &self.cluster, &region);
         self.waiting.extend(merged);
-        let has_ended = match self.controller.heard(&self.config, now, &region) {
+        let has_ended = match self.advance(now, &region) {
             Reaction::UnderWay(command) => return Ok(command),
             Reaction::Idle => merged.is_some(),
             Reaction::Ended => true,
         };
         let command = self.consider(now, &region, ids);
         if has_ended {
+            self.prepare(now);
             self.patrol(now, PATROL_ON_END, ids, commands);
         }
         Ok(command)
@@ -265,8 +388,8 @@ impl Placement {
             _ => Priority::Urgent,
         };
         self.controller.check_may_begin(region, priority)?;
-        let Self { config, cluster, controller, merges, scatterer, .. } = self;
-        let context = Context { config, now, cluster, controller, merges: *merges };
+        let Self { config, cluster, controller, merges, policy, scatterer, .. } = self;
+        let context = Context { config, now, cluster, controller, merges: *merges, policy, repairs_wait: false };
         let proposal = match admin_request {
             AdminRequest::Scatter { group } => scatterer.propose(context, &state, group, ids),
             _ => admin::propose(context, &state, admin_request, ids),
@@ -289,7 +412,6 @@ impl Placement {
 
     /// Looks at regions that wait, beginning behind the one that was looked at last.
     fn patrol(&mut self, now: Instant, most: usize, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
-        self.prepare(now);
         let behind = (std::ops::Bound::Excluded(self.patrolled), std::ops::Bound::Unbounded);
         let next = self.waiting.range(behind).chain(self.waiting.range(..=self.patrolled)).copied();
         let next: Vec<RegionId> = next.take(most).collect();
@@ -299,7 +421,10 @@ impl Placement {
                 Some(state) if self.controller.operator(region).is_none() => {
                     commands.extend(self.consider(now, &state, ids));
                 }
-                _ => drop(self.waiting.remove(&region)),
+                _ => {
+                    self.waiting.remove(&region);
+                    self.delayed.remove(&region);
+                }
             }
         }
     }
@@ -308,7 +433,7 @@ impl Placement {
     fn repeat_commands(&mut self, now: Instant, commands: &mut Vec<RegionCommand>) {
         for region in self.controller.commanded_long_ago(now) {
             let Some(state) = self.cluster.region(region).cloned() else { continue };
-            match self.controller.heard(&self.config, now, &state) {
+            match self.advance(now, &state) {
                 Reaction::UnderWay(command) => commands.extend(command),
                 Reaction::Ended => drop(self.waiting.insert(region)),
                 Reaction::Idle => {}
@@ -318,33 +443,48 @@ impl Placement {
 
     /// Lets checkers look at a region without an operator. Gives the first command of what they make of it.
     fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionCommand> {
-        self.unplaced.remove(&region.id());
+        let id = region.id();
+        self.unplaced.remove(&id);
+        self.delayed.remove(&id);
         if self.config.halt_scheduling || !self.is_prepared {
             return None;
         }
         let context = self.context(now);
-        let verdict = checker::check(context, region, ids);
-        if let Verdict::Waits(Obstacle::NoStore(unfit)) = verdict
-            && unfit <= Unfit::Disconnected
-            // A merge that finds no store is no repair.
-            && !matches!(checker::mend(context, region, &mut || None), Verdict::Fine)
-        {
-            self.unplaced.insert(region.id(), unfit);
-        }
-        match verdict {
-            Verdict::Waits(obstacle) if obstacle.passes_soon() => {
-                self.controller.totals.limited += 1;
-                self.waiting.insert(region.id())
-            }
-            Verdict::Fine | Verdict::Act(_) | Verdict::Waits(_) => self.waiting.remove(&region.id()),
+        let repair = checker::mend(context, region, ids);
+        // A leader moves also while a repair waits.
+        let next = match repair {
+            Verdict::Act(_) => Verdict::Fine,
+            Verdict::Waits(_) => checker::leader::check(context, region),
+            Verdict::Fine => match checker::leader::check(context, region) {
+                // A leader without a successor may stay for long. Its store's heartbeats bring the region here again.
+                Verdict::Fine | Verdict::Waits(Obstacle::NoSuccessor) => checker::merge::check(context, region, ids),
+                verdict => verdict,
+            },
         };
-        match verdict {
-            // A neighbour that merges into the region makes way for what is more urgent.
-            Verdict::Act(proposal) if self.controller.check_may_begin(region.id(), proposal.priority).is_ok() => {
-                self.begin(now, region, proposal).1
+        match repair {
+            Verdict::Waits(Obstacle::NoStore(unfit)) if unfit <= Unfit::Disconnected => {
+                self.unplaced.insert(id, unfit);
             }
-            _ => None,
+            Verdict::Waits(obstacle) if obstacle.is_limit() => drop(self.delayed.insert(id)),
+            _ => {}
         }
+        let passes_soon = |verdict: &Verdict| matches!(verdict, Verdict::Waits(obstacle) if obstacle.passes_soon());
+        if passes_soon(&repair) || passes_soon(&next) {
+            self.controller.totals.limited += 1;
+            self.waiting.insert(id);
+        } else {
+            self.waiting.remove(&id);
+        }
+        let ((Verdict::Act(proposal), _) | (_, Verdict::Act(proposal))) = (repair, next) else { return None };
+        // A neighbour that merges into the region makes way for what is more urgent.
+        self.controller.check_may_begin(id, proposal.priority).ok()?;
+        self.begin(now, region, proposal).1
+    }
+
+    /// Shows a region's operator the report that the table has.
+    fn advance(&mut self, now: Instant, region: &RegionReport) -> Reaction {
+        let rates = self.table().rates(region.id()).unwrap_or_default();
+        self.controller.heard(&self.config, now, region, rates)
     }
 
     fn begin(
@@ -354,25 +494,16 @@ impl Placement {
         proposal: Proposal,
     ) -> (OperatorId, Option<RegionCommand>) {
         let id = self.controller.begin(&self.config, now, region, proposal);
-        match self.controller.heard(&self.config, now, region) {
+        match self.advance(now, region) {
             Reaction::UnderWay(command) => (id, command),
             Reaction::Idle | Reaction::Ended => (id, None),
         }
     }
 
-    /// Checkers act once most of what stores hold has reported: else a store whose regions are late looks empty.
     fn prepare(&mut self, now: Instant) {
-        if self.is_prepared {
-            return;
-        }
-        let has_reported = |store: &StoreState| match store.load {
-            Some(load) => self.cluster.counts(store.id).regions * 10 >= load.region_count.saturating_mul(9),
-            None => !store.is_connected(now),
-        };
-        self.is_prepared = now.since(self.since) > PREPARE_TIMEOUT || self.cluster.stores().all(has_reported);
-        if self.is_prepared {
-            let all: Vec<RegionId> = self.cluster.regions().map(|region| region.id()).collect();
-            self.waiting.extend(all);
+        if !self.is_prepared && evidence::suffices_for_checkers(&self.cluster, now, now.since(self.since)) {
+            self.is_prepared = true;
+            self.check_all();
         }
     }
 }

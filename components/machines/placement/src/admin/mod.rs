@@ -5,14 +5,16 @@ pub(crate) mod scatter;
 use bytes::Bytes;
 use types::{Peer, PeerRole, RegionId, StoreId};
 
-use crate::checker::{PeerIds, merge_goal};
+use crate::checker::PeerIds;
+use crate::checker::merge::merge_goal;
 use crate::operator::command::SplitPolicy;
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
 use crate::operator::step::{Stage, Step};
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
-use crate::plan::candidates::Context;
+use crate::plan::candidates::{Context, Unfit};
+use crate::policy::LeaderBar;
 use crate::table::RegionReport;
 
 /// Most keys of one split.
@@ -148,6 +150,9 @@ fn peer_to_add(
     check_absent(region, to)?;
     let store = context.cluster.store(to).ok_or(PlacementError::StoreUnknown { store: to })?;
     context.check_target(store).map_err(|unfit| PlacementError::StoreUnfit { store: to, why: unfit.why() })?;
+    if context.rule(region).is_some_and(|rule| !rule.fits(store)) {
+        return Err(PlacementError::StoreUnfit { store: to, why: Unfit::Rule.why() });
+    }
     ids().map(|id| Peer::voter(id, to)).ok_or(PlacementError::NoId)
 }
 
@@ -158,6 +163,19 @@ fn transfer_leader(context: Context<'_>, region: &RegionReport, to: StoreId) -> 
     }
     if !region.keeps_up(peer.id) {
         return Err(PlacementError::StoreUnfit { store: to, why: "its peer has not caught up" });
+    }
+    // The leadership would come back at once.
+    let why = match context.leader_bar(region, to) {
+        bar if bar <= context.leader_bar(region, region.leader.store_id) => None,
+        Some(LeaderBar::Evicted) => Some("its leaders are evicted: end the eviction first"),
+        Some(LeaderBar::Rule) => Some(Unfit::Rule.why()),
+        Some(LeaderBar::Slow | LeaderBar::Recovering) => {
+            Some("it is slow, or was so lately: wait, or pause the scheduler slow")
+        }
+        None => None,
+    };
+    if let Some(why) = why {
+        return Err(PlacementError::StoreUnfit { store: to, why });
     }
     context.check(region, vec![Step::TransferLeader { to: vec![peer] }])
 }
@@ -176,6 +194,9 @@ fn merge(
     }
     let target = context.cluster.neighbours(region).find(|target| target.id() == into);
     let target = target.ok_or_else(|| refused("they are no neighbours"))?;
+    if !context.policy.rules.may_merge(&region.descriptor.range, &target.descriptor.range) {
+        return Err(refused("the border of a rule lies between them"));
+    }
     if target.is_joint() || region.is_joint() {
         return Err(refused("the members of one of them are changing"));
     }

@@ -10,8 +10,7 @@ use crate::operator::error::PlacementError;
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
 use crate::plan::candidates::Context;
-use crate::plan::score::isolation;
-use crate::table::RegionReport;
+use crate::table::{RegionReport, StoreState};
 
 /// Most groups that are remembered; the oldest is forgotten first.
 const MAX_GROUPS: usize = 64;
@@ -58,7 +57,7 @@ impl Scatterer {
             stores.push(better);
         }
         goal.promote.clone_from(&goal.add);
-        let leader = self.least_leading(region, group, &goal);
+        let leader = self.least_leading(context, region, group, &goal);
         let moves_leader = leader.is_some_and(|leader| leader.id != region.leader.id);
         goal.leaders = leader.filter(|_| moves_leader).into_iter().collect();
         let is_settled = goal.add.is_empty() && !moves_leader;
@@ -79,26 +78,30 @@ impl Scatterer {
         stores: &[StoreId],
         from: StoreId,
     ) -> Option<StoreId> {
-        let labels = &context.config.location_labels;
-        let others = || stores.iter().filter(|store| **store != from).filter_map(|store| context.cluster.store(*store));
-        let now = isolation(labels, context.cluster.store(from)?, others());
-        let is_fit = |store: &&crate::table::StoreState| {
+        let others = stores.iter().filter(|store| **store != from).filter_map(|store| context.cluster.store(*store));
+        let (rule, others, source) = (context.rule(region), others.collect::<Vec<_>>(), context.cluster.store(from)?);
+        let is_fit = |store: &&StoreState| {
             let is_free = !stores.contains(&store.id) && region.peer_on(store.id).is_none();
             is_free
-                && !store.is_exclusive()
                 && context.check_target(store).is_ok()
-                && isolation(labels, store, others()) >= now
+                && context.check_no_worse(rule, &others, source, store).is_ok()
         };
         let fit = context.cluster.stores().filter(is_fit).map(|store| store.id);
         let best = fit.min_by_key(|store| (self.chosen(group, *store).peers, *store))?;
         (self.chosen(group, best).peers < self.chosen(group, from).peers).then_some(best)
     }
 
-    fn least_leading(&self, region: &RegionReport, group: &str, goal: &Goal) -> Option<Peer> {
+    fn least_leading(&self, context: Context<'_>, region: &RegionReport, group: &str, goal: &Goal) -> Option<Peer> {
         let stays = |peer: &Peer| region.keeps_up(peer.id) && !goal.remove.iter().any(|gone| gone.id == peer.id);
         let staying = region.voters().filter(stays);
-        let rank =
-            |peer: &Peer| (self.chosen(group, peer.store_id).leaders, peer.id != region.leader.id, peer.store_id);
+        let rank = |peer: &Peer| {
+            (
+                context.leader_bar(region, peer.store_id),
+                self.chosen(group, peer.store_id).leaders,
+                peer.id != region.leader.id,
+                peer.store_id,
+            )
+        };
         staying.chain(goal.add.iter().copied()).min_by_key(rank)
     }
 

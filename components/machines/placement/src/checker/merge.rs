@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use types::{Peer, StoreId};
+use types::{Peer, StoreId, planted};
 
 use super::{PeerIds, Verdict};
 use crate::checker::obstacle::Obstacle;
@@ -14,7 +14,7 @@ use crate::table::{RegionLoad, RegionReport};
 
 /// Looks at a region that no other checker has anything to do with. The smallest neighbour that can takes its keys; of
 /// equal ones the one to whose stores the fewest peers have to move.
-pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     let config = context.config;
     let is_off = config.max_merge_region_mib == 0 || config.merge_schedule_limit == 0;
     if is_off || !context.merges.are_understood || !is_small(context, region) || !is_ready(context, region) {
@@ -25,6 +25,7 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
         !context.merges.are_split(target.bytes() + region.bytes(), keys)
             && !context.merges.may_be_busy(RegionLoad::sum(target.load, region.load))
             && is_ready(context, target)
+            && context.policy.rules.may_merge(&region.descriptor.range, &target.descriptor.range)
             // Else another checker would move its peers, and those that came to be with them.
             && matches!(super::mend(context, target, &mut || None), Verdict::Fine)
     };
@@ -49,6 +50,8 @@ fn is_ready(context: Context<'_>, region: &RegionReport) -> bool {
     let split = context.cluster.table().last_split(region.id()).unwrap_or(context.now);
     context.now.since(split) > context.config.split_merge_interval
         && context.controller.occupant(region.id()).is_none()
+        // The load balancer may have spread these regions (B2).
+        && (context.cluster.table().rates(region.id()).is_none() || planted!("hot-regions-merge"))
         && region.descriptor.peers.iter().all(|peer| context.is_healthy(region, *peer))
 }
 

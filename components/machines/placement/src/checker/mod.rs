@@ -4,18 +4,24 @@
 //! 1. A region in a joint configuration leaves it.
 //! 2. A leader moves away from a store that leaves.
 //! 3. Peers on lost or leaving stores are replaced.
-//! 4. Missing voters are added.
-//! 5. Surplus peers are removed.
-//! 6. Replicas in the same location move apart.
-//! 7. Small regions merge.
+//! 4. A region splits at the borders of rules.
+//! 5. Missing voters are added, and surplus peers are removed.
+//! 6. Replicas move to the stores that their rule wants, and away from nearly full stores.
+//! 7. Replicas in the same location move apart.
+//! 8. A leader moves away from a store that is evicted or slow, or that its rule does not want.
+//! 9. Small regions merge.
+//!
+//! The first seven are *repairs*. They wait for no rest, and go before the balancers.
 
 mod joint;
+pub(crate) mod leader;
 mod location;
-mod merge;
+pub(crate) mod merge;
 pub mod obstacle;
 mod replica;
+mod rule;
+mod space;
 
-pub(crate) use merge::merge_goal;
 use types::{Peer, PeerId, StoreId};
 
 use crate::checker::obstacle::Obstacle;
@@ -41,23 +47,29 @@ pub(crate) enum Verdict {
 /// Gives ids for new peers, as long as there are some at hand.
 pub(crate) type PeerIds<'a> = &'a mut dyn FnMut() -> Option<PeerId>;
 
-/// Looks at a region that has no operator of its own.
-pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
-    match mend(context, region, ids) {
-        Verdict::Fine => merge::check(context, region, ids),
-        verdict => verdict,
+impl Verdict {
+    /// This verdict, or the next checker's if the region is fine so far.
+    fn or_else(self, next: impl FnOnce() -> Self) -> Self {
+        if matches!(self, Self::Fine) { next() } else { self }
     }
 }
 
-/// Looks at a region's members.
+/// Looks for a repair of a region that has no operator of its own.
 pub(crate) fn mend(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
         return joint::check(context, region);
     }
-    match replica::check(context, region, ids) {
-        Verdict::Fine => location::check(context, region, ids),
-        verdict => verdict,
+    // The parts have different rules. So the split comes first, unless it would delay the replacement of a lost peer.
+    if context.policy.rules.cut(&region.descriptor.range) {
+        return match replica::has_loss(context, region).then(|| replica::check(context, region, ids)) {
+            Some(Verdict::Act(repair)) => Verdict::Act(repair),
+            _ => rule::split(context, region),
+        };
     }
+    replica::check(context, region, ids)
+        .or_else(|| rule::check(context, region, ids))
+        .or_else(|| space::check(context, region, ids))
+        .or_else(|| location::check(context, region, ids))
 }
 
 impl Context<'_> {
@@ -73,7 +85,8 @@ impl Context<'_> {
     /// A new peer on the best store, given the stores whose peers stay.
     fn new_peer(self, region: &RegionReport, kept: &[StoreId], ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
-        let store = self.best_store(region, kept).map_err(unfit)?.id;
+        let others: Vec<_> = kept.iter().filter_map(|store| self.cluster.store(*store)).collect();
+        let store = self.best_store(region, &others, |_| Ok(())).map_err(unfit)?.id;
         self.bring_peer(region, store, ids)
     }
 
@@ -81,17 +94,37 @@ impl Context<'_> {
     fn new_peer_on(self, region: &RegionReport, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
         let known = self.cluster.store(store).ok_or(unfit(Unfit::Leaving))?;
-        self.check_candidate(known, region.bytes()).map_err(unfit)?;
+        self.check_candidate(region, known).map_err(unfit)?;
         self.bring_peer(region, store, ids)
     }
 
     fn bring_peer(self, region: &RegionReport, store: StoreId, ids: PeerIds<'_>) -> Result<Peer, Verdict> {
-        let source = region.leader.store_id;
-        let load = self.cluster.store(source).and_then(|store| store.load).unwrap_or_default();
-        if load.sending_snapshots.max(self.controller.influence(source).sending) >= self.config.max_snapshot_count {
+        if !self.may_send(region) {
             return Err(Verdict::Waits(Obstacle::Sending));
         }
         ids().map(|id| Peer::voter(id, store)).ok_or(Verdict::Waits(Obstacle::NoIds))
+    }
+
+    /// An operator that moves a peer to a store which was found fit.
+    fn move_peer(
+        self,
+        region: &RegionReport,
+        peer: Peer,
+        to: StoreId,
+        name: &'static str,
+        priority: Priority,
+        ids: PeerIds<'_>,
+    ) -> Verdict {
+        if !self.controller.has_capacity(self.config, false) {
+            return Verdict::Waits(Obstacle::Operators);
+        }
+        if !self.controller.allows_remove(self.config, self.now, peer.store_id, region.bytes()) {
+            return Verdict::Waits(Obstacle::RemovalLimit);
+        }
+        match self.bring_peer(region, to, ids) {
+            Ok(incoming) => self.act(name, priority, self.plan(region, Goal::replace(region, incoming, peer))),
+            Err(verdict) => verdict,
+        }
     }
 
     /// An operator that takes a peer away.

@@ -46,6 +46,15 @@ impl Obstacle {
         }
     }
 
+    /// Whether other operators are the cause.
+    pub(crate) fn is_limit(self) -> bool {
+        match self {
+            Self::NoStore(unfit) => unfit.is_limit(),
+            Self::Operators | Self::RemovalLimit | Self::Sending | Self::NoIds => true,
+            Self::Halted | Self::Unprepared | Self::Quorum | Self::Learner | Self::NoSuccessor => false,
+        }
+    }
+
     /// Whether it may be over before the region reports again.
     pub(crate) fn passes_soon(self) -> bool {
         match self {

@@ -35,7 +35,7 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     }
     let worst_loss = |peer: &&Peer| loss_of(peer).map(|loss| loss == Loss::Down);
     let lost = voters.iter().filter(|peer| loss_of(peer).is_some()).max_by_key(|peer| (worst_loss(peer), peer.id));
-    let wanted = context.config.max_replicas;
+    let wanted = context.replicas(&region.descriptor.range);
     match lost {
         Some(lost) if voters.len() > wanted => {
             let name = if loss_of(lost) == Some(Loss::Down) { "remove-down-replica" } else { "remove-offline-replica" };
@@ -49,6 +49,11 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
         None if voters.len() < wanted => fill_up(context, region, None, "make-up-replica", ids),
         None => too_many(context, region, &voters, &learners),
     }
+}
+
+/// Whether a member has no future.
+pub(super) fn has_loss(context: Context<'_>, region: &RegionReport) -> bool {
+    region.descriptor.peers.iter().any(|peer| loss(context, region, *peer).is_some())
 }
 
 fn loss(context: Context<'_>, region: &RegionReport, peer: Peer) -> Option<Loss> {
@@ -132,12 +137,22 @@ fn too_many(context: Context<'_>, region: &RegionReport, voters: &[Peer], learne
     if let Some(learner) = context.worst_peer(learners) {
         return context.remove(region, learner, "remove-extra-learner", Priority::Medium);
     }
-    if voters.len() <= context.config.max_replicas {
+    if voters.len() <= context.replicas(&region.descriptor.range) {
         return Verdict::Fine;
     }
     let unhealthy = voters.iter().find(|peer| !context.is_healthy(region, **peer));
-    match unhealthy.copied().or_else(|| context.worst_peer(voters)) {
+    match unhealthy.copied().or_else(|| least_needed(context, region, voters)) {
         Some(extra) => context.remove(region, extra, "remove-extra-replica", Priority::Medium),
         None => Verdict::Fine,
     }
+}
+
+/// The voter to do without: one that the rule does not want, and never the only one that the rule wants as the leader.
+fn least_needed(context: Context<'_>, region: &RegionReport, voters: &[Peer]) -> Option<Peer> {
+    let Some(rule) = context.rule(region) else { return context.worst_peer(voters) };
+    let store = |peer: &Peer| context.cluster.store(peer.store_id);
+    let may_lead = |peer: &Peer| store(peer).is_some_and(|store| rule.fits_leader(store));
+    let is_only_leader = |peer: &Peer| may_lead(peer) && voters.iter().filter(|other| may_lead(other)).count() == 1;
+    let need = |peer: &Peer| (store(peer).is_some_and(|store| rule.fits(store)), is_only_leader(peer));
+    context.worst_first(voters).into_iter().min_by_key(need)
 }

@@ -8,10 +8,12 @@ use types::{Instant, Peer, RegionId, StoreId};
 use crate::config::PlacementConfig;
 use crate::operator::command::RegionCommand;
 use crate::operator::error::PlacementError;
+use crate::operator::influence::{Influence, Influences, Running};
 use crate::operator::limits::{Charge, StoreLimits};
+use crate::operator::recent::Recent;
 use crate::operator::step::{Progress, Stage, Step, target_progress};
-use crate::operator::{Advance, Ending, Operator, OperatorId, Origin, Priority};
-use crate::table::{Cluster, RegionReport};
+use crate::operator::{Advance, Ending, Operator, OperatorId, Origin, Priority, Scheduler};
+use crate::table::{Cluster, Rates, RegionReport};
 
 /// Most operators under way, people's included.
 pub const MAX_OPERATORS: usize = 4096;
@@ -42,17 +44,6 @@ pub struct OperatorRecord {
     pub ending: Ending,
 }
 
-/// What operators under way do to a store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Influence {
-    /// Peers on their way there.
-    pub(crate) adding: u64,
-    /// About how many bytes those bring.
-    pub(crate) adding_bytes: u64,
-    /// Peers that it sends a snapshot to.
-    pub(crate) sending: u64,
-}
-
 /// What happened, counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -72,6 +63,8 @@ pub struct Totals {
     pub limited: u64,
     /// How long the operators took that ended as planned.
     pub lasted: Vec<Duration>,
+    /// Operators made by each scheduler, in the order of [`Scheduler::ALL`].
+    pub scheduled: [u64; Scheduler::ALL.len()],
 }
 
 /// Operators by region.
@@ -81,7 +74,10 @@ pub(crate) struct Controller {
     /// Regions that a neighbour merges into, and that neighbour. They have no operator of their own.
     merging: BTreeMap<RegionId, RegionId>,
     records: VecDeque<OperatorRecord>,
-    influence: BTreeMap<StoreId, Influence>,
+    influence: Influences,
+    recent: Recent,
+    /// The operators of each scheduler so far.
+    begun: [u64; Scheduler::ALL.len()],
     limits: StoreLimits,
     last: OperatorId,
     pub(crate) totals: Totals,
@@ -117,7 +113,24 @@ impl Controller {
     }
 
     pub(crate) fn influence(&self, store: StoreId) -> Influence {
-        self.influence.get(&store).copied().unwrap_or_default()
+        self.influence.on(store)
+    }
+
+    pub(crate) fn running(&self) -> Running {
+        self.influence.running
+    }
+
+    pub(crate) fn begun(&self, scheduler: Scheduler) -> u64 {
+        self.begun[scheduler as usize]
+    }
+
+    pub(crate) fn recent(&self) -> &Recent {
+        &self.recent
+    }
+
+    /// Forgets the traces of old operators.
+    pub(crate) fn expire_recent(&mut self, config: &PlacementConfig, now: Instant) {
+        self.recent.expire(config, now);
     }
 
     pub(crate) fn allows_add(&self, config: &PlacementConfig, now: Instant, store: StoreId, bytes: u64) -> bool {
@@ -128,15 +141,13 @@ impl Controller {
         self.limits.allows(now, store, Charge::Remove, config.store_limit, bytes)
     }
 
-    /// Whether a checker may make one more operator.
+    /// Whether a checker or a balancer may make one more operator.
     pub(crate) fn has_capacity(&self, config: &PlacementConfig, only_moves_leader: bool) -> bool {
-        let limit = if only_moves_leader { config.leader_schedule_limit } else { config.replica_schedule_limit };
-        let alike = |operator: &&Operator| {
-            operator.origin == Origin::Checker
-                && operator.only_moves_leader() == only_moves_leader
-                && !operator.only_merges()
+        let (running, limit) = match only_moves_leader {
+            true => (self.running().transfers, config.leader_schedule_limit),
+            false => (self.running().changes, config.replica_schedule_limit),
         };
-        self.running.len() < MAX_OPERATORS && self.running.values().filter(alike).count() < limit
+        self.running.len() < MAX_OPERATORS && running < limit as u64
     }
 
     /// Whether a checker may have one more region merge.
@@ -187,6 +198,7 @@ impl Controller {
             epoch: region.descriptor.epoch,
             approximate_bytes: bytes,
             source: region.leader.store_id,
+            shifts: Vec::new(),
         };
         for step in operator.steps() {
             match step {
@@ -200,7 +212,11 @@ impl Controller {
             }
         }
         self.totals.created += 1;
-        count(&mut self.influence, &operator, |count, more| *count += more);
+        if let Origin::Scheduler(scheduler) = origin {
+            self.totals.scheduled[scheduler as usize] += 1;
+            self.begun[scheduler as usize] += 1;
+        }
+        self.influence.add(&operator);
         if let Some((source, target)) = operator.merge() {
             self.merging.insert(target.id, source.id);
         }
@@ -209,11 +225,18 @@ impl Controller {
     }
 
     /// Takes what a region reports.
-    pub(crate) fn heard(&mut self, config: &PlacementConfig, now: Instant, region: &RegionReport) -> Reaction {
+    pub(crate) fn heard(
+        &mut self,
+        config: &PlacementConfig,
+        now: Instant,
+        region: &RegionReport,
+        rates: Rates,
+    ) -> Reaction {
         let Some(operator) = self.running.get_mut(&region.id()) else { return Reaction::Idle };
-        count(&mut self.influence, operator, |count, less| *count -= less);
+        self.influence.remove(operator);
         let advance = operator.advance(config, now, region);
-        count(&mut self.influence, operator, |count, more| *count += more);
+        operator.count_shifts(region, rates);
+        self.influence.add(operator);
         match advance {
             Advance::UnderWay(command) => {
                 if command.is_some() {
@@ -246,7 +269,8 @@ impl Controller {
     pub(crate) fn end(&mut self, now: Instant, region: RegionId, ending: Ending) -> bool {
         let Some(operator) = self.running.remove(&region) else { return false };
         self.merging.retain(|_, source| *source != region);
-        count(&mut self.influence, &operator, |count, less| *count -= less);
+        self.influence.remove(&operator);
+        self.recent.ended(now, &operator, &ending);
         let counter = match ending {
             Ending::Finished => &mut self.totals.finished,
             Ending::TimedOut(_) => &mut self.totals.timed_out,
@@ -280,7 +304,12 @@ impl Controller {
     pub(crate) fn give_up_silent(&mut self, now: Instant, cluster: &Cluster) -> Vec<RegionId> {
         let is_there = |peer: &Peer| cluster.store(peer.store_id).is_some_and(|store| store.is_connected(now));
         let lacks = |operator: &Operator| {
-            Some((operator.region, operator.stages.get(operator.current)?.lacks_stores(is_there)?))
+            let stage = operator.stages.get(operator.current)?;
+            // A balancer's copy does not wait for its target to return: it would keep repairs from the region.
+            let is_in_vain = matches!(operator.origin, Origin::Scheduler(_))
+                && matches!(&stage.step, Step::AddLearner { peer } if !is_there(peer));
+            let why = stage.lacks_stores(is_there).or(is_in_vain.then_some("the store it adds a peer to is silent"))?;
+            Some((operator.region, why))
         };
         let stuck: Vec<(RegionId, &str)> = self.running.values().filter_map(lacks).collect();
         for (region, why) in &stuck {
@@ -317,17 +346,15 @@ impl Controller {
 
     pub(crate) fn forget_store(&mut self, store: StoreId) {
         self.limits.forget(store);
+        self.recent.forget_store(store);
     }
-}
 
-/// Counts what an operator still does to stores.
-fn count(influence: &mut BTreeMap<StoreId, Influence>, operator: &Operator, change: impl Fn(&mut u64, u64)) {
-    for step in operator.remaining() {
-        let Step::AddLearner { peer } = step else { continue };
-        let target = influence.entry(peer.store_id).or_default();
-        change(&mut target.adding, 1);
-        change(&mut target.adding_bytes, operator.approximate_bytes);
-        change(&mut influence.entry(operator.source).or_default().sending, 1);
-        influence.retain(|_, influence| *influence != Influence::default());
+    /// The table has lost a region. Its operator goes on, but has no counts left to change.
+    pub(crate) fn forget_region(&mut self, region: RegionId) {
+        if let Some(operator) = self.running.get_mut(&region) {
+            self.influence.remove(operator);
+            operator.shifts.clear();
+            self.influence.add(operator);
+        }
     }
 }

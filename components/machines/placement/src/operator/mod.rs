@@ -8,19 +8,25 @@
 pub mod command;
 pub mod controller;
 pub mod error;
+mod influence;
 mod limits;
 pub mod members;
+mod origin;
+mod recent;
+mod shift;
 pub mod step;
 
 use std::fmt;
 use std::time::Duration;
 
+pub use origin::{Origin, Scheduler};
+pub(crate) use shift::Shift;
 use types::{Instant, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
 use crate::operator::command::RegionCommand;
 use crate::operator::step::{Progress, Stage, Step};
-use crate::table::RegionReport;
+use crate::table::{Rates, RegionReport};
 
 /// Numbers operators, from one on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,25 +63,6 @@ impl Priority {
     }
 }
 
-/// Who wanted an operator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
-    /// A checker.
-    Checker,
-    /// People, by an admin request.
-    People,
-}
-
-impl Origin {
-    /// Its name, as the ecosystem's tools show it.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Checker => "checker",
-            Self::People => "admin",
-        }
-    }
-}
-
 /// How an operator ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -106,6 +93,8 @@ pub struct Operator {
     pub(crate) epoch: RegionEpoch,
     pub(crate) approximate_bytes: u64,
     pub(crate) source: StoreId,
+    /// The changes of the stores' counts from the region's last report to the operator's end.
+    pub(crate) shifts: Vec<(StoreId, Shift)>,
 }
 
 /// What a heartbeat made of an operator.
@@ -166,6 +155,25 @@ impl Operator {
     /// The steps that are not finished.
     pub(crate) fn remaining(&self) -> impl Iterator<Item = &Step> {
         self.stages[self.current..].iter().map(|stage| &stage.step)
+    }
+
+    /// The stores that it takes a peer from.
+    fn removes_from(&self) -> impl Iterator<Item = StoreId> {
+        self.steps().filter_map(|step| match step {
+            Step::RemovePeer { peer } => Some(peer.store_id),
+            _ => None,
+        })
+    }
+
+    /// Works out its `shifts` from a report that the table has already.
+    fn count_shifts(&mut self, region: &RegionReport, rates: Rates) {
+        let successors = self.remaining().filter_map(|step| match step {
+            Step::TransferLeader { to } => to.first(),
+            _ => None,
+        });
+        let leader = successors.last().unwrap_or(&region.leader).store_id;
+        let members = self.stages.last().into_iter().flat_map(|stage| stage.after.peers());
+        self.shifts = Shift::towards(region, rates, members.map(|peer| peer.store_id), leader);
     }
 
     /// Whether it only moves a leadership.

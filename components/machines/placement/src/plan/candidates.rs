@@ -2,11 +2,13 @@
 
 use std::cmp::Reverse;
 
-use types::{Instant, Peer, StoreId};
+use types::{Instant, Peer, StoreId, planted};
 
 use crate::config::PlacementConfig;
 use crate::operator::controller::Controller;
+use crate::plan::rules::check_labels;
 use crate::plan::score::{fill, is_isolated, isolation};
+use crate::policy::{LeaderBar, Policy};
 use crate::table::{Cluster, RegionReport, StoreCounts, StoreMerges, StoreState};
 
 /// Everything that a decision looks at.
@@ -17,6 +19,9 @@ pub(crate) struct Context<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) controller: &'a Controller,
     pub(crate) merges: StoreMerges,
+    pub(crate) policy: &'a Policy,
+    /// Whether a repair waits for a limit.
+    pub(crate) repairs_wait: bool,
 }
 
 /// Why a store is not fit for a peer, ordered from what will not change by itself to what will.
@@ -28,6 +33,8 @@ pub enum Unfit {
     Leaving,
     /// Its labels keep it for others.
     Exclusive,
+    /// The region's rule wants other labels.
+    Rule,
     /// It is too near to another replica.
     Isolation,
     /// Too much of its disk is used.
@@ -38,6 +45,8 @@ pub enum Unfit {
     Stopping,
     /// It cannot keep up.
     Busy,
+    /// The copies under way will leave it low on space.
+    FillsUp,
     /// It receives as many snapshots as it may.
     Snapshots,
     /// As many of its peers as may be have not caught up.
@@ -52,11 +61,13 @@ impl Unfit {
             Self::Absent => "there are not enough stores",
             Self::Leaving => "it is leaving",
             Self::Exclusive => "its labels keep it for others",
+            Self::Rule => "the region's rule wants other labels",
             Self::Isolation => "it would share a location with another replica at the isolation level",
             Self::LowOnSpace => "it is low on space",
             Self::Disconnected => "it has not been heard of lately",
             Self::Stopping => "it is stopping",
             Self::Busy => "it is busy",
+            Self::FillsUp => "the copies under way will leave it low on space",
             Self::Snapshots => "it takes part in too many snapshots",
             Self::PendingPeers => "too many of its peers have not caught up",
             Self::Limited => "it got many peers lately",
@@ -69,6 +80,7 @@ impl Unfit {
             Self::Absent => "every store has a replica already: add a store",
             Self::Leaving => "every other store is leaving, too: add a store",
             Self::Exclusive => "the other stores' labels keep them for others",
+            Self::Rule => "no other store has the labels that the region's rule wants: add a store, or change the rule",
             Self::Isolation => {
                 "every other store shares a location with a replica: see replication.isolation-level, or add a store"
             }
@@ -76,6 +88,7 @@ impl Unfit {
             Self::Disconnected => "the other stores have not been heard of lately",
             Self::Stopping => "the other stores are stopping",
             Self::Busy => "the other stores are busy",
+            Self::FillsUp => "the copies under way will leave the other stores low on space",
             Self::Snapshots => "the other stores receive as many snapshots as schedule.max-snapshot-count allows",
             Self::PendingPeers => {
                 "as many of the other stores' peers as schedule.max-pending-peer-count allows have not caught up"
@@ -87,6 +100,11 @@ impl Unfit {
     /// Whether it passes by itself, soon.
     pub(crate) fn passes_soon(self) -> bool {
         self >= Self::Disconnected
+    }
+
+    /// Whether other copies are the cause.
+    pub(crate) fn is_limit(self) -> bool {
+        self >= Self::FillsUp
     }
 }
 
@@ -103,17 +121,23 @@ impl<'a> Context<'a> {
         checks.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, unfit)| Err(unfit))
     }
 
-    /// Whether a checker may choose a store for a peer of that many bytes.
-    pub(crate) fn check_candidate(&self, store: &StoreState, bytes: u64) -> Result<(), Unfit> {
-        if store.is_exclusive() {
-            return Err(Unfit::Exclusive);
-        }
+    /// Whether a checker may choose a store for a peer of a region.
+    pub(crate) fn check_candidate(&self, region: &RegionReport, store: &StoreState) -> Result<(), Unfit> {
+        check_labels(self.rule(region), store)?;
         self.check_target(store)?;
+        if store.load.is_some_and(|load| load.is_busy) {
+            return Err(Unfit::Busy);
+        }
+        self.check_limits(store, region.bytes())
+    }
+
+    /// Whether a store may take a copy of that many bytes beside the others.
+    pub(crate) fn check_limits(&self, store: &StoreState, bytes: u64) -> Result<(), Unfit> {
         let load = store.load.unwrap_or_default();
         let influence = self.controller.influence(store.id);
         let pending = self.cluster.counts(store.id).pending_peers.max(influence.adding);
         let checks = [
-            (load.is_busy, Unfit::Busy),
+            (influence.adding > 0 && self.fills_up(store), Unfit::FillsUp),
             (load.receiving_snapshots.max(influence.adding) >= self.config.max_snapshot_count, Unfit::Snapshots),
             (pending >= self.config.max_pending_peer_count, Unfit::PendingPeers),
             (!self.controller.allows_add(self.config, self.now, store.id, bytes), Unfit::Limited),
@@ -121,49 +145,88 @@ impl<'a> Context<'a> {
         checks.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, unfit)| Err(unfit))
     }
 
-    /// What lies on a store and what is on its way there.
+    /// Whether the store of a region's leader may send one more snapshot.
+    pub(crate) fn may_send(&self, region: &RegionReport) -> bool {
+        let source = region.leader.store_id;
+        let load = self.cluster.store(source).and_then(|store| store.load).unwrap_or_default();
+        load.sending_snapshots.max(self.controller.influence(source).sending) < self.config.max_snapshot_count
+    }
+
+    /// A store's counts after the operators under way have finished (B4).
     pub(crate) fn counts_ahead(&self, store: StoreId) -> StoreCounts {
-        let (counts, influence) = (self.cluster.counts(store), self.controller.influence(store));
-        StoreCounts {
-            regions: counts.regions + influence.adding,
-            bytes: counts.bytes + influence.adding_bytes,
-            ..counts
+        let counts = self.cluster.counts(store);
+        if planted!("operators-not-counted") {
+            counts
+        } else {
+            self.controller.influence(store).shift.applied_to(counts)
         }
     }
 
-    /// The best store for a new peer of a region whose peers on `kept` stay: the best isolated, then the emptiest.
+    /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best isolated
+    /// one, then the emptiest. A store that the rule needs as a leader comes first, and a slow or evicted store comes last.
     ///
     /// # Errors
     /// What stands in the way of the stores that are nearest to be fit.
-    pub(crate) fn best_store(&self, region: &RegionReport, kept: &[StoreId]) -> Result<&'a StoreState, Unfit> {
-        let others: Vec<&StoreState> = kept.iter().filter_map(|store| self.cluster.store(*store)).collect();
-        let labels = &self.config.location_labels;
+    pub(crate) fn best_store(
+        &self,
+        region: &RegionReport,
+        others: &[&StoreState],
+        check: impl Fn(&StoreState) -> Result<(), Unfit>,
+    ) -> Result<&'a StoreState, Unfit> {
+        let (labels, rule) = (&self.config.location_labels, self.rule(region));
+        let check = |store: &StoreState| {
+            check_labels(rule, store)?;
+            if !is_isolated(labels, &self.config.isolation_level, store, others.iter().copied()) {
+                return Err(Unfit::Isolation);
+            }
+            check(store)?;
+            self.check_candidate(region, store)
+        };
         let mut nearest = Unfit::Absent;
         let mut fit = Vec::new();
         for store in self.cluster.stores().filter(|store| region.peer_on(store.id).is_none()) {
-            let is_isolated = is_isolated(labels, &self.config.isolation_level, store, others.iter().copied());
-            let checked = if is_isolated { self.check_candidate(store, region.bytes()) } else { Err(Unfit::Isolation) };
-            match checked {
+            match check(store) {
                 Ok(()) => fit.push(store),
                 Err(unfit) => nearest = nearest.max(unfit),
             }
         }
+        let lacks_leader = rule.filter(|rule| !others.iter().any(|other| rule.fits_leader(other)));
         let rank = |store: &&StoreState| {
-            let isolation = isolation(labels, store, others.iter().copied());
-            (Reverse(isolation), fill(store, self.counts_ahead(store.id)), store.id)
+            (
+                lacks_leader.is_some_and(|rule| !rule.fits_leader(store)),
+                Reverse(isolation(labels, store, others.iter().copied())),
+                self.policy.store_bar(self.now, store.id).is_some(),
+                fill(store, self.counts_ahead(store.id)),
+                store.id,
+            )
         };
         fit.into_iter().min_by_key(rank).ok_or(nearest)
     }
 
-    /// The peer whose leaving costs least: the worst isolated, then the one on the fullest store.
+    /// The peer whose leaving costs least.
     pub(crate) fn worst_peer(&self, peers: &[Peer]) -> Option<Peer> {
+        self.worst_first(peers).first().copied()
+    }
+
+    /// Peers by the cost of their leaving: the worst isolated one first, then the one on the fullest store.
+    pub(crate) fn worst_first(&self, peers: &[Peer]) -> Vec<Peer> {
         let stores: Vec<&StoreState> = peers.iter().filter_map(|peer| self.cluster.store(peer.store_id)).collect();
-        let rank = |peer: &&Peer| {
+        let mut peers = peers.to_vec();
+        peers.sort_by_cached_key(|peer| {
             let Some(store) = self.cluster.store(peer.store_id) else { return (0, Reverse(u128::MAX), peer.store_id) };
             let isolation = isolation(&self.config.location_labels, store, stores.iter().copied());
-            (isolation, Reverse(fill(store, self.cluster.counts(store.id))), peer.store_id)
-        };
-        peers.iter().min_by_key(rank).copied()
+            (isolation, Reverse(fill(store, self.counts_ahead(store.id))), peer.store_id)
+        });
+        peers
+    }
+
+    /// Why a store should not lead a region.
+    pub(crate) fn leader_bar(&self, region: &RegionReport, store: StoreId) -> Option<LeaderBar> {
+        self.policy.leader_bar(self.now, self.rule(region), self.cluster.store(store)?)
+    }
+
+    pub(crate) fn is_full(&self, store: StoreId) -> bool {
+        self.cluster.store(store).is_some_and(StoreState::is_full)
     }
 
     /// Whether a member can be counted on.
@@ -172,7 +235,8 @@ impl<'a> Context<'a> {
         region.keeps_up(peer.id) && is_connected
     }
 
-    /// Voters among `peers` that may lead, best first: those on stores that lead least.
+    /// Voters among `peers` that may lead, best first: those on stores that lead least. A store that is full, or
+    /// should not lead, is there only if the others are no better.
     pub(crate) fn leader_candidates(&self, region: &RegionReport, peers: impl Iterator<Item = Peer>) -> Vec<Peer> {
         let may_lead = |peer: &Peer| {
             let store = self.cluster.store(peer.store_id);
@@ -182,7 +246,10 @@ impl<'a> Context<'a> {
             stays && self.is_healthy(region, *peer)
         };
         let mut candidates: Vec<Peer> = peers.filter(may_lead).collect();
-        candidates.sort_by_key(|peer| (self.cluster.counts(peer.store_id).leaders, peer.store_id));
+        let drawback = |peer: &Peer| (self.is_full(peer.store_id), self.leader_bar(region, peer.store_id));
+        let least = candidates.iter().map(drawback).min();
+        candidates.retain(|peer| Some(drawback(peer)) == least);
+        candidates.sort_by_key(|peer| (self.counts_ahead(peer.store_id).leaders, peer.store_id));
         candidates
     }
 }

@@ -3,7 +3,9 @@
 //! Planning changes nothing. No plan goes through a membership without a quorum of healthy voters.
 
 pub(crate) mod candidates;
+pub(crate) mod rules;
 pub(crate) mod score;
+mod space;
 
 use std::sync::Arc;
 

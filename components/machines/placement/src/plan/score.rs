@@ -6,7 +6,7 @@ use crate::table::{StoreCounts, StoreState};
 const LEVEL_BASE: u64 = 100;
 
 /// What a region costs beside its bytes: an empty one is not free.
-const REGION_BYTES: u128 = 1 << 20;
+pub(crate) const REGION_BYTES: u64 = 16 << 20;
 
 /// A disk of unknown size.
 const USUAL_CAPACITY_BYTES: u64 = 1 << 40;
@@ -47,11 +47,15 @@ pub(crate) fn is_isolated<'a>(
         .all(|other| differing_level(labels, store, other).is_some_and(|level| level <= required))
 }
 
-/// How full a store is, for comparison: what lies on it or is on its way, in millionths of its disk.
+/// The size of a store's disk, as the weight of its fill.
+pub(crate) fn disk_bytes(store: &StoreState) -> u64 {
+    Some(store.capacity_bytes()).filter(|bytes| *bytes > 0).unwrap_or(USUAL_CAPACITY_BYTES)
+}
+
+/// How full a store is, for comparison: its fill score in billionths of its disk (B4).
 pub(crate) fn fill(store: &StoreState, counts: StoreCounts) -> u128 {
-    let capacity = store.load.map_or(0, |load| load.capacity_bytes);
-    let capacity = if capacity == 0 { USUAL_CAPACITY_BYTES } else { capacity };
-    (u128::from(counts.bytes) + u128::from(counts.regions) * REGION_BYTES) * 1_000_000 / u128::from(capacity)
+    let bytes = u128::from(counts.bytes) + u128::from(counts.regions) * u128::from(REGION_BYTES);
+    bytes * 1_000_000_000 / u128::from(disk_bytes(store))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The stores, and the regions that have reported: the facts for decisions.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use types::{RegionId, StoreId};
 
@@ -28,7 +29,7 @@ impl Cluster {
     }
 
     /// All stores that were not removed.
-    pub fn stores(&self) -> impl Iterator<Item = &StoreState> {
+    pub fn stores(&self) -> impl ExactSizeIterator<Item = &StoreState> {
         self.stores.values()
     }
 
@@ -49,7 +50,14 @@ impl Cluster {
 
     /// The regions that have reported and have a peer on a store, ordered by id.
     pub fn regions_on(&self, store: StoreId) -> impl Iterator<Item = RegionId> {
-        self.table.by_store().regions(store)
+        self.table.by_store().regions(store).into_iter().flatten().copied()
+    }
+
+    /// The regions on a store, or only the hot ones, each once. They begin behind the cursor, and go on at the lowest id.
+    pub(crate) fn regions_behind(&self, store: StoreId, cursor: RegionId, hot: bool) -> impl Iterator<Item = RegionId> {
+        let regions = if hot { self.table.hot_regions().on(store) } else { self.table.by_store().regions(store) };
+        let behind = (Bound::Excluded(cursor), Bound::Unbounded);
+        regions.into_iter().flat_map(move |regions| regions.range(behind).chain(regions.range(..=cursor))).copied()
     }
 
     /// The regions that have reported and share a border with a region, the left one first.
@@ -62,7 +70,7 @@ impl Cluster {
 
     /// What a store holds.
     pub fn counts(&self, store: StoreId) -> StoreCounts {
-        self.table.by_store().counts(store)
+        StoreCounts { load: self.table.hot_regions().load(store), ..self.table.by_store().counts(store) }
     }
 
     pub(crate) fn table_mut(&mut self) -> &mut RegionTable {

@@ -11,8 +11,10 @@
 //! This folder knows no other folder of the crate.
 
 mod cluster;
+mod hot;
 mod info;
 mod merges;
+mod rates;
 mod regions;
 mod report;
 mod stale_routes;
@@ -24,6 +26,7 @@ mod tests;
 pub use cluster::Cluster;
 pub use info::RegionInfo;
 pub use merges::StoreMerges;
+pub use rates::{Rates, Sample};
 pub use regions::{RegionCounts, RegionTable, ReportError, Route};
 pub use report::{DownPeer, Flow, RegionLoad, RegionReport};
 pub use stale_routes::StaleRoute;

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use types::{Instant, KeyRange, PeerId, RegionDescriptor, RegionId, Term};
 
+use super::hot::HotRegions;
 use super::info::RegionInfo;
+use super::rates::Rates;
 use super::report::{RegionLoad, RegionReport};
 use super::stale_routes::{StaleRoute, StaleRoutes};
 use super::store_index::StoreIndex;
@@ -98,6 +100,7 @@ pub struct RegionTable {
     by_id: BTreeMap<RegionId, Box<RegionInfo>>,
     by_key: BTreeSet<ByStart>,
     by_store: StoreIndex,
+    hot: HotRegions,
     /// Since when members have been pending without a break; only for regions that have such members.
     pending: BTreeMap<RegionId, Vec<(PeerId, Instant)>>,
     stale_routes: StaleRoutes,
@@ -138,6 +141,7 @@ impl RegionTable {
             report.descriptor = Arc::clone(&known.report.descriptor);
             report.load = report.load.or(known.report.load);
             self.by_store.update(&known.report, &report);
+            self.hot.report(&report, now);
             (known.report, known.heard) = (report, Some(now));
             Vec::new()
         } else {
@@ -151,6 +155,7 @@ impl RegionTable {
     pub(crate) fn forget(&mut self, region: RegionId) {
         self.remove(region);
         self.pending.remove(&region);
+        self.hot.forget(region);
     }
 
     /// Takes a region's first report, or one with another range, epoch or membership.
@@ -167,13 +172,20 @@ impl RegionTable {
 
         let before = self.remove(*id);
         let others: Vec<RegionInfo> = removed.iter().filter_map(|other| self.remove(*other)).collect();
-        removed.iter().for_each(|other| drop(self.pending.remove(other)));
+        removed.iter().for_each(|other| self.forget(*other));
         // A region that has just absorbed others has not measured their load yet.
         let absorbed = others.iter().filter(|other| range.encloses(&other.descriptor().range));
         let own = report.load.or(before.as_ref().and_then(|before| before.report.load));
         report.load = absorbed.fold(own, |load, other| RegionLoad::sum(load, other.report.load));
         let unsplit =
             before.as_ref().filter(|before| before.heard.is_some() && range.encloses(&before.descriptor().range));
+        // The sample in the report of a split is about the keys of all parts.
+        let has_split = unsplit.is_none() && before.as_ref().is_some_and(|before| before.heard.is_some());
+        if has_split {
+            self.hot.forget(*id)
+        } else {
+            self.hot.report(&report, now)
+        }
         self.insert(RegionInfo { report, heard: Some(now), split: unsplit.map_or(now, |before| before.split) });
 
         // The claim comes first: it frees places among the stale routes, whose number is bounded.
@@ -247,6 +259,21 @@ impl RegionTable {
             (next == Some(&range.start[..])).then(|| Some(&range.end[..]).filter(|end| !end.is_empty()))
         });
         self.with_leader == self.by_id.len() && next == Some(None)
+    }
+
+    /// Whether each region has reported at a moment or later. Walks the table up to the first region that has not.
+    pub(crate) fn has_reported_since(&self, moment: Instant) -> bool {
+        self.records().all(|info| info.heard >= Some(moment))
+    }
+
+    /// The hot regions with their smoothed rates, ordered by id.
+    pub fn hot(&self) -> impl ExactSizeIterator<Item = (RegionId, Rates)> {
+        self.hot.all()
+    }
+
+    /// A region's smoothed rates; `None` unless the region is hot.
+    pub fn rates(&self, region: RegionId) -> Option<Rates> {
+        self.hot.rates(region)
     }
 
     /// How many regions the table holds.
@@ -326,6 +353,10 @@ impl RegionTable {
 
     pub(super) fn by_store(&self) -> &StoreIndex {
         &self.by_store
+    }
+
+    pub(super) fn hot_regions(&self) -> &HotRegions {
+        &self.hot
     }
 
     fn record(&self, id: RegionId) -> &RegionInfo {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use types::{Peer, PeerId, PeerRole, RegionDescriptor, RegionId, StoreId, Term};
 
+use super::rates::Sample;
+
 /// A region that claims to be larger counts as that large, so that sums stay sums.
 const LARGEST_REGION_BYTES: u64 = 1 << 40;
 
@@ -79,6 +81,8 @@ pub struct RegionReport {
     pub flow: Flow,
     /// The load; `None` when the report is about too short a time.
     pub load: Option<RegionLoad>,
+    /// The reads and writes since the report before; `None` when the report is about too short a time.
+    pub sample: Option<Sample>,
 }
 
 impl RegionReport {

@@ -36,6 +36,8 @@ pub struct StoreLoad {
     pub is_busy: bool,
     /// Whether it is stopping.
     pub is_stopping: bool,
+    /// Whether its writes wait too long (B7).
+    pub is_slow: bool,
 }
 
 /// A store of the cluster that was not removed.
@@ -64,22 +66,50 @@ impl StoreState {
         self.silence(now) <= DISCONNECTED_AFTER
     }
 
-    /// Whether the store takes ordinary regions.
+    /// Whether the store takes only the regions of rules that name its exclusive labels.
     pub fn is_exclusive(&self) -> bool {
-        self.labels.keys().any(|key| key == EXCLUSIVE_LABEL || key.starts_with(EXCLUSIVE_PREFIX))
+        self.exclusive_labels().next().is_some()
+    }
+
+    pub(crate) fn exclusive_labels(&self) -> impl Iterator<Item = &str> {
+        self.labels
+            .keys()
+            .map(String::as_str)
+            .filter(|key| *key == EXCLUSIVE_LABEL || key.starts_with(EXCLUSIVE_PREFIX))
+    }
+
+    /// The size of its disk; zero when unknown.
+    pub(crate) fn capacity_bytes(&self) -> u64 {
+        self.load.map_or(0, |load| load.capacity_bytes)
+    }
+
+    /// The part of its disk that is not free.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.load.map_or(0, |load| load.capacity_bytes.saturating_sub(load.available_bytes))
+    }
+
+    /// Whether its disk is full. It then refuses writes, and gives its leaders away (D18).
+    pub(crate) fn is_full(&self) -> bool {
+        self.load.is_some_and(|load| load.capacity_bytes > 0 && load.available_bytes == 0)
     }
 
     /// Whether so much of its disk is used, in percent, that it should get no more.
     pub fn is_low_on_space(&self, low_space_percent: u64) -> bool {
+        self.is_low_on_space_with(low_space_percent, 0)
+    }
+
+    /// The same, after so many more bytes have come.
+    pub(crate) fn is_low_on_space_with(&self, low_space_percent: u64, coming_bytes: u64) -> bool {
         let Some(load) = self.load.filter(|load| load.capacity_bytes > 0) else { return false };
+        let available = load.available_bytes.saturating_sub(coming_bytes);
         // Then its own log takes what is left, if anything is.
-        if load.available_bytes == 0 {
+        if available == 0 {
             return true;
         }
-        if load.region_count < YOUNG_STORE_REGIONS && load.available_bytes > YOUNG_STORE_FREE_BYTES {
+        if load.region_count < YOUNG_STORE_REGIONS && available > YOUNG_STORE_FREE_BYTES {
             return false;
         }
-        let used = load.capacity_bytes.saturating_sub(load.available_bytes);
+        let used = load.capacity_bytes.saturating_sub(available);
         u128::from(used) * 100 > u128::from(load.capacity_bytes) * u128::from(low_space_percent)
     }
 

@@ -17,6 +17,8 @@ pub struct StoreCounts {
     pub bytes: u64,
     /// Peers there that have not caught up.
     pub pending_peers: u64,
+    /// The load that its hot regions put on it, by [`Rates`](super::Rates).
+    pub load: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -36,9 +38,9 @@ impl StoreIndex {
         self.stores.get(&store).map(|on| on.counts).unwrap_or_default()
     }
 
-    /// The regions that have a peer on a store, ordered by id.
-    pub(super) fn regions(&self, store: StoreId) -> impl Iterator<Item = RegionId> {
-        self.stores.get(&store).into_iter().flat_map(|on| on.regions.iter().copied())
+    /// The regions that have a peer on a store.
+    pub(super) fn regions(&self, store: StoreId) -> Option<&BTreeSet<RegionId>> {
+        self.stores.get(&store).map(|on| &on.regions)
     }
 
     pub(super) fn add(&mut self, region: &RegionReport) {

@@ -236,9 +236,11 @@ fn the_index_by_store_follows_the_records() {
                     leaders: on.iter().filter(|(region, peer)| region.leader.id == *peer).count() as u64,
                     bytes: on.iter().map(|(region, _)| region.bytes()).sum(),
                     pending_peers: on.iter().filter(|(region, peer)| region.is_pending(*peer)).count() as u64,
+                    load: 0,
                 };
                 assert_eq!(table.by_store().counts(store), counts, "seed {seed}");
-                assert!(table.by_store().regions(store).eq(on.iter().map(|(region, _)| region.id())), "seed {seed}");
+                let regions = table.by_store().regions(store).into_iter().flatten().copied();
+                assert!(regions.eq(on.iter().map(|(region, _)| region.id())), "seed {seed}");
             }
         }
     }

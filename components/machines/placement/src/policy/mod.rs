@@ -1,0 +1,63 @@
+//! The limits on where replicas and leaders may be: rules for key ranges, evictions, slow stores, and paused schedulers.
+//!
+//! The coordinator keeps rules, evictions and pauses durable, and gives them to each new [`Placement`](crate::Placement). Slow
+//! stores are known from heartbeats alone.
+
+mod label;
+mod rule;
+mod slow;
+
+use std::collections::BTreeSet;
+
+pub use label::{LabelConstraint, LabelOp};
+pub use rule::{MAX_RULE_BYTES, MAX_RULES, Rule, RuleError, Rules};
+pub use slow::Slowness;
+use types::{Instant, StoreId};
+
+pub(crate) use self::slow::SlowStores;
+use crate::operator::Scheduler;
+use crate::table::StoreState;
+
+/// Why a store should not lead a region, from the weakest reason to the strongest. A leader moves only to a store with a weaker
+/// reason, or with none. So these moves end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LeaderBar {
+    /// The region's rule wants other labels.
+    Rule,
+    /// The store was slow a short while ago.
+    Recovering,
+    /// The store is slow.
+    Slow,
+    /// People have evicted its leaders.
+    Evicted,
+}
+
+/// See the module's documentation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Policy {
+    pub(crate) rules: Rules,
+    pub(crate) evicted: BTreeSet<StoreId>,
+    pub(crate) paused: BTreeSet<Scheduler>,
+    pub(crate) slow: SlowStores,
+}
+
+impl Policy {
+    /// Why a store should lead no region at all.
+    pub(crate) fn store_bar(&self, now: Instant, store: StoreId) -> Option<LeaderBar> {
+        if self.evicted.contains(&store) {
+            return Some(LeaderBar::Evicted);
+        }
+        match self.slow.slowness(now, store) {
+            Slowness::Normal | Slowness::Overloaded => None,
+            _ if self.paused.contains(&Scheduler::Slow) => None,
+            Slowness::Recovering => Some(LeaderBar::Recovering),
+            Slowness::Slow => Some(LeaderBar::Slow),
+        }
+    }
+
+    /// Why a store should not lead a region under this rule.
+    pub(crate) fn leader_bar(&self, now: Instant, rule: Option<&Rule>, store: &StoreState) -> Option<LeaderBar> {
+        let breaks_rule = rule.is_some_and(|rule| !rule.fits_leader(store));
+        self.store_bar(now, store.id).or(breaks_rule.then_some(LeaderBar::Rule))
+    }
+}
