@@ -42,6 +42,7 @@ mod repairs;
 mod scheduler;
 mod scheduling;
 pub mod table;
+mod unplaced;
 
 pub use admin::AdminRequest;
 pub use checker::obstacle::Obstacle;
@@ -58,6 +59,6 @@ pub use plan::candidates::Unfit;
 pub use policy::{LabelConstraint, LabelOp, MAX_RULE_BYTES, MAX_RULES, Rule, RuleError, Rules, Slowness};
 pub use scheduler::{Reason, Refusal, SchedulerState, SchedulerStatus, Scores, TICK};
 pub use table::{
-    Cluster, DownPeer, Flow, Rates, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable, ReportError,
+    Cluster, DownPeer, Few, Flow, Rates, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable, ReportError,
     Route, Sample, StoreCounts, StoreLoad, StoreMerges, StoreState,
 };

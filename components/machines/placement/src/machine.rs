@@ -18,12 +18,16 @@ use crate::operator::error::PlacementError;
 use crate::operator::{Ending, Operator, OperatorId, Priority, Scheduler};
 use crate::plan::candidates::{Context, Unfit};
 use crate::policy::{Policy, Rules};
-use crate::scheduler::{Balancer, Budget, SchedulerState};
-use crate::table::{Cluster, RegionReport, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
+use crate::scheduler::{Balancer, Budget, SchedulerState, TICK};
+use crate::table::{Cluster, RegionReport, RegionSet, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
+use crate::unplaced::Unplaced;
 
 /// How many regions that wait are looked at when a store reports.
 const PATROL_ON_STORE_HEARTBEAT: usize = 1024;
-
+/// The same for one heartbeat of each store. It bounds the patrols of a large cluster, which has many heartbeats.
+const PATROL_ON_ALL_HEARTBEATS: usize = 16 * 1024;
+/// A region that needs an operator may need a search of all stores. A patrol ends when it may have searched so many.
+const PATROL_STORES: usize = 2048;
 /// How many regions that wait are looked at when an operator ends.
 const PATROL_ON_END: usize = 16;
 /// How many regions that wait are looked at in a tick.
@@ -51,12 +55,13 @@ pub struct Placement {
     told_to_leave: BTreeMap<StoreId, Instant>,
     /// When the traces of old operators were swept last.
     expired: Instant,
+    /// When the operators under way were checked last for their time and their stores.
+    supervised: Option<Instant>,
     /// The regions in `waiting` whose repair waits for a limit.
-    delayed: BTreeSet<RegionId>,
+    delayed: RegionSet,
     /// Regions for which something is to be done that was not possible when they were looked at.
-    waiting: BTreeSet<RegionId>,
-    /// Regions that need a new peer and found no store for it when they were looked at last, with the reason.
-    unplaced: BTreeMap<RegionId, Unfit>,
+    waiting: RegionSet,
+    unplaced: Unplaced,
     /// The region that the next patrol begins behind.
     patrolled: RegionId,
 }
@@ -85,9 +90,10 @@ impl Placement {
             may_balance: false,
             told_to_leave: BTreeMap::new(),
             expired: now,
-            delayed: BTreeSet::new(),
-            waiting: BTreeSet::new(),
-            unplaced: BTreeMap::new(),
+            supervised: None,
+            delayed: RegionSet::default(),
+            waiting: RegionSet::default(),
+            unplaced: Unplaced::default(),
             patrolled: RegionId(0),
         }
     }
@@ -169,15 +175,7 @@ impl Placement {
 
     /// How many regions need a new peer and find no store for it, by the reason. Waits for limits do not count.
     pub fn unplaced(&self) -> BTreeMap<Obstacle, u64> {
-        let mut regions = BTreeMap::new();
-        self.unplaced.values().for_each(|unfit| *regions.entry(Obstacle::NoStore(*unfit)).or_default() += 1);
-        regions
-    }
-
-    /// How many of the [`unplaced`](Self::unplaced) regions have a rule (B8). A store may have the rule's labels and still be unfit.
-    pub fn unplaced_with_rule(&self) -> u64 {
-        let regions = self.unplaced.keys().filter_map(|region| self.table().region(*region));
-        regions.filter(|info| self.rules().of(&info.descriptor().range).is_some()).count() as u64
+        self.unplaced.iter().map(|(unfit, regions)| (Obstacle::NoStore(unfit), regions.len() as u64)).collect()
     }
 
     /// Whether no region has a peer on a store, and no operator adds one.
@@ -199,6 +197,7 @@ impl Placement {
     /// Changes how regions are placed. All regions are looked at again.
     pub fn set_config(&mut self, config: PlacementConfig) {
         if self.config != config {
+            self.cluster.set_levels(&config.location_labels);
             self.config = config;
             self.check_all();
         }
@@ -226,7 +225,7 @@ impl Placement {
     }
 
     fn check_all(&mut self) {
-        self.waiting.extend(self.cluster.regions().map(RegionReport::id));
+        self.waiting = self.table().reported();
     }
 
     /// What the stores say of merges. Regions merge only while every store understands merges.
@@ -242,7 +241,9 @@ impl Placement {
         let known = self.cluster.store(store);
         let begins_to_leave = is_leaving && known.is_none_or(|known| !known.is_leaving);
         let (heard, load) = known.map_or((self.since, None), |known| (known.heard, known.load));
-        self.cluster.set_store(StoreState { id: store, labels: labels.clone(), is_leaving, heard, load });
+        let mut state = StoreState::new(store, labels.clone(), &self.config.location_labels, heard);
+        (state.is_leaving, state.load) = (is_leaving, load);
+        self.cluster.set_store(state);
         if !is_leaving {
             self.told_to_leave.remove(&store);
         }
@@ -276,9 +277,9 @@ impl Placement {
     pub fn forget_region(&mut self, region: RegionId) {
         self.cluster.table_mut().forget(region);
         self.controller.forget_region(region);
-        self.waiting.remove(&region);
-        self.delayed.remove(&region);
-        self.unplaced.remove(&region);
+        self.waiting.remove(region);
+        self.delayed.remove(region);
+        self.unplaced.set(region, None);
     }
 
     /// A store's report. It also moves the time forward for all operators.
@@ -292,8 +293,9 @@ impl Placement {
     ) {
         if let Some(known) = self.cluster.store_mut(store) {
             if known.load.is_none() {
-                // Without this, repairs would find the new store only with their regions' next reports.
-                self.waiting.extend(self.unplaced.keys());
+                // Without this, repairs would find the new store only with their regions' next reports. The others wait already.
+                let idle = self.unplaced.iter().filter(|(unfit, _)| !unfit.passes_soon());
+                self.waiting.extend(idle.flat_map(|(_, regions)| regions.iter()));
             }
             known.heard = now;
             known.load = Some(load);
@@ -303,14 +305,18 @@ impl Placement {
                 self.waiting.extend(self.cluster.regions_on(store));
             }
         }
-        self.waiting.extend(self.controller.expire(&self.config, now));
-        self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
-        self.repeat_commands(now, commands);
+        if self.supervised.is_none_or(|last| now.since(last) >= TICK) {
+            self.supervised = Some(now);
+            self.waiting.extend(self.controller.expire(&self.config, now));
+            self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
+            self.repeat_commands(now, commands);
+        }
         self.prepare(now);
-        self.patrol(now, PATROL_ON_STORE_HEARTBEAT, ids, commands);
+        let share = PATROL_ON_ALL_HEARTBEATS.div_ceil(self.cluster.stores().len().max(1));
+        self.patrol(now, share.min(PATROL_ON_STORE_HEARTBEAT), ids, commands);
     }
 
-    /// Lets the schedulers work. The caller calls it once in each [`TICK`](crate::TICK).
+    /// Lets the schedulers work. The caller calls it once in each [`TICK`].
     pub fn tick(&mut self, now: Instant, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
         if now.since(self.expired) >= EXPIRY_INTERVAL {
             self.expired = now;
@@ -412,18 +418,22 @@ impl Placement {
 
     /// Looks at regions that wait, beginning behind the one that was looked at last.
     fn patrol(&mut self, now: Instant, most: usize, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
-        let behind = (std::ops::Bound::Excluded(self.patrolled), std::ops::Bound::Unbounded);
-        let next = self.waiting.range(behind).chain(self.waiting.range(..=self.patrolled)).copied();
-        let next: Vec<RegionId> = next.take(most).collect();
+        let next: Vec<RegionId> = self.waiting.behind(self.patrolled).take(most).collect();
+        let mut searches = PATROL_STORES.div_ceil(self.cluster.stores().len().max(1));
         for region in next {
+            if searches == 0 {
+                break;
+            }
             self.patrolled = region;
             match self.cluster.region(region).cloned() {
                 Some(state) if self.controller.operator(region).is_none() => {
-                    commands.extend(self.consider(now, &state, ids));
+                    let command = self.consider(now, &state, ids);
+                    searches -= usize::from(command.is_some() || self.waiting.contains(region));
+                    commands.extend(command);
                 }
                 _ => {
-                    self.waiting.remove(&region);
-                    self.delayed.remove(&region);
+                    self.waiting.remove(region);
+                    self.delayed.remove(region);
                 }
             }
         }
@@ -444,9 +454,9 @@ impl Placement {
     /// Lets checkers look at a region without an operator. Gives the first command of what they make of it.
     fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionCommand> {
         let id = region.id();
-        self.unplaced.remove(&id);
-        self.delayed.remove(&id);
+        self.delayed.remove(id);
         if self.config.halt_scheduling || !self.is_prepared {
+            self.unplaced.set(id, None);
             return None;
         }
         let context = self.context(now);
@@ -461,19 +471,20 @@ impl Placement {
                 verdict => verdict,
             },
         };
-        match repair {
-            Verdict::Waits(Obstacle::NoStore(unfit)) if unfit <= Unfit::Disconnected => {
-                self.unplaced.insert(id, unfit);
-            }
-            Verdict::Waits(obstacle) if obstacle.is_limit() => drop(self.delayed.insert(id)),
-            _ => {}
+        let unplaced = match repair {
+            Verdict::Waits(Obstacle::NoStore(unfit)) if unfit <= Unfit::Disconnected => Some(unfit),
+            _ => None,
+        };
+        self.unplaced.set(id, unplaced);
+        if matches!(repair, Verdict::Waits(obstacle) if obstacle.is_limit()) {
+            self.delayed.insert(id);
         }
         let passes_soon = |verdict: &Verdict| matches!(verdict, Verdict::Waits(obstacle) if obstacle.passes_soon());
         if passes_soon(&repair) || passes_soon(&next) {
             self.controller.totals.limited += 1;
             self.waiting.insert(id);
         } else {
-            self.waiting.remove(&id);
+            self.waiting.remove(id);
         }
         let ((Verdict::Act(proposal), _) | (_, Verdict::Act(proposal))) = (repair, next) else { return None };
         // A neighbour that merges into the region makes way for what is more urgent.

@@ -184,7 +184,7 @@ fn a_learner_that_caught_up_is_promoted_when_a_voter_is_missing() {
     let mut bench = bench(5);
     add_learner(&mut bench, 1, 5);
     remove_voter(&mut bench, 1, 3);
-    bench.region_mut(1).pending_peers = vec![learner(905, 5)];
+    bench.region_mut(1).pending_peers = vec![learner(905, 5)].into();
     assert_eq!(bench.hear(1), None, "it is on its way: no other is added");
     bench.region_mut(1).pending_peers.clear();
     assert_eq!(bench.obey_all(1), ["voter 5"]);
@@ -196,7 +196,7 @@ fn a_learner_that_never_catches_up_makes_way() {
     let mut bench = bench(5);
     remove_voter(&mut bench, 1, 3);
     add_learner(&mut bench, 1, 5);
-    bench.region_mut(1).pending_peers = vec![learner(905, 5)];
+    bench.region_mut(1).pending_peers = vec![learner(905, 5)].into();
     bench.hear(1);
     for _ in 0..60 {
         bench.hear_stores();
@@ -250,7 +250,7 @@ fn nothing_is_added_while_the_quorum_hangs_by_a_thread() {
     let mut bench = bench(5);
     let down = |store: u64| bench.regions[&1.into()].peer_on(store.into()).unwrap();
     let both = [2, 3].map(|store| placement::DownPeer { peer: down(store), down_seconds: 4000 });
-    bench.region_mut(1).down_peers = both.to_vec();
+    bench.region_mut(1).down_peers = both.to_vec().into();
     assert_eq!(bench.hear(1), None);
     bench.down(1, 3, 4000);
     assert_eq!(line(&bench.hear(1).unwrap()), "learner 4");

@@ -65,7 +65,7 @@ fn a_learner_is_waited_for_without_repeating_the_order() {
     let (_, command) = bench.admin_request(1, &move_peer(3, 4)).unwrap();
     bench.obey(&command.unwrap());
     let incoming = bench.regions[&1.into()].peer_on(4.into()).unwrap();
-    bench.region_mut(1).pending_peers = vec![incoming];
+    bench.region_mut(1).pending_peers = vec![incoming].into();
     assert_eq!(bench.hear(1), None, "it has not caught up");
     bench.pass(Duration::from_secs(120));
     assert_eq!(bench.hear(1), None);
@@ -173,7 +173,7 @@ fn a_large_region_has_more_time_to_move() {
 fn a_transfer_waits_for_a_pending_target() {
     let mut bench = bench(3);
     bench.admin_request(1, &AdminRequest::TransferLeader { to: 2.into() }).unwrap();
-    bench.region_mut(1).pending_peers = vec![Peer::voter(102.into(), 2.into())];
+    bench.region_mut(1).pending_peers = vec![Peer::voter(102.into(), 2.into())].into();
     assert_eq!(bench.hear(1), None);
     bench.region_mut(1).pending_peers.clear();
     assert_eq!(line(&bench.hear(1).unwrap()), "transfer to 2");
@@ -264,7 +264,7 @@ fn no_plan_loses_the_quorum_or_the_last_voter() {
     assert_eq!(bench.admin_request(2, &remove).unwrap_err(), PlacementError::LastVoter { region: 2.into() });
     // Two voters of which one is behind: it is the other that leads, and cannot be spared.
     let mut two = region(3, &[1, 2]);
-    two.pending_peers = vec![two.peer_on(2.into()).unwrap()];
+    two.pending_peers = vec![two.peer_on(2.into()).unwrap()].into();
     bench.set(two);
     assert!(matches!(bench.admin_request(3, &remove), Err(PlacementError::StoreUnfit { .. })));
 }
@@ -326,7 +326,7 @@ fn absurd_reports_do_no_harm() {
     let mut absurd = region(2, &[1, 2, 3]);
     absurd.approximate_bytes = u64::MAX;
     Arc::make_mut(&mut absurd.descriptor).epoch.conf_ver = u64::MAX;
-    absurd.pending_peers = vec![absurd.leader; 100];
+    absurd.pending_peers = vec![absurd.leader; 100].into();
     bench.set(absurd.clone());
     bench.set(absurd);
     let load = StoreLoad {

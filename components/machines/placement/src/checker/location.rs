@@ -3,7 +3,7 @@
 use super::{PeerIds, Verdict};
 use crate::operator::Priority;
 use crate::plan::candidates::Context;
-use crate::plan::score::{differing_level, isolation};
+use crate::plan::score::isolation;
 use crate::table::{RegionReport, StoreState};
 
 /// The worst isolated peer moves if that isolates it better. Each move makes the sum larger, so it ends.
@@ -14,7 +14,7 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     }
     let stores: Vec<&StoreState> = region.stores().filter_map(|store| context.cluster.store(store)).collect();
     let is_apart = |(at, store): (usize, &&StoreState)| {
-        stores[..at].iter().all(|other| differing_level(labels, store, other) == Some(0))
+        stores[..at].iter().all(|other| store.location.differing_level(&other.location) == Some(0))
     };
     if stores.iter().enumerate().all(is_apart) {
         return Verdict::Fine;
@@ -23,11 +23,9 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     let Some(worst) = context.worst_peer(&voters) else { return Verdict::Fine };
     let Some(from) = context.cluster.store(worst.store_id) else { return Verdict::Fine };
     let (rule, others) = (context.rule(region), context.other_stores(region, from.id));
-    let score = |store| isolation(labels, store, others.iter().copied());
-    match context.best_store(region, &others, |to| context.check_no_worse(rule, &others, from, to)) {
-        Ok(to) if score(to) > score(from) => {
-            context.move_peer(region, worst, to.id, "move-to-better-location", Priority::Low, ids)
-        }
-        _ => Verdict::Fine,
+    let better = isolation(labels, from, others.iter().copied()) + 1;
+    match context.best_store_from(better, region, &others, |to| context.check_no_worse(rule, &others, from, to)) {
+        Ok(to) => context.move_peer(region, worst, to.id, "move-to-better-location", Priority::Low, ids),
+        Err(_) => Verdict::Fine,
     }
 }

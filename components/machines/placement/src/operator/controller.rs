@@ -133,8 +133,9 @@ impl Controller {
         self.recent.expire(config, now);
     }
 
-    pub(crate) fn allows_add(&self, config: &PlacementConfig, now: Instant, store: StoreId, bytes: u64) -> bool {
-        self.limits.allows(now, store, Charge::Add, config.store_limit, bytes)
+    /// Tells for each store whether it may get a peer of that many bytes.
+    pub(crate) fn add_limit(&self, config: &PlacementConfig, now: Instant, bytes: u64) -> impl Fn(StoreId) -> bool {
+        self.limits.limit(now, Charge::Add, config.store_limit, bytes)
     }
 
     pub(crate) fn allows_remove(&self, config: &PlacementConfig, now: Instant, store: StoreId, bytes: u64) -> bool {

@@ -1,12 +1,11 @@
 //! The operators under way, summed up by store and by limit. So no decision has to walk over them.
 
-use std::collections::BTreeMap;
-
 use types::StoreId;
 
 use super::origin::{Origin, Scheduler};
 use super::step::Step;
 use super::{Operator, Shift};
+use crate::table::StoreMap;
 
 /// The effect of the operators under way on one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +45,7 @@ impl Running {
 /// The sums. An operator is taken out before it changes, and added again afterwards.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Influences {
-    stores: BTreeMap<StoreId, Influence>,
+    stores: StoreMap<Influence>,
     pub(super) running: Running,
 }
 

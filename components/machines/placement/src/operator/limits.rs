@@ -1,9 +1,10 @@
 //! How much may happen to a store at once.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use types::{Instant, StoreId};
+
+use crate::table::StoreMap;
 
 /// Regions up to this size cost a fifth.
 const SMALL_REGION_BYTES: u64 = 20 << 20;
@@ -23,7 +24,8 @@ pub(crate) enum Charge {
 /// Tokens of each store. A bucket is one moment: when it will be full again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoreLimits {
-    full_at: BTreeMap<(StoreId, Charge), Instant>,
+    /// For each [`Charge`].
+    full_at: StoreMap<[Instant; 2]>,
 }
 
 fn cost(store_limit: u64, approximate_bytes: u64) -> Duration {
@@ -34,21 +36,25 @@ fn cost(store_limit: u64, approximate_bytes: u64) -> Duration {
 impl StoreLimits {
     /// Whether a peer of that many bytes may be added to a store or removed from it now.
     pub(crate) fn allows(&self, now: Instant, store: StoreId, charge: Charge, store_limit: u64, bytes: u64) -> bool {
-        let full_at = self.full_at.get(&(store, charge)).copied().unwrap_or(now).max(now);
-        full_at.since(now) + cost(store_limit, bytes) <= SAVED_UP
+        self.limit(now, charge, store_limit, bytes)(store)
+    }
+
+    /// The same question, for many stores.
+    pub(crate) fn limit(&self, now: Instant, charge: Charge, store_limit: u64, bytes: u64) -> impl Fn(StoreId) -> bool {
+        let latest = now + SAVED_UP.saturating_sub(cost(store_limit, bytes));
+        move |store| self.full_at.get(&store).is_none_or(|full_at| full_at[charge as usize] <= latest)
     }
 
     /// Takes the tokens. People's operators take them too, though none stops them: the debt is bounded.
     pub(crate) fn take(&mut self, now: Instant, store: StoreId, charge: Charge, store_limit: u64, bytes: u64) {
-        let full_at = self.full_at.entry((store, charge)).or_insert(now);
+        let full_at = &mut self.full_at.entry(store).or_default()[charge as usize];
         let next = (*full_at).max(now) + cost(store_limit, bytes);
         *full_at = next.min(now + 2 * SAVED_UP);
     }
 
     /// Forgets a store.
     pub(crate) fn forget(&mut self, store: StoreId) {
-        self.full_at.remove(&(store, Charge::Add));
-        self.full_at.remove(&(store, Charge::Remove));
+        self.full_at.remove(&store);
     }
 }
 

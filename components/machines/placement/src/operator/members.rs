@@ -3,15 +3,14 @@
 //! The arithmetic of conf_ver is that of the stores: one for a simple change, the number of changes for entering a joint
 //! configuration, the number of peers in joint roles for leaving it.
 
-use std::collections::BTreeMap;
-
-use types::{Peer, PeerRole, RegionDescriptor, StoreId};
+use types::{Peer, PeerRole, RegionDescriptor};
 
 /// The members of a region at one conf_ver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
     conf_ver: u64,
-    peers: BTreeMap<StoreId, Peer>,
+    /// Ordered by store.
+    peers: Vec<Peer>,
 }
 
 /// Why a change does not fit a membership.
@@ -21,7 +20,8 @@ pub struct Misfit;
 impl Members {
     /// The membership of a region.
     pub fn of(descriptor: &RegionDescriptor) -> Self {
-        let peers = descriptor.peers.iter().map(|peer| (peer.store_id, *peer)).collect();
+        let mut peers = descriptor.peers.clone();
+        peers.sort_by_key(|peer| peer.store_id);
         Self { conf_ver: descriptor.epoch.conf_ver, peers }
     }
 
@@ -32,14 +32,10 @@ impl Members {
 
     /// The members, by store.
     pub fn peers(&self) -> impl Iterator<Item = &Peer> {
-        self.peers.values()
+        self.peers.iter()
     }
 
-    fn change(
-        &self,
-        conf_ver: u64,
-        change: impl FnOnce(&mut BTreeMap<StoreId, Peer>) -> Option<()>,
-    ) -> Result<Self, Misfit> {
+    fn change(&self, conf_ver: u64, change: impl FnOnce(&mut Vec<Peer>) -> Option<()>) -> Result<Self, Misfit> {
         let mut peers = self.peers.clone();
         change(&mut peers).ok_or(Misfit)?;
         let conf_ver = self.conf_ver.checked_add(conf_ver).ok_or(Misfit)?;
@@ -50,7 +46,8 @@ impl Members {
     pub(crate) fn add_learner(&self, peer: Peer) -> Result<Self, Misfit> {
         self.change(1, |peers| {
             let learner = Peer { role: PeerRole::Learner, ..peer };
-            peers.insert(peer.store_id, learner).is_none().then_some(())
+            peers.insert(peers.binary_search_by_key(&peer.store_id, |member| member.store_id).err()?, learner);
+            Some(())
         })
     }
 
@@ -62,7 +59,7 @@ impl Members {
     /// Without a peer.
     pub(crate) fn remove(&self, peer: Peer) -> Result<Self, Misfit> {
         self.change(1, |peers| {
-            let removed = peers.remove(&peer.store_id)?;
+            let removed = peers.remove(peers.iter().position(|member| member.store_id == peer.store_id)?);
             let is_joint = matches!(removed.role, PeerRole::IncomingVoter | PeerRole::DemotingVoter);
             (removed.id == peer.id && !is_joint).then_some(())
         })
@@ -88,7 +85,7 @@ impl Members {
             return Err(Misfit);
         }
         self.change(joint, |peers| {
-            for peer in peers.values_mut() {
+            for peer in peers {
                 peer.role = match peer.role {
                     PeerRole::IncomingVoter => PeerRole::Voter,
                     PeerRole::DemotingVoter => PeerRole::Learner,
@@ -101,21 +98,21 @@ impl Members {
 
     fn joint_roles(&self) -> u64 {
         let is_joint = |peer: &&Peer| matches!(peer.role, PeerRole::IncomingVoter | PeerRole::DemotingVoter);
-        self.peers.values().filter(is_joint).count() as u64
+        self.peers.iter().filter(is_joint).count() as u64
     }
 
     /// Whether the healthy members are a quorum, of both configurations when there are two.
     pub fn has_quorum(&self, is_healthy: impl Fn(&Peer) -> bool) -> bool {
         let quorum_of = |roles: [PeerRole; 2]| {
-            let voters = || self.peers.values().filter(|peer| roles.contains(&peer.role));
+            let voters = || self.peers.iter().filter(|peer| roles.contains(&peer.role));
             voters().filter(|peer| is_healthy(peer)).count() * 2 > voters().count()
         };
         quorum_of([PeerRole::Voter, PeerRole::IncomingVoter]) && quorum_of([PeerRole::Voter, PeerRole::DemotingVoter])
     }
 }
 
-fn turn(peers: &mut BTreeMap<StoreId, Peer>, peer: Peer, from: PeerRole, to: PeerRole) -> Option<()> {
-    let member = peers.get_mut(&peer.store_id).filter(|member| member.id == peer.id && member.role == from)?;
+fn turn(peers: &mut [Peer], peer: Peer, from: PeerRole, to: PeerRole) -> Option<()> {
+    let member = peers.iter_mut().find(|member| **member == Peer { role: from, ..peer })?;
     member.role = to;
     Some(())
 }

@@ -140,7 +140,7 @@ impl<'a> Context<'a> {
             (influence.adding > 0 && self.fills_up(store), Unfit::FillsUp),
             (load.receiving_snapshots.max(influence.adding) >= self.config.max_snapshot_count, Unfit::Snapshots),
             (pending >= self.config.max_pending_peer_count, Unfit::PendingPeers),
-            (!self.controller.allows_add(self.config, self.now, store.id, bytes), Unfit::Limited),
+            (!self.controller.add_limit(self.config, self.now, bytes)(store.id), Unfit::Limited),
         ];
         checks.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, unfit)| Err(unfit))
     }
@@ -173,34 +173,57 @@ impl<'a> Context<'a> {
         others: &[&StoreState],
         check: impl Fn(&StoreState) -> Result<(), Unfit>,
     ) -> Result<&'a StoreState, Unfit> {
+        self.best_store_from(0, region, others, check)
+    }
+
+    /// The same among the stores with at least this isolation. No refusal of `check` may be nearer than `Disconnected`.
+    pub(crate) fn best_store_from(
+        &self,
+        least_isolation: u64,
+        region: &RegionReport,
+        others: &[&StoreState],
+        check: impl Fn(&StoreState) -> Result<(), Unfit>,
+    ) -> Result<&'a StoreState, Unfit> {
         let (labels, rule) = (&self.config.location_labels, self.rule(region));
-        let check = |store: &StoreState| {
-            check_labels(rule, store)?;
-            if !is_isolated(labels, &self.config.isolation_level, store, others.iter().copied()) {
-                return Err(Unfit::Isolation);
+        let lacks_leader = rule.filter(|rule| !others.iter().any(|other| rule.fits_leader(other)));
+        let allows_add = self.controller.add_limit(self.config, self.now, region.bytes());
+        let (mut best, mut nearest) = (None, Unfit::Absent);
+        for group in self.cluster.equally_isolated(others) {
+            let isolation = isolation(labels, &group[0], others.iter().copied());
+            let is_apart = is_isolated(labels, &self.config.isolation_level, &group[0], others.iter().copied());
+            if isolation < least_isolation {
+                continue;
             }
-            check(store)?;
-            self.check_candidate(region, store)
-        };
-        let mut nearest = Unfit::Absent;
-        let mut fit = Vec::new();
-        for store in self.cluster.stores().filter(|store| region.peer_on(store.id).is_none()) {
-            match check(store) {
-                Ok(()) => fit.push(store),
-                Err(unfit) => nearest = nearest.max(unfit),
+            for store in group {
+                if !is_apart && nearest >= Unfit::Isolation {
+                    break;
+                }
+                // While a zone is lost, each report comes here. So a store is not examined if it cannot change the answer.
+                let is_no_better = nearest >= Unfit::Disconnected && !store.is_connected(self.now)
+                    || nearest == Unfit::Limited && !allows_add(store.id);
+                if is_no_better || region.peer_on(store.id).is_some() {
+                    continue;
+                }
+                let checked = check_labels(rule, store)
+                    .and_then(|()| if is_apart { check(store) } else { Err(Unfit::Isolation) })
+                    .and_then(|()| self.check_candidate(region, store));
+                if let Err(unfit) = checked {
+                    nearest = nearest.max(unfit);
+                    continue;
+                }
+                let rank = (
+                    lacks_leader.is_some_and(|rule| !rule.fits_leader(store)),
+                    Reverse(isolation),
+                    self.policy.store_bar(self.now, store.id).is_some(),
+                    fill(store, self.counts_ahead(store.id)),
+                    store.id,
+                );
+                if best.is_none_or(|(best, _)| rank < best) {
+                    best = Some((rank, store));
+                }
             }
         }
-        let lacks_leader = rule.filter(|rule| !others.iter().any(|other| rule.fits_leader(other)));
-        let rank = |store: &&StoreState| {
-            (
-                lacks_leader.is_some_and(|rule| !rule.fits_leader(store)),
-                Reverse(isolation(labels, store, others.iter().copied())),
-                self.policy.store_bar(self.now, store.id).is_some(),
-                fill(store, self.counts_ahead(store.id)),
-                store.id,
-            )
-        };
-        fit.into_iter().min_by_key(rank).ok_or(nearest)
+        best.map(|(_, store)| store).ok_or(nearest)
     }
 
     /// The peer whose leaving costs least.

@@ -11,15 +11,6 @@ pub(crate) const REGION_BYTES: u64 = 16 << 20;
 /// A disk of unknown size.
 const USUAL_CAPACITY_BYTES: u64 = 1 << 40;
 
-/// The first level at which two stores are in different locations. A store without a label may be anywhere, so it counts
-/// as being in the same location.
-pub(crate) fn differing_level(labels: &[String], left: &StoreState, right: &StoreState) -> Option<usize> {
-    labels.iter().position(|key| {
-        let (left, right) = (left.label(key), right.label(key));
-        !left.is_empty() && !right.is_empty() && !left.eq_ignore_ascii_case(right)
-    })
-}
-
 /// How well a store is isolated from others: the wider the level at which it differs from each, the better.
 pub(crate) fn isolation<'a>(
     labels: &[String],
@@ -27,7 +18,7 @@ pub(crate) fn isolation<'a>(
     others: impl IntoIterator<Item = &'a StoreState>,
 ) -> u64 {
     let score = |other: &StoreState| {
-        let level = differing_level(labels, store, other)?;
+        let level = store.location.differing_level(&other.location)?;
         Some(LEVEL_BASE.pow((labels.len() - level - 1) as u32))
     };
     others.into_iter().filter(|other| other.id != store.id).filter_map(score).sum()
@@ -44,7 +35,7 @@ pub(crate) fn is_isolated<'a>(
     others
         .into_iter()
         .filter(|other| other.id != store.id)
-        .all(|other| differing_level(labels, store, other).is_some_and(|level| level <= required))
+        .all(|other| store.location.differing_level(&other.location).is_some_and(|level| level <= required))
 }
 
 /// The size of a store's disk, as the weight of its fill.
@@ -65,13 +56,8 @@ mod tests {
     use super::*;
 
     fn store(id: u64, labels: &[(&str, &str)]) -> StoreState {
-        StoreState {
-            id: id.into(),
-            labels: labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
-            is_leaving: false,
-            heard: Instant::ORIGIN,
-            load: None,
-        }
+        let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        StoreState::new(id.into(), labels, &["zone", "rack", "host"].map(str::to_owned), Instant::ORIGIN)
     }
 
     #[test]

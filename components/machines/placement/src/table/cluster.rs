@@ -1,36 +1,55 @@
 //! The stores, and the regions that have reported: the facts for decisions.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
-
 use types::{RegionId, StoreId};
 
 use super::info::RegionInfo;
+use super::location::Location;
+use super::region_set::RegionSet;
 use super::regions::RegionTable;
 use super::report::RegionReport;
 use super::store::StoreState;
 use super::store_index::StoreCounts;
+use super::store_map::StoreMap;
 
 /// Stores and regions. A region that has not reported has a route in the [`table`](Self::table), and counts nowhere else.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    stores: BTreeMap<StoreId, StoreState>,
+    /// Ordered by location.
+    stores: Vec<StoreState>,
+    /// Each store's index in `stores`.
+    index: StoreMap<usize>,
+    /// The same indexes, ordered by id.
+    by_id: Vec<usize>,
     table: RegionTable,
 }
 
 impl Cluster {
     pub(crate) fn new(table: RegionTable) -> Self {
-        Self { stores: BTreeMap::new(), table }
+        Self { stores: Vec::new(), index: StoreMap::default(), by_id: Vec::new(), table }
     }
 
     /// A store that was not removed.
     pub fn store(&self, store: StoreId) -> Option<&StoreState> {
-        self.stores.get(&store)
+        self.index.get(&store).map(|at| &self.stores[*at])
     }
 
-    /// All stores that were not removed.
+    /// All stores that were not removed, ordered by id.
     pub fn stores(&self) -> impl ExactSizeIterator<Item = &StoreState> {
-        self.stores.values()
+        self.by_id.iter().map(|at| &self.stores[*at])
+    }
+
+    /// All stores, in groups. The stores of a group differ from each of `others` at the same level.
+    pub(crate) fn equally_isolated<'a>(&'a self, others: &[&StoreState]) -> impl Iterator<Item = &'a [StoreState]> {
+        let mut rest = &self.stores[..];
+        std::iter::from_fn(move || {
+            let first = &rest.first()?.location;
+            let mut levels = others.iter().map(|other| first.differing_level(&other.location));
+            let deciding = levels.try_fold(0, |narrowest, level| Some(level?.max(narrowest)));
+            let alike = |level| rest.partition_point(|store| store.location.agrees_down_to(level, first));
+            let group;
+            (group, rest) = rest.split_at(deciding.map_or(1, alike));
+            Some(group)
+        })
     }
 
     /// The table of regions.
@@ -50,14 +69,13 @@ impl Cluster {
 
     /// The regions that have reported and have a peer on a store, ordered by id.
     pub fn regions_on(&self, store: StoreId) -> impl Iterator<Item = RegionId> {
-        self.table.by_store().regions(store).into_iter().flatten().copied()
+        self.table.by_store().regions(store).into_iter().flat_map(RegionSet::iter)
     }
 
     /// The regions on a store, or only the hot ones, each once. They begin behind the cursor, and go on at the lowest id.
     pub(crate) fn regions_behind(&self, store: StoreId, cursor: RegionId, hot: bool) -> impl Iterator<Item = RegionId> {
         let regions = if hot { self.table.hot_regions().on(store) } else { self.table.by_store().regions(store) };
-        let behind = (Bound::Excluded(cursor), Bound::Unbounded);
-        regions.into_iter().flat_map(move |regions| regions.range(behind).chain(regions.range(..=cursor))).copied()
+        regions.into_iter().flat_map(move |regions| regions.behind(cursor))
     }
 
     /// The regions that have reported and share a border with a region, the left one first.
@@ -78,14 +96,37 @@ impl Cluster {
     }
 
     pub(crate) fn set_store(&mut self, store: StoreState) {
-        self.stores.insert(store.id, store);
+        match self.store_mut(store.id) {
+            Some(known) if known.location == store.location => {
+                *known = store;
+                return;
+            }
+            Some(known) => *known = store,
+            None => self.stores.push(store),
+        }
+        self.sort_stores();
     }
 
+    /// Other labels make up a location from now on.
+    pub(crate) fn set_levels(&mut self, levels: &[String]) {
+        self.stores.iter_mut().for_each(|store| store.location = Location::of(levels, &store.labels));
+        self.sort_stores();
+    }
+
+    /// Only [`set_store`](Self::set_store) may change labels.
     pub(crate) fn store_mut(&mut self, store: StoreId) -> Option<&mut StoreState> {
-        self.stores.get_mut(&store)
+        self.index.get(&store).map(|at| &mut self.stores[*at])
     }
 
     pub(crate) fn forget_store(&mut self, store: StoreId) {
-        self.stores.remove(&store);
+        self.stores.retain(|known| known.id != store);
+        self.sort_stores();
+    }
+
+    fn sort_stores(&mut self) {
+        self.stores.sort_by_key(|store| store.location);
+        self.index = self.stores.iter().enumerate().map(|(at, store)| (store.id, at)).collect();
+        self.by_id = (0..self.stores.len()).collect();
+        self.by_id.sort_unstable_by_key(|at| self.stores[*at].id);
     }
 }

@@ -1,13 +1,15 @@
 //! The hot regions, with their smoothed rates and the load that they put on each store (C10).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use types::{Instant, RegionDescriptor, RegionId, StoreId, Term};
 
 use super::rates::{Rates, Sample};
+use super::region_set::RegionSet;
 use super::report::RegionReport;
+use super::store_map::StoreMap;
 
 /// A hot region is cold again after so long below [`Rates::WARM`].
 const COLD_AFTER: Duration = Duration::from_secs(5 * 60);
@@ -35,7 +37,7 @@ impl HotRegion {
 
 #[derive(Clone, Debug, Default)]
 struct OnStore {
-    regions: BTreeSet<RegionId>,
+    regions: RegionSet,
     load: u64,
 }
 
@@ -43,7 +45,7 @@ struct OnStore {
 #[derive(Clone, Debug, Default)]
 pub(super) struct HotRegions {
     regions: BTreeMap<RegionId, HotRegion>,
-    stores: BTreeMap<StoreId, OnStore>,
+    stores: StoreMap<OnStore>,
 }
 
 impl HotRegions {
@@ -59,7 +61,7 @@ impl HotRegions {
         self.stores.get(&store).map_or(0, |on| on.load)
     }
 
-    pub(super) fn on(&self, store: StoreId) -> Option<&BTreeSet<RegionId>> {
+    pub(super) fn on(&self, store: StoreId) -> Option<&RegionSet> {
         self.stores.get(&store).map(|on| &on.regions)
     }
 
@@ -99,7 +101,7 @@ impl HotRegions {
         let region = self.regions.remove(&id)?;
         for (store, load) in region.loads() {
             let on = self.stores.get_mut(&store).expect("the region was added with this store");
-            on.regions.remove(&id);
+            on.regions.remove(id);
             on.load -= load;
             if on.regions.is_empty() {
                 assert_eq!(on.load, 0, "a store without hot regions has no load");

@@ -11,6 +11,8 @@ use types::{Instant, KeyRange, PeerId, RegionDescriptor, RegionId, Term};
 use super::hot::HotRegions;
 use super::info::RegionInfo;
 use super::rates::Rates;
+use super::records::Records;
+use super::region_set::RegionSet;
 use super::report::{RegionLoad, RegionReport};
 use super::stale_routes::{StaleRoute, StaleRoutes};
 use super::store_index::StoreIndex;
@@ -96,12 +98,11 @@ impl Eq for ByStart {}
 /// Regions that share no key.
 #[derive(Clone, Debug, Default)]
 pub struct RegionTable {
-    /// The records are boxed, because the nodes of a tree are up to half empty.
-    by_id: BTreeMap<RegionId, Box<RegionInfo>>,
+    by_id: Records,
     by_key: BTreeSet<ByStart>,
     by_store: StoreIndex,
     hot: HotRegions,
-    /// Since when members have been pending without a break; only for regions that have such members.
+    /// Since when learners have been pending without a break; only for regions that have such learners.
     pending: BTreeMap<RegionId, Vec<(PeerId, Instant)>>,
     stale_routes: StaleRoutes,
     with_leader: usize,
@@ -134,11 +135,17 @@ impl RegionTable {
         self.check_term(&report)?;
         report.retain_members();
         let id = report.id();
-        let unchanged =
-            |known: &&mut Box<RegionInfo>| known.heard.is_some() && known.report.descriptor == report.descriptor;
-        let removed = if let Some(known) = self.by_id.get_mut(&id).filter(unchanged) {
-            // The index by key points to the old descriptor. So the old one stays, and its equal is freed.
-            report.descriptor = Arc::clone(&known.report.descriptor);
+        let has_same_keys =
+            |known: &&mut RegionInfo| known.heard.is_some() && known.descriptor().range == report.descriptor.range;
+        let removed = if let Some(known) = self.by_id.get_mut(id).filter(has_same_keys) {
+            if known.report.descriptor == report.descriptor {
+                // The index by key points to the old descriptor. So the old one stays, and its equal is freed.
+                report.descriptor = Arc::clone(&known.report.descriptor);
+            } else {
+                check_epoch(&report.descriptor, known.descriptor())?;
+                compact(&mut report.descriptor, known.descriptor().range.clone());
+                self.by_key.replace(ByStart(Arc::clone(&report.descriptor)));
+            }
             report.load = report.load.or(known.report.load);
             self.by_store.update(&known.report, &report);
             self.hot.report(&report, now);
@@ -158,8 +165,10 @@ impl RegionTable {
         self.hot.forget(region);
     }
 
-    /// Takes a region's first report, or one with another range, epoch or membership.
+    /// Takes a region's first report, or one with another range.
     fn replace(&mut self, mut report: RegionReport, now: Instant) -> Result<Vec<RegionId>, ReportError> {
+        let shared = self.with_shared_keys(&report.descriptor.range);
+        compact(&mut report.descriptor, shared);
         let descriptor = Arc::clone(&report.descriptor);
         let RegionDescriptor { id, range, epoch, .. } = &*descriptor;
         // All checks stand before the first change, so a refused report leaves the table as it was.
@@ -194,9 +203,19 @@ impl RegionTable {
         Ok(removed)
     }
 
+    /// An equal range, whose borders use the memory of the neighbours' borders.
+    fn with_shared_keys(&self, range: &KeyRange) -> KeyRange {
+        let left = self.last_start(Bound::Excluded(&range.start)).map(|left| &left.range.end);
+        let right = self.by_key.get(&range.end[..]).map(|right| &right.0.range.start);
+        let start = left.filter(|key| **key == range.start).unwrap_or(&range.start);
+        KeyRange { start: start.clone(), end: right.unwrap_or(&range.end).clone() }
+    }
+
     fn note_pending(&mut self, region: RegionId, now: Instant) {
+        let report = &self.record(region).report;
         let since = |peer| (peer, self.pending_since(region, peer).unwrap_or(now));
-        let pending: Vec<_> = self.record(region).report.pending_peers.iter().map(|peer| since(peer.id)).collect();
+        let learners = report.learners().filter(|peer| report.is_pending(peer.id));
+        let pending: Vec<_> = learners.map(|peer| since(peer.id)).collect();
         if pending.is_empty() {
             self.pending.remove(&region);
         } else {
@@ -212,19 +231,18 @@ impl RegionTable {
             self.by_store.add(report);
             self.with_leader += 1;
         }
-        let before = self.by_id.insert(info.descriptor().id, Box::new(info));
-        assert!(before.is_none(), "a region with the same id was removed before");
+        self.by_id.insert(info);
     }
 
     fn remove(&mut self, region: RegionId) -> Option<RegionInfo> {
-        let info = self.by_id.remove(&region)?;
+        let info = self.by_id.remove(region)?;
         let indexed = self.by_key.take(&info.start()[..]).map(|indexed| indexed.0.id);
         assert_eq!(indexed, Some(region), "the index by key holds each region");
         if let Some(report) = info.reported() {
             self.by_store.remove(report);
             self.with_leader -= 1;
         }
-        Some(*info)
+        Some(info)
     }
 }
 
@@ -235,9 +253,7 @@ impl RegionTable {
     /// # Errors
     /// `Stale`.
     pub fn check_epoch(&self, region: &RegionDescriptor) -> Result<(), ReportError> {
-        let Some(known) = self.region(region.id).map(|known| known.descriptor().epoch) else { return Ok(()) };
-        check_not_older(region.id, "version", region.epoch.version, known.version)?;
-        check_not_older(region.id, "conf_ver", region.epoch.conf_ver, known.conf_ver)
+        self.region(region.id).map_or(Ok(()), |known| check_epoch(region, known.descriptor()))
     }
 
     fn check_term(&self, report: &RegionReport) -> Result<(), ReportError> {
@@ -283,7 +299,7 @@ impl RegionTable {
 
     /// A region by its id.
     pub fn region(&self, id: RegionId) -> Option<&RegionInfo> {
-        self.by_id.get(&id).map(Box::as_ref)
+        self.by_id.get(id)
     }
 
     /// The region that holds a key.
@@ -341,14 +357,21 @@ impl RegionTable {
         self.region(region).filter(|info| info.heard.is_some()).map(|info| info.split)
     }
 
-    /// Since when a member has been pending without a break.
+    /// Since when a learner has been pending without a break.
     pub(crate) fn pending_since(&self, region: RegionId, peer: PeerId) -> Option<Instant> {
         self.pending.get(&region)?.iter().find(|(pending, _)| *pending == peer).map(|(_, since)| *since)
     }
 
     /// All regions, ordered by id.
     pub(super) fn records(&self) -> impl Iterator<Item = &RegionInfo> {
-        self.by_id.values().map(Box::as_ref)
+        self.by_id.iter()
+    }
+
+    /// The regions that have reported.
+    pub(crate) fn reported(&self) -> RegionSet {
+        // Reading a million records would take ten times as long.
+        let have_all = self.with_leader == self.by_id.len();
+        RegionSet::of_ascending(self.by_id.ids().filter(|id| have_all || self.record(*id).heard.is_some()))
     }
 
     pub(super) fn by_store(&self) -> &StoreIndex {
@@ -367,6 +390,18 @@ impl RegionTable {
     fn last_start(&self, bound: Bound<&[u8]>) -> Option<&RegionDescriptor> {
         self.by_key.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|found| &*found.0)
     }
+}
+
+/// Prepares a descriptor for its stay in the table: it gets an equal range whose memory is shared, and loses its spare room.
+fn compact(descriptor: &mut Arc<RegionDescriptor>, range: KeyRange) {
+    let descriptor = Arc::make_mut(descriptor);
+    descriptor.range = range;
+    descriptor.peers.shrink_to_fit();
+}
+
+fn check_epoch(region: &RegionDescriptor, known: &RegionDescriptor) -> Result<(), ReportError> {
+    check_not_older(region.id, "version", region.epoch.version, known.epoch.version)?;
+    check_not_older(region.id, "conf_ver", region.epoch.conf_ver, known.epoch.conf_ver)
 }
 
 fn check_not_older(holder: RegionId, what: &'static str, reported: u64, known: u64) -> Result<(), ReportError> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use types::{Peer, PeerId, PeerRole, RegionDescriptor, RegionId, StoreId, Term};
 
+use super::few::Few;
 use super::rates::Sample;
 
 /// A region that claims to be larger counts as that large, so that sums stay sums.
@@ -70,9 +71,9 @@ pub struct RegionReport {
     /// Its term.
     pub term: Term,
     /// Peers that do not answer.
-    pub down_peers: Vec<DownPeer>,
+    pub down_peers: Few<DownPeer>,
     /// Peers that have not caught up.
-    pub pending_peers: Vec<Peer>,
+    pub pending_peers: Few<Peer>,
     /// About how many bytes the region holds; zero when unknown.
     pub approximate_bytes: u64,
     /// About how many keys it holds; zero when unknown.
@@ -160,7 +161,7 @@ impl RegionReport {
         }
         let members: BTreeSet<PeerId> = self.descriptor.peers.iter().map(|peer| peer.id).collect();
         let (mut not_pending, mut not_down) = (members.clone(), members);
-        self.pending_peers.retain(|peer| not_pending.remove(&peer.id));
-        self.down_peers.retain(|down| not_down.remove(&down.peer.id));
+        self.pending_peers = self.pending_peers.iter().copied().filter(|peer| not_pending.remove(&peer.id)).collect();
+        self.down_peers = self.down_peers.iter().copied().filter(|down| not_down.remove(&down.peer.id)).collect();
     }
 }

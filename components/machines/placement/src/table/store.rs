@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use types::{Instant, StoreId};
 
+use super::location::Location;
+
 /// A store that was silent for longer gets no new peers and no leaders.
 pub const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
@@ -53,9 +55,19 @@ pub struct StoreState {
     pub heard: Instant,
     /// Its newest load; `None` before its first heartbeat.
     pub load: Option<StoreLoad>,
+    pub(crate) location: Location,
+    is_exclusive: bool,
 }
 
 impl StoreState {
+    /// A store that has not reported, with its location by the labels that `levels` names.
+    pub(crate) fn new(id: StoreId, labels: BTreeMap<String, String>, levels: &[String], heard: Instant) -> Self {
+        let location = Location::of(levels, &labels);
+        let store = Self { id, labels, is_leaving: false, heard, load: None, location, is_exclusive: false };
+        let is_exclusive = store.exclusive_labels().next().is_some();
+        Self { is_exclusive, ..store }
+    }
+
     /// How long it has been silent.
     pub fn silence(&self, now: Instant) -> Duration {
         now.since(self.heard)
@@ -68,7 +80,7 @@ impl StoreState {
 
     /// Whether the store takes only the regions of rules that name its exclusive labels.
     pub fn is_exclusive(&self) -> bool {
-        self.exclusive_labels().next().is_some()
+        self.is_exclusive
     }
 
     pub(crate) fn exclusive_labels(&self) -> impl Iterator<Item = &str> {

@@ -1,10 +1,10 @@
 //! The reported regions by store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use types::StoreId;
 
-use types::{RegionId, StoreId};
-
+use super::region_set::RegionSet;
 use super::report::RegionReport;
+use super::store_map::StoreMap;
 
 /// What a store holds, by the reports of regions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,14 +23,14 @@ pub struct StoreCounts {
 
 #[derive(Clone, Debug, Default)]
 struct OnStore {
-    regions: BTreeSet<RegionId>,
+    regions: RegionSet,
     counts: StoreCounts,
 }
 
 /// For each store that has a peer: its regions, and their sums.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoreIndex {
-    stores: BTreeMap<StoreId, OnStore>,
+    stores: StoreMap<OnStore>,
 }
 
 impl StoreIndex {
@@ -39,34 +39,40 @@ impl StoreIndex {
     }
 
     /// The regions that have a peer on a store.
-    pub(super) fn regions(&self, store: StoreId) -> Option<&BTreeSet<RegionId>> {
+    pub(super) fn regions(&self, store: StoreId) -> Option<&RegionSet> {
         self.stores.get(&store).map(|on| &on.regions)
     }
 
     pub(super) fn add(&mut self, region: &RegionReport) {
-        for store in region.stores() {
-            let is_new = self.stores.entry(store).or_default().regions.insert(region.id());
-            assert!(is_new, "a region has one peer on a store at most");
-        }
+        region.stores().for_each(|store| self.enter(store, region));
         self.count(region, |count, more| *count += more);
     }
 
     pub(super) fn remove(&mut self, region: &RegionReport) {
         self.count(region, |count, less| *count -= less);
-        for store in region.stores() {
-            let on = self.stores.get_mut(&store).expect("the region was added with this store");
-            on.regions.remove(&region.id());
-            if on.regions.is_empty() {
-                assert_eq!(on.counts, StoreCounts::default(), "a store without regions has no sums");
-                self.stores.remove(&store);
-            }
-        }
+        region.stores().for_each(|store| self.leave(store, region));
     }
 
-    /// Counts a region's new report in place of the old one. Both have the same members.
+    /// Counts a region's new report in place of the old one.
     pub(super) fn update(&mut self, old: &RegionReport, new: &RegionReport) {
         self.count(old, |count, less| *count -= less);
+        old.stores().filter(|store| new.peer_on(*store).is_none()).for_each(|store| self.leave(store, old));
+        new.stores().filter(|store| old.peer_on(*store).is_none()).for_each(|store| self.enter(store, new));
         self.count(new, |count, more| *count += more);
+    }
+
+    fn enter(&mut self, store: StoreId, region: &RegionReport) {
+        let is_new = self.stores.entry(store).or_default().regions.insert(region.id());
+        assert!(is_new, "a region has one peer on a store at most");
+    }
+
+    fn leave(&mut self, store: StoreId, region: &RegionReport) {
+        let on = self.stores.get_mut(&store).expect("the region was added with this store");
+        on.regions.remove(region.id());
+        if on.regions.is_empty() {
+            assert_eq!(on.counts, StoreCounts::default(), "a store without regions has no sums");
+            self.stores.remove(&store);
+        }
     }
 
     fn count(&mut self, region: &RegionReport, change: impl Fn(&mut u64, u64)) {

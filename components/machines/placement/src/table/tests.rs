@@ -101,8 +101,8 @@ fn peers_that_are_no_members_are_left_out() {
     let mut odd = report(1, "", "", 1);
     let stranger = Peer::voter(99.into(), 9.into());
     let down = |peer| DownPeer { peer, down_seconds: 5 };
-    odd.pending_peers = vec![odd.leader, stranger, odd.leader];
-    odd.down_peers = vec![down(stranger), down(odd.leader), down(odd.leader)];
+    odd.pending_peers = vec![odd.leader, stranger, odd.leader].into();
+    odd.down_peers = vec![down(stranger), down(odd.leader), down(odd.leader)].into();
     let known = table(&[odd.clone()]);
     let info = known.region(RegionId(1)).expect("it was reported");
     assert_eq!(
@@ -239,9 +239,45 @@ fn the_index_by_store_follows_the_records() {
                     load: 0,
                 };
                 assert_eq!(table.by_store().counts(store), counts, "seed {seed}");
-                let regions = table.by_store().regions(store).into_iter().flatten().copied();
+                let regions = table.by_store().regions(store).into_iter().flat_map(RegionSet::iter);
                 assert!(regions.eq(on.iter().map(|(region, _)| region.id())), "seed {seed}");
             }
         }
+    }
+}
+
+#[test]
+fn neighbours_keep_their_border_once_also_after_a_change_of_members() {
+    let mut table = table(&[report(1, "a", "b", 1), report(3, "c", "d", 1), report(2, "b", "c", 1)]);
+    let mut changed = report(2, "b", "c", 1);
+    Arc::make_mut(&mut changed.descriptor).epoch.conf_ver += 1;
+    table.report(changed, Instant::ORIGIN).expect("newer than what is known");
+    let ranges: Vec<&KeyRange> = table.regions().map(|info| &info.descriptor().range).collect();
+    assert!(ranges.windows(2).all(|pair| pair[0].end.as_ptr() == pair[1].start.as_ptr()));
+}
+
+/// A search of stores judges the isolation of a whole group by its first store.
+#[test]
+fn the_stores_of_a_group_are_equally_far_from_the_others() {
+    let levels = ["zone", "rack", "host"].map(str::to_owned);
+    for seed in 0..50 {
+        let (mut rng, mut cluster) = (Rng::new(seed), Cluster::new(RegionTable::default()));
+        for _ in 0..60 {
+            let label = |level: &String| (level.clone(), ["", "a", "A", "b", "c"][rng.below(5) as usize].to_owned());
+            let labels = levels.iter().map(label).collect();
+            cluster.set_store(StoreState::new(StoreId(rng.below(40)), labels, &levels, Instant::ORIGIN));
+        }
+        cluster.forget_store(StoreId(rng.below(40)));
+        let others: Vec<&StoreState> = cluster.stores().filter(|_| rng.one_in(15)).collect();
+        let distances = |store: &StoreState| -> Vec<_> {
+            others.iter().map(|other| store.location.differing_level(&other.location)).collect()
+        };
+        let mut seen = Vec::new();
+        for group in cluster.equally_isolated(&others) {
+            assert!(group.iter().all(|store| distances(store) == distances(&group[0])), "seed {seed}");
+            seen.extend(group.iter().map(|store| store.id));
+        }
+        seen.sort();
+        assert!(cluster.stores().map(|store| store.id).eq(seen), "seed {seed}");
     }
 }

@@ -136,7 +136,7 @@ impl Bench {
     pub fn down(&mut self, id: u64, store: u64, down_seconds: u64) {
         let region = self.region_mut(id);
         let peer = region.peer_on(store.into()).unwrap();
-        region.down_peers = vec![DownPeer { peer, down_seconds }];
+        region.down_peers = vec![DownPeer { peer, down_seconds }].into();
     }
 
     /// The region does what it is told.
