@@ -109,11 +109,17 @@ impl Wanted<'_> {
             return Some(format!("region {id} has a peer on store {store}, against {rule:?}"));
         }
         let fits_leader = |store: StoreId| rule.is_none_or(|rule| fits(store, &rule.leader_constraints));
-        let may_lead = |store: StoreId| fits_leader(store) && !self.evicted.contains(&store);
-        let heir = stores.find(|store| may_lead(*store) && !self.distrusted.contains(store))?;
-        let cause = if fits_leader(leader) { "is evicted".to_owned() } else { format!("does not fit {rule:?}") };
-        (!may_lead(leader))
-            .then(|| format!("store {leader} {cause}, and leads region {id}, which store {heir} could lead"))
+        if !stores.clone().any(fits_leader) {
+            return Some(format!("region {id} has no voter that may lead by {rule:?}"));
+        }
+        // An eviction goes before a rule.
+        let is_evicted = self.evicted.contains(&leader);
+        let is_better = |store: &StoreId| {
+            is_evicted || !fits_leader(leader) && fits_leader(*store) && !self.distrusted.contains(store)
+        };
+        let heir = stores.find(|store| !self.evicted.contains(store) && is_better(store))?;
+        let cause = if is_evicted { "is evicted".to_owned() } else { format!("does not fit {rule:?}") };
+        Some(format!("store {leader} {cause}, and leads region {id}, which store {heir} could lead"))
     }
 }
 
@@ -159,6 +165,7 @@ mod tests {
         assert_eq!(breach(&rule(ssd(), Vec::new()), &[], outside, &[1, 2]), "");
         assert!(breach(&rule(ssd(), Vec::new()), &[], inside, &[1, 2]).contains("a peer on store 2"));
         assert!(breach(&rule(Vec::new(), ssd()), &[], inside, &[2, 1]).contains("store 2 does not fit"));
+        assert!(breach(&rule(Vec::new(), ssd()), &[], inside, &[2, 4]).contains("no voter that may lead"));
     }
 
     #[test]
@@ -166,6 +173,7 @@ mod tests {
         let rule = rule(Vec::new(), ssd());
         assert!(breach(&rule, &[1], ("f", ""), &[1, 2]).contains("store 1 is evicted"));
         assert_eq!(breach(&rule, &[1, 2], ("f", ""), &[1, 2]), "");
-        assert_eq!(breach(&rule, &[1], ("c", "f"), &[1, 2]), "");
+        assert!(breach(&rule, &[1], ("c", "f"), &[1, 2]).contains("store 1 is evicted"));
+        assert_eq!(breach(&rule, &[1], ("c", "f"), &[2, 1]), "");
     }
 }
