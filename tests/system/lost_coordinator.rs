@@ -71,6 +71,17 @@ fn lose_coordinator(cluster: &mut Cluster) {
     fs::remove_dir_all(&cluster.coordinator.data_dir).unwrap();
 }
 
+/// A coordinator that is made anew asks each store only once.
+async fn until_stores_answer(cluster: &Cluster) {
+    for store in &cluster.stores {
+        until("a store that waits answers", async || {
+            let answer = testify(&store.address, Duration::from_secs(5), &net::Security::plain()).await;
+            answer.map_err(|error| error.to_string())
+        })
+        .await;
+    }
+}
+
 #[test]
 fn a_lost_coordinator_is_made_anew_from_its_stores() {
     run(async {
@@ -147,14 +158,7 @@ fn stores_that_wait_for_their_coordinator_tell_what_they_know() {
         cluster.stores.iter_mut().for_each(Process::kill);
         cluster.stores.iter_mut().for_each(Process::start);
         let addresses: Vec<&str> = cluster.stores.iter().map(|store| store.address.as_str()).collect();
-        for address in &addresses {
-            until("a store that waits answers", async || {
-                testify(address, Duration::from_secs(5), &net::Security::plain())
-                    .await
-                    .map_err(|error| error.to_string())
-            })
-            .await;
-        }
+        until_stores_answer(&cluster).await;
         let addresses = addresses.join(",");
         cluster.coordinator.start_once_with(&["--recover-from", &addresses]);
         cluster.ready().await;
@@ -184,6 +188,7 @@ fn a_coordinator_is_not_made_where_it_would_do_harm() {
 
         // What was refused left nothing behind that stands in the way.
         cluster.stores[1..].iter_mut().for_each(Process::start);
+        until_stores_answer(&cluster).await;
         cluster.coordinator.start_once_with(&["--recover-from", &addresses.join(",")]);
         cluster.ready().await;
         cluster.assert_no_panic();

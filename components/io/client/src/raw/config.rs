@@ -7,7 +7,8 @@ use net::limits;
 /// Bounds and times.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Longest wait for a call with all of its attempts. Calls over many regions have it for each region.
+    /// Longest wait for a call with all of its attempts. Calls over many regions have it for each region. No attempt is
+    /// repeated in its last tenth.
     pub request_timeout: Duration,
     /// Longest wait for one answer of a store before another peer is tried.
     pub attempt_timeout: Duration,

@@ -29,6 +29,8 @@ pub(crate) struct Retry {
     kind: Kind,
     repeat_unknown_writes: bool,
     deadline: Instant,
+    /// No attempt is repeated later. The deadline would cut it off, and turn a clear refusal into an unknown outcome.
+    last_attempt: Instant,
     backoff: Backoff,
     /// Whether the last failure was a redirection. Two in a row wait: stores that point at each other would
     /// otherwise be asked without end.
@@ -39,10 +41,12 @@ pub(crate) struct Retry {
 
 impl Retry {
     pub(crate) fn new(kind: Kind, config: &ClientConfig) -> Self {
+        let deadline = Instant::now() + config.request_timeout;
         Self {
             kind,
             repeat_unknown_writes: config.repeat_unknown_writes,
-            deadline: Instant::now() + config.request_timeout,
+            deadline,
+            last_attempt: deadline - config.request_timeout / 10,
             backoff: Backoff::new(config.backoff_min, config.backoff_max, RandomState::new().hash_one(0)),
             redirected: false,
             unknown: None,
@@ -58,7 +62,7 @@ impl Retry {
         let was_redirected = std::mem::replace(&mut self.redirected, matches!(failure, Failure::Redirected(_)));
         let cause = match failure {
             Failure::Fatal(error) => return Err(self.end(error)),
-            Failure::Redirected(_) if !was_redirected && Instant::now() < self.deadline => return Ok(()),
+            Failure::Redirected(_) if !was_redirected && Instant::now() < self.last_attempt => return Ok(()),
             Failure::Redirected(cause) | Failure::NotServed(cause) => cause,
             Failure::DiskFull(cause) => return self.pause(|| ClientError::DiskFull { cause }).await,
             Failure::Unknown(cause) => self.unknown(cause)?,
@@ -69,7 +73,7 @@ impl Retry {
     /// Waits before the next attempt; ends the call where there is no time for one.
     async fn pause(&mut self, too_late: impl FnOnce() -> ClientError) -> Result<(), ClientError> {
         let next = Instant::now() + self.backoff.pause();
-        if next >= self.deadline {
+        if next >= self.last_attempt {
             return Err(self.end(too_late()));
         }
         tokio::time::sleep_until(next).await;
@@ -146,6 +150,17 @@ mod tests {
         assert!(write.after(Failure::DiskFull(String::new())).await.is_ok(), "there may be free space soon");
         write.backoff = Backoff::new(Duration::from_secs(3600), Duration::from_secs(3600), 1);
         let ended = write.after(Failure::DiskFull("of stores 1, 2".to_owned())).await;
+        assert!(matches!(ended, Err(ClientError::DiskFull { .. })), "{ended:?}");
+    }
+
+    #[tokio::test]
+    async fn no_attempt_begins_just_before_the_deadline() {
+        let (request_timeout, pause) = (Duration::from_secs(3600), Duration::from_millis(1));
+        let config = ClientConfig { request_timeout, backoff_min: pause, backoff_max: pause, ..Default::default() };
+        let mut write = Retry::new(Kind::Write, &config);
+        let passed = request_timeout - Duration::from_secs(60);
+        (write.deadline, write.last_attempt) = (write.deadline - passed, write.last_attempt - passed);
+        let ended = write.after(Failure::DiskFull("of store 1".to_owned())).await;
         assert!(matches!(ended, Err(ClientError::DiskFull { .. })), "{ended:?}");
     }
 
