@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod balance;
 mod checkers;
 mod cluster;
 mod common;
