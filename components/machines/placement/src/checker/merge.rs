@@ -17,7 +17,12 @@ use crate::table::{RegionLoad, RegionReport};
 pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     let config = context.config;
     let is_off = config.max_merge_region_mib == 0 || config.merge_schedule_limit == 0;
-    if is_off || !context.merges.are_understood || !is_small(context, region) || !is_ready(context, region) {
+    if is_off
+        || !context.merges.are_understood
+        || !is_small(context, region)
+        || is_hot(context, region)
+        || !is_ready(context, region)
+    {
         return Verdict::Fine;
     }
     let can_take = |target: &&RegionReport| {
@@ -44,14 +49,20 @@ fn is_small(context: Context<'_>, region: &RegionReport) -> bool {
         && region.approximate_keys <= context.config.max_merge_region_keys
 }
 
+/// A hot region does not merge, because the merge would move it from where the load balancer has put it (B2). It need not have
+/// been calm for longer than `split-merge-interval`.
+fn is_hot(context: Context<'_>, region: &RegionReport) -> bool {
+    let warm = context.cluster.table().last_warm(region.id());
+    warm.is_some_and(|warm| context.now.since(warm) <= context.config.split_merge_interval)
+        && !planted!("hot-regions-merge")
+}
+
 /// Whether a region may take part in a merge. One that this placement has not known for long may have been split just
 /// before, so nothing merges for a while after a start.
 fn is_ready(context: Context<'_>, region: &RegionReport) -> bool {
     let split = context.cluster.table().last_split(region.id()).unwrap_or(context.now);
     context.now.since(split) > context.config.split_merge_interval
         && context.controller.occupant(region.id()).is_none()
-        // The load balancer may have spread these regions (B2).
-        && (context.cluster.table().rates(region.id()).is_none() || planted!("hot-regions-merge"))
         && region.descriptor.peers.iter().all(|peer| context.is_healthy(region, *peer))
 }
 

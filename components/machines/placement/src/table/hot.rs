@@ -57,6 +57,10 @@ impl HotRegions {
         self.regions.get(&region).map(|region| region.rates)
     }
 
+    pub(super) fn last_warm(&self, region: RegionId) -> Option<Instant> {
+        self.regions.get(&region).map(|region| region.warm)
+    }
+
     pub(super) fn load(&self, store: StoreId) -> u64 {
         self.stores.get(&store).map_or(0, |on| on.load)
     }

@@ -352,6 +352,11 @@ impl RegionTable {
         })
     }
 
+    /// When a hot region's load was last at [`Rates::WARM`] or above.
+    pub(crate) fn last_warm(&self, region: RegionId) -> Option<Instant> {
+        self.hot.last_warm(region)
+    }
+
     /// When a region was split last; at the earliest, when its first report came.
     pub(crate) fn last_split(&self, region: RegionId) -> Option<Instant> {
         self.region(region).filter(|info| info.heard.is_some()).map(|info| info.split)

@@ -70,9 +70,9 @@ fn hot_regions_do_not_merge() {
     world.pause(&Scheduler::ALL);
     world.bench.placement.set_merges(world.bench.now, StoreMerges { are_understood: true, ..Default::default() });
     world.bench.regions.values_mut().for_each(|region| region.approximate_bytes = 1 << 20);
-    world.set_rates(1, 100, 0);
+    (1..=2).for_each(|id| world.set_rates(id, 100, 0));
     assert_eq!(world.operators_in(10 * MINUTE), 0);
     world.set_rates(1, 0, 0);
-    world.run(7 * MINUTE);
-    assert_eq!(world.bench.regions.len(), 1);
+    world.run(MINUTE);
+    assert_eq!(world.bench.regions.keys().map(|id| id.0).collect::<Vec<_>>(), [2], "the hot region stays in place");
 }
