@@ -178,6 +178,15 @@ impl Placement {
         self.unplaced.iter().map(|(unfit, regions)| (Obstacle::NoStore(unfit), regions.len() as u64)).collect()
     }
 
+    /// How many of the [`unplaced`](Self::unplaced) regions have a rule (B8). A store may have the rule's labels and still be unfit.
+    pub fn unplaced_with_rule(&self) -> u64 {
+        let is_unplaced = |region: RegionId| self.unplaced.iter().any(|(_, regions)| regions.contains(region));
+        // Only the ranges of rules are read: after the loss of a zone, all regions may be unplaced.
+        let rules = self.rules().iter().filter(|_| self.unplaced.iter().next().is_some());
+        let regions = rules.flat_map(|rule| self.table().overlapping(&rule.range));
+        regions.filter(|info| is_unplaced(info.descriptor().id)).count() as u64
+    }
+
     /// Whether no region has a peer on a store, and no operator adds one.
     pub fn is_vacant(&self, store: StoreId) -> bool {
         self.cluster.counts(store).regions == 0 && self.controller.influence(store).adding == 0
