@@ -34,8 +34,6 @@ pub async fn stores(seed: u64, exchanges: usize) {
         .setting("RAFTSTORE__APPLY_POLLERS", 1 + rng.below(2));
     let mut cluster = Cluster::start(shape).await;
     let placement = Placement::of(&cluster).await;
-    // One store is emptied region by region, so that it is killed in between.
-    placement.configure(json!({ "replica-schedule-limit": 1 })).await;
     let mut killer = Killer::new(rng.next_u64(), placement.clone());
     let clients = Clients::start(&cluster).await;
     clients.progress().await;
@@ -66,6 +64,8 @@ async fn exchange_some(
     killer: &mut Killer,
     left: &mut Vec<Process>,
 ) {
+    // The schedulers take half of the limit: they fill the new stores region by region, beside the moves by hand.
+    placement.configure(json!({ "replica-schedule-limit": 2 })).await;
     for _ in 0..EXCHANGED {
         cluster.add_store().await;
     }
@@ -80,6 +80,8 @@ async fn exchange_some(
 
     let leaving = placement.ids(&cluster.stores[..EXCHANGED]).await;
     let staying: BTreeSet<StoreId> = ids.difference(&leaving).copied().collect();
+    // One store is emptied region by region, so that it is killed in between.
+    placement.configure(json!({ "replica-schedule-limit": 1 })).await;
     for store in &leaving {
         placement.let_leave(*store).await;
     }
