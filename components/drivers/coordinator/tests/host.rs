@@ -319,7 +319,8 @@ fn metrics_show_the_schedulers() {
     assert_eq!(of_fill("raftyard_pd_scheduler_state", &[("state", "paused")]), Some(1.0));
     assert_eq!(of_fill("raftyard_pd_scheduler_operator_total", &[]), Some(0.0));
     bench.ask(|reply| Change::ResumeScheduler { scheduler: Scheduler::Fill, reply });
-    for _ in 0..50 {
+    // With a hot region, the balancers first wait 15 s for the loads of the others.
+    for _ in 0..160 {
         bench.clock.advance(placement::TICK);
         bench.coordinator.tick();
     }

@@ -414,6 +414,7 @@ fn back_at_the_defaults_an_earlier_release_knows_every_record() {
 #[test]
 fn a_silent_store_is_not_buried_by_old_reports() {
     let mut bench = bench();
+    hear_stores(&mut bench, &[(16, 1)]);
     bench.pass(Duration::from_secs(21));
     hear_stores(&mut bench, &ALL_STORES[..3]);
     assert_eq!(remove(&mut bench, 16), Ok(StoreState::Offline));
