@@ -82,7 +82,8 @@ fn an_eviction_without_a_successor_says_so_and_goes_on_when_one_has_caught_up() 
     world.bench.placement.set_evicted(BTreeSet::from([1.into()]));
     assert_eq!(world.operators_in(MINUTE), 0);
     assert_eq!(world.why(Scheduler::Evict), "region 3 does not move from store 1: no voter that stays is fit to lead");
-    world.bench.region_mut(3).pending_peers.remove(1);
+    let region = world.bench.region_mut(3);
+    region.pending_peers = region.peer_on(2.into()).into_iter().collect();
     world.run(10);
     assert_eq!(world.leader_of(3), 3);
 }

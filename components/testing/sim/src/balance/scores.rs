@@ -363,7 +363,7 @@ mod tests {
         assert_eq!(judge(&regions, &[], disk(1 << 31), Measure::Load, 4), None);
         assert_eq!(judge(&regions, &[], disk(1 << 20), Measure::Load, 4), Some(Objection::LowOnSpace));
         assert_eq!(judge(&regions, &[], disk(0), Measure::Load, 4), Some(Objection::Full));
-        regions[0].report.pending_peers = vec![Peer::voter(PeerId(3), StoreId(3))];
+        regions[0].report.pending_peers = vec![Peer::voter(PeerId(3), StoreId(3))].into();
         assert_eq!(judge(&regions, &[], usual(), Measure::Load, 4), Some(Objection::Unhealthy));
         assert_eq!(judge(&regions, &[], usual(), Measure::Load, 3), Some(Objection::Unhealthy));
         assert_eq!(judge(&regions, &[], usual(), Measure::Load, 2), None);
