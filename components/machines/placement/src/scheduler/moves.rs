@@ -84,17 +84,22 @@ impl Judge<'_> {
         Err(Reason::Band { scheduler: self.measure.scheduler(), from: from.score, to: to.score, threshold })
     }
 
-    /// The reasons that hold for every target (B2, B3).
+    /// The reasons that hold for every target (B2).
     pub(super) fn check_region(&self, offer: &Offer<'_>) -> Result<(), Reason> {
-        let Context { config, now, controller, .. } = self.context;
         let region = offer.region;
-        if controller.occupant(region.id()).is_some() {
+        if self.context.controller.occupant(region.id()).is_some() {
             return Err(Reason::Occupied);
         }
         if region.is_joint() || offer.kind == Kind::Replica && !self.is_sound(offer) {
             return Err(Reason::Unhealthy);
         }
-        let recent = controller.recent();
+        Ok(())
+    }
+
+    /// B3. A rest ends by itself, so it is the reason only of a move that nothing else forbids.
+    pub(super) fn check_rest(&self, offer: &Offer<'_>) -> Result<(), Reason> {
+        let Context { config, now, controller, .. } = self.context;
+        let (region, recent) = (offer.region, controller.recent());
         let replica_rest = recent.replica_rest(config, now, region.id()).filter(|_| offer.kind == Kind::Replica);
         let leader_rest = recent.leader_rest(config, now, region.id()).filter(|_| offer.takes_leadership());
         replica_rest.max(leader_rest).map_or(Ok(()), |left| Err(Reason::Rests { left }))

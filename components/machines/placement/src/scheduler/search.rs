@@ -172,7 +172,7 @@ impl<'a> Search<'a> {
             }
             region.get_or_insert_with(|| judge.check_region(offer)).map_err(|reason| offer.refusal(&to, reason))?;
             match judge.check_target(offer, &to) {
-                Ok(()) => return Ok(to),
+                Ok(()) => return judge.check_rest(offer).map(|()| to).map_err(|reason| offer.refusal(&to, reason)),
                 Err(reason) => nearest.keep_nearer(offer.refusal(&to, reason)),
             }
         }

@@ -399,7 +399,8 @@ impl RegionTable {
 
 /// Prepares a descriptor for its stay in the table: it gets an equal range whose memory is shared, and loses its spare room.
 fn compact(descriptor: &mut Arc<RegionDescriptor>, range: KeyRange) {
-    let descriptor = Arc::make_mut(descriptor);
+    // A copy of a descriptor that others share would take more than it saves.
+    let Some(descriptor) = Arc::get_mut(descriptor) else { return };
     descriptor.range = range;
     descriptor.peers.shrink_to_fit();
 }

@@ -13,6 +13,7 @@ fn world(low_space_percent: u64, used: [u64; 4]) -> World {
         let load = world.store_mut(store);
         (load.capacity_bytes, load.available_bytes) = (20 * GIB, 20 * GIB * (100 - used) / 100);
     }
+    world.bench.hear_stores();
     world
 }
 
