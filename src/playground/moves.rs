@@ -83,14 +83,25 @@ impl Cluster {
     /// When the coordinator refuses.
     pub fn scheduler(&self, request: SchedulerRequest) -> Result<String, PlaygroundError> {
         let ctl = self.ctl();
-        let answer = match request {
-            SchedulerRequest::Show => return Ok(told(&self.wait(ctl.balance())?)),
-            SchedulerRequest::Pause(name, duration) => self.wait(ctl.pause(&name, duration))?,
-            SchedulerRequest::Resume(name) => self.wait(ctl.resume(&name))?,
-            SchedulerRequest::Evict(store) => self.wait(ctl.evict(store))?,
-            SchedulerRequest::Unevict(store) => self.wait(ctl.unevict(store))?,
-        };
-        Ok(read(Whom::Pd, answer["message"].clone())?)
+        Ok(match request {
+            SchedulerRequest::Show => told(&self.wait(ctl.balance())?),
+            SchedulerRequest::Pause(name, duration) => {
+                self.wait(ctl.pause(&name, duration))?;
+                format!("paused; `scheduler resume {name}` ends the pause")
+            }
+            SchedulerRequest::Resume(name) => {
+                self.wait(ctl.resume(&name))?;
+                "resumed".to_owned()
+            }
+            SchedulerRequest::Evict(store) => {
+                self.wait(ctl.evict(store))?;
+                format!("store {store} gives its leaders away; `scheduler unevict {store}` lets it lead again")
+            }
+            SchedulerRequest::Unevict(store) => {
+                self.wait(ctl.unevict(store))?;
+                format!("store {store} may lead again")
+            }
+        })
     }
 
     /// Cuts regions at keys. Gives the regions that there are then around them.
