@@ -259,10 +259,13 @@ impl Simulation {
         waiting.extend(rules.values().filter(|rule| goes(rule)).map(|rule| Directive::RemoveRule(rule.id.clone())));
     }
 
-    /// A directive without an answer, or a pause that has not ended, in words.
+    /// A directive without an answer, a store that still leaves, or a pause that has not ended, in words.
     pub(crate) fn open_directive(&self) -> Option<String> {
         if let Some(directive) = self.directives.open() {
             return Some(format!("{directive:?} has no answer"));
+        }
+        if let Some(store) = self.draining {
+            return Some(format!("store {store} leaves"));
         }
         let paused = self.ask_coordinator(|view| view.placement().paused().first().copied())??;
         Some(format!("the scheduler {} is paused", paused.name()))

@@ -23,6 +23,9 @@ const MOST_LOOKS: u32 = 100;
 /// How long the newcomer is off. The coordinator counts it as disconnected in the last part of this time.
 const AWAY: Duration = Duration::from_secs(26);
 
+/// A store that the newcomer replaces is told to stay after this time.
+const RETIREMENT: Duration = Duration::from_secs(60);
+
 /// The schedulers that would fill the newcomer.
 const COPYING: [Scheduler; 2] = [Scheduler::Load, Scheduler::Fill];
 
@@ -45,6 +48,18 @@ impl Simulation {
         }
         if let Some(store) = Choice(choice).pick(&homes).filter(|store| self.are_peers_reported(*store)) {
             self.begin_drain(store, lasts);
+        }
+    }
+
+    /// The newcomer takes the place of a store, which has time enough to leave.
+    pub(crate) fn retire(&mut self) {
+        if self.faults.are_over {
+            return;
+        }
+        let choice = self.dice.number();
+        self.drain(choice, RETIREMENT);
+        if self.draining.is_none() {
+            self.plan(LOOK_INTERVAL, Happening::Retire);
         }
     }
 
@@ -98,11 +113,9 @@ impl Simulation {
         self.draining != Some(store) && !self.nodes[store.0 as usize - 1].has_left
     }
 
-    /// Begins the race with a store that joins now, in a part of the runs.
+    /// Begins the race with a store that joins now.
     pub(crate) fn begin_burial_race(&mut self, at: usize) {
-        // Without a limit for copies no checker fills the store either.
-        let is_wanted = self.shape.placement.replica_schedule_limit == 0 || self.dice.one_in(6);
-        if is_wanted && self.draining.is_none() {
+        if self.draining.is_none() {
             self.burial_race = Some(BurialRace { store: self.nodes[at].store, unreported: None, looks: 0 });
             COPYING.into_iter().for_each(|scheduler| self.directives.order(Directive::Pause(scheduler, None)));
             self.plan(LOOK_INTERVAL, Happening::LookAtBurial);

@@ -506,7 +506,8 @@ impl Simulation {
         for packet in self.network.heal() {
             self.schedule.plan(self.now, Happening::Arrive(Box::new(packet)));
         }
-        if let Some(store) = self.draining {
+        // Another store may go on leaving. The store of the race is off, and must start.
+        if let Some(store) = self.draining.filter(|_| self.burial_race.is_some()) {
             self.restore(store);
         }
         for at in 0..self.nodes.len() {

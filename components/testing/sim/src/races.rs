@@ -62,11 +62,13 @@ pub enum Topic {
     LongAbsence,
     /// A store dies and is told to leave before the coordinator has heard of its voter.
     Burial,
+    /// The disk of one store is slow for many seconds.
+    SlowDisk,
 }
 
 impl Topic {
     /// Every topic.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::SplitBehindSnapshot,
         Self::RemoveFallen,
         Self::LeaveBehind,
@@ -76,6 +78,7 @@ impl Topic {
         Self::SmallDisks,
         Self::LongAbsence,
         Self::Burial,
+        Self::SlowDisk,
     ];
 
     /// The name, as it is written on the command line.
@@ -90,13 +93,14 @@ impl Topic {
             Self::SmallDisks => "small-disks",
             Self::LongAbsence => "long-absence",
             Self::Burial => "burial",
+            Self::SlowDisk => "slow-disk",
         }
     }
 
     /// The number of the move that brings it.
     pub(crate) fn number(self) -> Option<usize> {
         match self {
-            Self::SmallDisks | Self::Burial => None,
+            Self::SmallDisks | Self::Burial | Self::SlowDisk => None,
             Self::LongAbsence => Some(Self::LeaveBehind as usize),
             others => Some(others as usize),
         }

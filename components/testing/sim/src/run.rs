@@ -206,6 +206,9 @@ impl Simulation {
             None => self.found()?,
         }
         self.ask_clients(|workload, now, wishes| workload.start(now, wishes));
+        if settings.topic == Some(Topic::SlowDisk) {
+            self.plan_slow_disk();
+        }
         self.disturb(settings.steps)?;
         self.moves.are_over = true;
         self.heal();

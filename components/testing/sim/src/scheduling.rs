@@ -10,6 +10,7 @@ use placement::{Ending, OperatorId, Origin, Scheduler, Slowness, TICK};
 use types::StoreId;
 
 use crate::chance::Dice;
+use crate::faults::Fault;
 use crate::node::Loss;
 use crate::races::Topic;
 use crate::shape::Shape;
@@ -115,6 +116,11 @@ impl Simulation {
         let distrusted = look.slowness.iter().filter(|(_, slowness)| *slowness != Slowness::Normal);
         scheduling.distrusted = distrusted.map(|(store, _)| *store).collect();
         scheduling.slow_stores.extend(&scheduling.distrusted);
+        let is_gone = |store: &StoreId| look.slowness.iter().all(|(known, _)| known != store);
+        if let Some(store) = self.draining.filter(|store| is_gone(store) && self.directives.open().is_none()) {
+            // The answer says that the store is buried.
+            self.restore(store);
+        }
     }
 
     /// Turns the newcomer on as soon as it may join, unless the faults end before.
@@ -128,7 +134,20 @@ impl Simulation {
         self.recorder.tell(at as u64 + 1, "newcomer", String::new());
         self.nodes[at].is_in_service = true;
         self.plan_start(Duration::ZERO, at);
-        self.begin_burial_race(at);
+        // Without a limit for copies no checker fills the store, as the race needs it.
+        if self.shape.placement.replica_schedule_limit == 0 || self.dice.one_in(6) {
+            self.begin_burial_race(at);
+        } else if self.dice.one_in(2) {
+            let after = self.dice.millis(100, 3000);
+            self.plan(after, Happening::Retire);
+        }
+    }
+
+    /// In a run about a slow disk, one store becomes slow early.
+    pub(crate) fn plan_slow_disk(&mut self) {
+        let (node, by) = (Some(self.dice.place(self.shape.stores)), self.dice.millis(260, 500));
+        let (after, lasts) = (self.dice.millis(1000, 3000), self.dice.millis(7000, 20_000));
+        self.plan(after, Happening::Inflict(Fault::SlowSyncs { node, by, lasts }));
     }
 
     /// Whether all first regions exist.

@@ -126,6 +126,8 @@ pub(crate) enum Happening {
     Direct,
     /// One more store wants to join.
     Newcomer,
+    /// A store is to leave, because the newcomer has come.
+    Retire,
     /// The administrator of a static cluster takes a step.
     Administer,
     /// What another fault has led to.
@@ -343,6 +345,7 @@ impl Simulation {
             Happening::Move => self.move_on()?,
             Happening::Direct => self.direct(),
             Happening::Newcomer => self.add_newcomer(),
+            Happening::Retire => self.retire(),
             Happening::Administer => self.administer()?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}

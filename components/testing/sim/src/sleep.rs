@@ -141,3 +141,57 @@ impl Simulation {
         Err(format!("sleep: {otherwise}, for {bound:?}"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use coordinator::{Change, Reply};
+
+    use super::*;
+    use crate::chance::Dice;
+    use crate::faults::Faults;
+    use crate::guests::NoGuests;
+    use crate::shape::Shape;
+
+    const STALL: Duration = Duration::from_secs(40);
+
+    /// A cluster of one region, which sleeps.
+    fn asleep() -> Simulation {
+        let mut shape = Shape::with_split_keys(3, Vec::new(), false, &mut Dice::fork(1, "shape", 0));
+        (shape.store.region.sleep, shape.store.log_writer_thread, shape.old_store) = (true, true, None);
+        let faults = Faults::new(Profile::Calm, Dice::fork(1, "faults", 0));
+        let mut simulation = Simulation::new(1, shape, faults, None, Box::new(NoGuests), false);
+        simulation.found().unwrap();
+        simulation.until(BOUND, "the region has a leader", |simulation| !simulation.led().is_empty()).unwrap();
+        simulation.settle().unwrap();
+        simulation.stay_still(SHORT_SLEEP).unwrap();
+        simulation
+    }
+
+    #[test]
+    fn a_store_whose_log_writer_hangs_is_not_asleep() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = asleep();
+        let (start, (node, view)) = (simulation.now, simulation.led().remove(0));
+        simulation.carry_out(Fault::Stall { node, lasts: STALL }).unwrap();
+        simulation
+            .run(node, true, |running, _| running.stepper.handle().check_consistency(view.descriptor.id))
+            .unwrap();
+        simulation.stay_still(SHORT_SLEEP).unwrap();
+        assert!(simulation.now > start + STALL);
+    }
+
+    #[test]
+    fn a_write_of_the_coordinator_is_no_lag_of_a_member() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = asleep();
+        let home = simulation.home();
+        simulation.carry_out(Fault::Stall { node: home, lasts: STALL }).unwrap();
+        let settings = vec![("schedule.store-limit".to_owned(), "7".to_owned())];
+        let change = Change::Configure { settings, reply: Reply::new(drop) };
+        simulation.tell_operator(|coordinator| coordinator.request(change)).unwrap();
+        let end = simulation.now + SHORT_SLEEP;
+        simulation.until(STALL, "the time", |simulation| simulation.now > end).unwrap();
+        assert_eq!((simulation.is_at_rest(true), simulation.is_at_rest(false)), (Ok(false), Ok(true)));
+    }
+}

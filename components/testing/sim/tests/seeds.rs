@@ -1,7 +1,7 @@
 //! A few seeds of every profile.
 
 use placement::Scheduler;
-use sim::{Profile, Report, Settings, run};
+use sim::{Profile, Report, Settings, Topic, run};
 
 /// Most seeds that are tried until something has happened.
 const MOST_SEEDS: u64 = 60;
@@ -40,7 +40,12 @@ fn disks_that_fill_up() {
 /// The real agent notices a slow disk, and the store loses leaders for it.
 #[test]
 fn disks_that_are_slow() {
-    let evicts = |seed: u64| passes(seed, Profile::Disk).scheduled[Scheduler::Slow as usize] > 0;
+    let evicts = |seed: u64| {
+        let topic = Some(Topic::SlowDisk);
+        let report = run(&Settings { regions: 6, topic, ..Settings::new(seed, Profile::Calm) });
+        let report = report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
+        report.slow_stores == 1 && report.scheduled[Scheduler::Slow as usize] > 0
+    };
     assert!((0..MOST_SEEDS).any(evicts), "no slow store has lost a leader");
 }
 
