@@ -289,6 +289,8 @@ fn cluster() -> Bench {
             coordinator.request(Request::RegionHeartbeat { report: Box::new(report), reply: Reply::new(drop) });
         }
     });
+    // At a store's heartbeat, placement sees that the regions have reported.
+    bench.hear_store(1, |_| {});
     bench
 }
 
