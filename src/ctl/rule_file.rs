@@ -43,7 +43,7 @@ enum Fault {
     NotUtf8 { line: usize },
     #[error(r#"the file is empty: write a rule such as {{"id": "logs", "from": "a", "to": "b", "replicas": 3}}"#)]
     Empty,
-    #[error("{0}{advice}", advice = advice(.0))]
+    #[error("{}", explained(.0))]
     Json(#[from] serde_json::Error),
     #[error("rule {number} ({id:?}): {flaw}")]
     Rule { number: usize, id: String, flaw: Flaw },
@@ -62,15 +62,19 @@ enum Flaw {
     SameId,
 }
 
-fn advice(error: &serde_json::Error) -> &'static str {
-    match error.to_string() {
-        text if text.starts_with("invalid escape") => r": JSON needs each backslash twice, as in \\x00",
-        text if text.starts_with("trailing characters") => ": put several rules into one list, [{…}, {…}]",
-        _ if error.is_syntax() => {
-            ": JSON has straight double quotes, no comments, and no comma before a closing bracket"
-        }
-        _ => "",
-    }
+/// The words of the JSON reader, with the way out.
+fn explained(error: &serde_json::Error) -> String {
+    let text = error.to_string().replace("expected usize", "expected a whole number such as 3");
+    let advice = if text.starts_with("invalid escape") {
+        r": JSON needs each backslash twice, as in \\x00"
+    } else if text.starts_with("trailing characters") {
+        ": put several rules into one list, [{…}, {…}]"
+    } else if error.is_syntax() {
+        ": JSON has straight double quotes, no comments, and no comma before a closing bracket"
+    } else {
+        ""
+    };
+    text + advice
 }
 
 /// A rule as it stands in a file.

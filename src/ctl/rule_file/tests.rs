@@ -67,7 +67,7 @@ fn a_refusal_has_the_reason_and_the_position() {
         (with("replicas", "count"), ["unknown field `count`", "line 5"]),
         (with("\"values\"", "\"value\""), ["unknown field `value`", "line 6"]),
         (with("notIn", "not in"), ["`notIn`", "line 6"]),
-        (with("5", "-1"), ["-1", "line 5"]),
+        (with("5", "-1"), ["`-1`, expected a whole number", "line 5"]),
         (with("\"replicas\": 5,", ""), ["missing field `replicas`", "line 8"]),
         (with("\"to\"", "\"from\""), ["duplicate field `from`", "line 4"]),
         (with("\"to\"", "\"end_key\""), ["no key in hex", "line 4"]),

@@ -125,6 +125,7 @@ async fn rules_are_set_shown_and_removed() {
         middle("replicas", json!(0)),
         middle("replicas", json!(5)),
         middle("label_constraints", json!([{ "key": "disk", "op": "exists" }])),
+        middle("label_constraints", json!([{ "key": "disk", "op": "notIn", "values": ["hdd "] }])),
         "[]".to_owned(),
     ] {
         let (status, why) = call(&port, "POST", "/balance/rules", &body).await;

@@ -67,6 +67,11 @@ impl LabelConstraint {
             (takes_values && self.values.is_empty(), "give \"in\" and \"notIn\" at least one value"),
             (!takes_values && !self.values.is_empty(), "give \"exists\" and \"notExists\" no values"),
             (self.values.iter().any(String::is_empty), "a value is empty: use \"notExists\" for a missing label"),
+            // With "notIn" or "notExists", such a constraint would exclude no store, and look as if it did.
+            (
+                self.values.iter().chain([&self.key]).any(|text| text.trim() != text),
+                "remove the spaces around a key or value",
+            ),
         ];
         checks.into_iter().find_map(|(is_so, reason)| is_so.then_some(reason))
     }
