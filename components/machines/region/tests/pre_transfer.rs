@@ -22,7 +22,7 @@ fn status(cluster: &Cluster, id: u64) -> RegionStatus {
 
 fn answer(cluster: &Cluster, name: &str) -> Option<Answer> {
     let answers = cluster.answers.lock().unwrap();
-    answers.iter().rfind(|(other, _)| other == name).map(|(_, answer)| answer.clone())
+    answers.iter().find(|(other, _)| other == name).map(|(_, answer)| answer.clone())
 }
 
 fn is_busy(answer: Option<Answer>) -> bool {
@@ -37,11 +37,11 @@ fn ask(cluster: &mut Cluster, to: u64, name: &str) {
 
 /// Writes at the first member, which must take the write.
 fn write(cluster: &mut Cluster) {
-    let write = cluster.proposal(cluster.header(), "key");
+    let key = format!("key{}", cluster.answers.lock().unwrap().len());
+    let write = cluster.proposal(cluster.header(), &key);
     cluster.round(1, vec![write]);
     cluster.deliver_until_quiet();
-    assert_eq!(answer(cluster, "key"), Some(Answer::Written));
-    cluster.answers.lock().unwrap().retain(|(name, _)| name != "key");
+    assert_eq!(answer(cluster, &key), Some(Answer::Written));
 }
 
 /// The first member takes a write in each of its next ticks, and begins no new term.
