@@ -1,7 +1,9 @@
 //! Makes a new coordinator from what the stores know, after the coordinator's disk was lost.
 //!
 //! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
-//! report the regions. Data that the stores do not have are lost: safe points and changed settings.
+//! report the regions. Data that the stores do not have are lost: safe points, changed settings, pauses, evictions and
+//! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the new
+//! coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
 //!
 //! An id that is given twice destroys data. So the new ids begin above every id that the lost coordinator can have
 //! given:
@@ -68,6 +70,8 @@ pub struct Recovery {
     pub roll: Roll,
     /// Where ids and timestamps go on.
     pub bounds: Bounds,
+    /// Whether the records set `schedule.halt-scheduling`, because some regions have more voters than most.
+    pub is_halted: bool,
 }
 
 /// Which stores of a cluster answered, and which did not; by id, each with its address, empty where no store knows the address.
@@ -194,16 +198,19 @@ pub fn recover(
         ..StoreRecord::default()
     });
     let layout = layout(&regions);
+    let replicas = replicas(&regions);
+    let is_halted = regions.regions().any(|info| voters(info.descriptor()) > replicas);
     let mut records = vec![
-        Record::Cluster(ClusterRecord { id: cluster, replicas: replicas(&regions), created_unix_ms: unix_ms }),
+        Record::Cluster(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms }),
         Record::TimestampBound(bounds.timestamps_ms),
         Record::IdBound(bounds.ids),
         Record::Layout { members: BTreeMap::new(), regions: layout.len() as u32 },
     ];
+    records.extend(is_halted.then(|| Record::Setting("schedule.halt-scheduling".to_owned(), "true".to_owned())));
     records.extend(found.chain(missing).map(Record::Store));
     records.extend(layout.into_iter().map(Record::LayoutRegion));
     let records = records.iter().map(|record| (record.key(), record.encode())).collect();
-    Ok(Recovery { cluster, records, roll, bounds })
+    Ok(Recovery { cluster, records, roll, bounds, is_halted })
 }
 
 /// The stores by their ids. One that was asked at two addresses has said the same twice.
@@ -303,10 +310,13 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
 fn replicas(regions: &RegionTable) -> u32 {
     let mut counts = BTreeMap::new();
     for info in regions.regions() {
-        let voters = info.descriptor().peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32;
-        *counts.entry(voters.max(1)).or_insert(0) += 1;
+        *counts.entry(voters(info.descriptor()).max(1)).or_insert(0) += 1;
     }
     counts.into_iter().max_by_key(|(_, regions): &(u32, u32)| *regions).map_or(1, |(voters, _)| voters)
+}
+
+fn voters(region: &RegionDescriptor) -> u32 {
+    region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32
 }
 
 /// The regions that route clients until the leaders send reports. They have the same form as a cluster's first layout:

@@ -278,3 +278,24 @@ fn the_replica_that_has_come_furthest_is_believed() {
     let routes: Vec<_> = view.regions().map(|info| (info.descriptor().id.0, info.descriptor().range.clone())).collect();
     assert_eq!(routes, [(20, KeyRange::new("", "m")), (21, KeyRange::new("m", ""))]);
 }
+
+/// Most regions were under a rule with one replica, and the rule is lost.
+#[test]
+fn no_region_loses_replicas_because_most_regions_have_fewer() {
+    let recovered = |most: &[u64], others: &[u64]| {
+        let regions =
+            [region(20, ("", "h"), 2, most), region(21, ("h", "q"), 2, most), region(22, ("q", ""), 2, others)];
+        let mut stores = surveys(0);
+        for survey in &mut stores {
+            let held = regions.iter().filter(|region| region.peer_on(survey.description.id).is_some());
+            survey.regions = held.cloned().collect();
+        }
+        let recovery = recover(stores, NOW_MS, false).unwrap();
+        let bench = serving(&recovery);
+        assert_eq!(bench.view().placement().config().halt_scheduling, recovery.is_halted);
+        (bench.view().replicas(), recovery.is_halted)
+    };
+    assert_eq!(recovered(&[1], &[1, 2, 3]), (1, true));
+    assert_eq!(recovered(&[1, 2, 3], &[1]), (3, false));
+    assert_eq!(recovered(&[1, 2, 3], &[1, 2, 3]), (3, false));
+}

@@ -15,7 +15,7 @@ use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
 use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
-use slog::{Logger, info, o};
+use slog::{Logger, info, o, warn};
 use store::{
     DiskStatus, Engines, Outbox, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState,
     Surroundings,
@@ -245,12 +245,19 @@ async fn make_anew(
         return Err(NodeError::CoordinatorExists { data_dir: data_dir.display().to_string() });
     }
     let surveys = survey_stores(&from.addresses, security, logger).await?;
-    let Recovery { cluster, records, roll, bounds } =
+    let Recovery { cluster, records, roll, bounds, is_halted } =
         coordinator::recover(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
     let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into() };
     store::bootstrap_holding(engines, ident, &[home_region(STORE)], &records)?;
     info!(logger, "the coordinator is made anew"; "cluster_id" => cluster.0, "stores" => %roll,
         "ids_above" => bounds.ids, "timestamps_above_ms" => bounds.timestamps_ms);
+    if is_halted {
+        warn!(
+            logger,
+            "scheduling is halted, because some regions have more replicas than most: set the rules and \
+            replication.max-replicas again, then clear schedule.halt-scheduling"
+        );
+    }
     Ok(ident)
 }
 
