@@ -50,6 +50,17 @@ pub enum CtlError {
         /// The reason.
         why: String,
     },
+    /// Regions need the vote of an evicted store.
+    #[error(
+        "store {store} leads no region, but do not stop it: {regions} of its regions would lose their quorum; \
+         `raftyard ctl health` names the other stores that are down or behind"
+    )]
+    StillNeeded {
+        /// The store.
+        store: StoreId,
+        /// The regions that need it.
+        regions: u64,
+    },
     /// Another command has ended an eviction during the wait.
     #[error("store {0} is no longer evicted: another command has ended the eviction, or has removed the store")]
     EvictionEnded(StoreId),
@@ -78,6 +89,7 @@ impl CtlError {
             Self::RuleFile(_) => "RY-CTL-019",
             Self::StillLeads { .. } => "RY-CTL-020",
             Self::EvictionEnded(_) => "RY-CTL-021",
+            Self::StillNeeded { .. } => "RY-CTL-022",
         })
     }
 }
@@ -89,9 +101,10 @@ impl From<CtlError> for Failure {
             CtlError::Key(_) | CtlError::Usage(_) | CtlError::RuleFile(_) => Self::configuration(&error, code),
             CtlError::Data(error) => error.failure(),
             CtlError::Io(_) => Self::failed(&error, code),
-            CtlError::Declined | CtlError::StillLeads { .. } | CtlError::EvictionEnded(_) => {
-                Self::with_status(&error, code, STATUS_REFUSED)
-            }
+            CtlError::Declined
+            | CtlError::StillLeads { .. }
+            | CtlError::StillNeeded { .. }
+            | CtlError::EvictionEnded(_) => Self::with_status(&error, code, STATUS_REFUSED),
             CtlError::Problems => Self::with_status(&error, code, STATUS_PROBLEMS),
             CtlError::Ask(asked) => match asked.first() {
                 AskError::NoPd | AskError::Address { .. } => Self::configuration(&error, code),

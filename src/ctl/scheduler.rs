@@ -45,7 +45,7 @@ pub(super) async fn run(
         }
         Some(SchedulerCommand::Evict { store }) => {
             cluster.evict(StoreId(*store)).await?;
-            until_it_leads_nothing(cluster, StoreId(*store), patience).await?;
+            until_it_may_stop(cluster, StoreId(*store), patience).await?;
             output.show(&json!({ "store_id": store, "leaders": 0 }), || {
                 format!(
                     "store {store} leads no region: maintenance can begin; afterwards run `raftyard ctl scheduler unevict {store}`"
@@ -64,8 +64,8 @@ fn subject(name: &str) -> String {
     if name == "all" { "all schedulers are".to_owned() } else { format!("the scheduler {name} is") }
 }
 
-/// Waits as long as the store's leaders become fewer.
-async fn until_it_leads_nothing(cluster: &Cluster, store: StoreId, patience: Duration) -> Result<(), CtlError> {
+/// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become fewer.
+async fn until_it_may_stop(cluster: &Cluster, store: StoreId, patience: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
     let (mut fewest, mut since) = (u64::MAX, Instant::now());
     loop {
@@ -75,14 +75,18 @@ async fn until_it_leads_nothing(cluster: &Cluster, store: StoreId, patience: Dur
         };
         // Reports lag behind elections, and the store knows nothing of a transfer that is on its way to it.
         let leaders = own_leaders(cluster, store).await?.max(known.leaders).max(known.scores.leaders as u64);
-        if leaders == 0 {
+        let needed_by = known.needed_by.unwrap_or_default();
+        if leaders == 0 && needed_by == 0 {
             return Ok(());
         }
         if leaders < fewest {
             (fewest, since) = (leaders, Instant::now());
         }
         if since.elapsed() >= patience || balance.evictor().is_some_and(SchedulerNow::is_stopped) {
-            return Err(CtlError::StillLeads { store, leaders, why: balance.eviction_obstacle() });
+            return Err(match leaders {
+                0 => CtlError::StillNeeded { store, regions: needed_by },
+                _ => CtlError::StillLeads { store, leaders, why: balance.eviction_obstacle() },
+            });
         }
         sleep(AGAIN).await;
     }

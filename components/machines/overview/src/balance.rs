@@ -97,6 +97,8 @@ pub struct StoreBalance {
     pub slowness: String,
     /// Whether it is to lead no region.
     pub is_evicted: bool,
+    /// For an evicted store: the regions that would have no quorum of healthy voters without it.
+    pub needed_by: Option<u64>,
     /// Whether it gives replicas away for lack of space (B5).
     pub is_shedding: bool,
 }

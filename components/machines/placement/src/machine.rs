@@ -310,6 +310,10 @@ impl Placement {
             known.load = Some(load);
             self.policy.slow.heard(now, &self.cluster, store, load.is_slow);
             let must_hand_over = self.policy.store_bar(now, store).is_some() && self.cluster.counts(store).leaders > 0;
+            if must_hand_over {
+                // A copy can take minutes, and its region gets no other operator meanwhile.
+                self.waiting.extend(self.controller.give_up_copies_from(now, &self.cluster, store));
+            }
             if must_hand_over || self.cluster.store(store).is_some_and(|known| self.context(now).is_shedding(known)) {
                 self.waiting.extend(self.cluster.regions_on(store));
             }

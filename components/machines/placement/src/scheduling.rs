@@ -1,13 +1,15 @@
 //! Answers for people about the schedulers and the stores' scores (B9). Nothing here changes anything.
 
-use types::{Instant, KeyRange, StoreId};
+use types::{Instant, KeyRange, Peer, StoreId};
 
 use crate::checker::{self, Verdict};
 use crate::drain::MAX_CHECKED_REGIONS;
 use crate::machine::Placement;
 use crate::operator::Scheduler;
+use crate::operator::members::Members;
 use crate::policy::{Rule, RuleError, Slowness};
 use crate::scheduler::{Reason, Refusal, SchedulerState, SchedulerStatus, Scores};
+use crate::table::RegionReport;
 
 impl Placement {
     /// What a scheduler does, or why it does nothing.
@@ -41,6 +43,18 @@ impl Placement {
     /// Whether a store is so full that replicas leave it, as far as other stores have free space (B5).
     pub fn is_shedding(&self, now: Instant, store: StoreId) -> bool {
         self.cluster().store(store).is_some_and(|store| self.context(now).is_shedding(store))
+    }
+
+    /// How many regions would have no quorum of healthy voters without a store. Reads all regions of the store.
+    pub fn needed_by(&self, now: Instant, store: StoreId) -> u64 {
+        let (context, cluster) = (self.context(now), self.cluster());
+        let stops = |store| cluster.store(store).and_then(|known| known.load).is_some_and(|load| load.is_stopping);
+        let needs = |region: &&RegionReport| {
+            let stays =
+                |peer: &Peer| peer.store_id != store && !stops(peer.store_id) && context.is_healthy(region, *peer);
+            !Members::of(&region.descriptor).has_quorum(stays)
+        };
+        cluster.regions_on(store).filter_map(|id| cluster.region(id)).filter(needs).count() as u64
     }
 
     /// How many voters a region with these keys should have, by its rule or by `replication.max-replicas`.

@@ -25,8 +25,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     }));
     if balance.unfit_regions > 0 {
         let text = format!(
-            "No store fits the rule of {}: the replicas stay where they are. Add a store with the labels that \
-             `raftyard ctl rule show` names, or change the rule.",
+            "No store fits the rule of {}: the replicas stay where they are. The rule needs stores with the labels that \
+             `raftyard ctl rule show` names, which are up and have free space. Add such a store, or change the rule.",
             count(balance.unfit_regions, "region")
         );
         problems.push(Problem::new(Kind::RuleUnmet, text));

@@ -31,6 +31,8 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     let mut to = context.leader_candidates(region, region.voters().filter(|peer| peer.id != region.leader.id));
     // A full store would give the leadership back (B5).
     to.retain(|peer| context.leader_bar(region, peer.store_id) < Some(bar) && !context.is_full(peer.store_id));
+    // A store that is quick again is still better than a store that is slow now.
+    to.retain(|peer| bar != LeaderBar::Recovering || !context.policy.is_overloaded(context.now, peer.store_id));
     if to.is_empty() {
         return Verdict::Waits(Obstacle::NoSuccessor);
     }

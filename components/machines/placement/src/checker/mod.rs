@@ -66,10 +66,20 @@ pub(crate) fn mend(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>
             _ => rule::split(context, region),
         };
     }
-    replica::check(context, region, ids)
-        .or_else(|| rule::check(context, region, ids))
-        .or_else(|| space::check(context, region, ids))
-        .or_else(|| location::check(context, region, ids))
+    replica::check(context, region, ids).or_else(|| match rule::check(context, region, ids) {
+        Verdict::Fine => improve(context, region, ids),
+        // No store may fit the rule for long. That must not keep a replica on a nearly full disk.
+        Verdict::Waits(obstacle) if !obstacle.is_limit() => match improve(context, region, ids) {
+            Verdict::Act(proposal) => Verdict::Act(proposal),
+            Verdict::Fine | Verdict::Waits(_) => Verdict::Waits(obstacle),
+        },
+        verdict => verdict,
+    })
+}
+
+/// Looks for a better store for a replica.
+fn improve(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+    space::check(context, region, ids).or_else(|| location::check(context, region, ids))
 }
 
 impl Context<'_> {

@@ -336,6 +336,20 @@ impl Controller {
         affected
     }
 
+    /// Ends the balancers' operators that still copy a region which a store leads, and gives their regions.
+    pub(crate) fn give_up_copies_from(&mut self, now: Instant, cluster: &Cluster, store: StoreId) -> Vec<RegionId> {
+        let copies = |operator: &&Operator| {
+            matches!(operator.origin, Origin::Scheduler(_))
+                && matches!(operator.remaining().next(), Some(Step::AddLearner { .. }))
+                && cluster.region(operator.region).is_some_and(|region| region.leader.store_id == store)
+        };
+        let affected: Vec<RegionId> = self.running.values().filter(copies).map(|operator| operator.region).collect();
+        for region in &affected {
+            self.end(now, *region, Ending::Cancelled("the leader has to leave its store first".to_owned()));
+        }
+        affected
+    }
+
     /// Ends the operators that merge regions, and gives those regions.
     pub(crate) fn give_up_merges(&mut self, now: Instant, why: &str) -> Vec<RegionId> {
         let affected: Vec<RegionId> = self.merging.values().copied().collect();

@@ -47,6 +47,14 @@ impl<'a> Context<'a> {
     /// Whether the stores that stay in the cluster can keep a rule. A store that is down counts, because it may return.
     pub(crate) fn check_rule(&self, rule: &Rule) -> Result<(), RuleError> {
         let refuse = |reason: String| Err(RuleError::Unsatisfiable { id: rule.id.clone(), reason });
+        // A constraint with a misspelt key would exclude nothing, and no other check would notice that.
+        let labels = || self.cluster.stores().flat_map(|store| store.labels.keys());
+        for key in rule.constraints.iter().chain(&rule.leader_constraints).map(|constraint| &constraint.key) {
+            let alike = labels().find(|label| label.eq_ignore_ascii_case(key));
+            if let Some(alike) = alike.filter(|_| labels().all(|label| label != key)) {
+                return refuse(format!("no store has the label {key:?}: write it as the stores do, {alike:?}"));
+            }
+        }
         let fit: Vec<&StoreState> =
             self.cluster.stores().filter(|store| !store.is_leaving && rule.admits(store)).collect();
         let (replicas, level) = (rule.replicas, &self.config.isolation_level);

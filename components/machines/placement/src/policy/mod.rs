@@ -55,6 +55,11 @@ impl Policy {
         }
     }
 
+    /// Whether a store says that it is slow, and keeps its leaders all the same. It should get no more work.
+    pub(crate) fn is_overloaded(&self, now: Instant, store: StoreId) -> bool {
+        self.slow.slowness(now, store) == Slowness::Overloaded && !self.paused.contains(&Scheduler::Slow)
+    }
+
     /// Why a store should not lead a region under this rule.
     pub(crate) fn leader_bar(&self, now: Instant, rule: Option<&Rule>, store: &StoreState) -> Option<LeaderBar> {
         let breaks_rule = rule.is_some_and(|rule| !rule.fits_leader(store));

@@ -120,6 +120,9 @@ impl Judge<'_> {
     /// The reasons that depend on the target, but for the band and the limits (B2, B5, B7, B8).
     pub(super) fn check_target(&self, offer: &Offer<'_>, to: &Scored<'_>) -> Result<(), Reason> {
         let context = self.context;
+        if context.policy.is_overloaded(context.now, to.id()) {
+            return Err(Reason::Unfit(Unfit::Busy));
+        }
         match offer.kind {
             Kind::Leadership => {
                 let peer = offer.region.peer_on(to.id()).expect("a leadership goes to a voter");
@@ -129,6 +132,9 @@ impl Judge<'_> {
             }
             Kind::Replica => {
                 context.check_target(to.store).map_err(Reason::Unfit)?;
+                if context.would_shed(to.store) {
+                    return Err(Reason::Unfit(Unfit::LowOnSpace));
+                }
                 context.check_no_worse(offer.rule, &offer.others, offer.from.store, to.store).map_err(Reason::Unfit)?;
             }
         }

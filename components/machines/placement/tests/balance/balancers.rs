@@ -124,7 +124,7 @@ fn few_copies_come_to_a_store_at_a_time() {
 
 #[test]
 fn few_copies_go_from_a_store_and_half_of_the_limit_is_for_repairs() {
-    for (limit, copies) in [(64, 12), (10, 5)] {
+    for (limit, copies) in [(64, 12), (10, 5), (1, 1), (0, 0)] {
         let mut world = World::new(PlacementConfig { replica_schedule_limit: limit, ..Default::default() }, 9, 60);
         world.stuck.extend(world.bench.regions.keys());
         world.run(MINUTE);

@@ -82,6 +82,18 @@ fn a_replica_stays_where_no_store_fits_and_people_are_told() {
 }
 
 #[test]
+fn a_rule_that_no_store_fits_does_not_keep_a_replica_on_a_full_disk() {
+    let leader_constraints = vec![constraint("zone", LabelOp::Exists, &[])];
+    let mut world = world(PlacementConfig::default(), Rule { leader_constraints, ..rule("a", b"", b"") });
+    world.pause(&Scheduler::ALL);
+    world.bench.add_store(6, &[]);
+    world.store_mut(1).available_bytes = 1 << 30;
+    world.run(MINUTE);
+    assert_eq!(world.replicas_on(1), 0);
+    assert_eq!(world.bench.placement.unplaced(), BTreeMap::from([(Obstacle::NoStore(Unfit::Rule), 6)]));
+}
+
+#[test]
 fn an_exclusive_store_takes_only_the_regions_of_a_rule_that_names_it() {
     let mut world = World::new(PlacementConfig::default(), 5, 6);
     (4..=5).for_each(|store| world.bench.add_store(store, &[("$audit", "yes")]));
@@ -106,6 +118,7 @@ fn a_rule_that_the_stores_cannot_keep_is_refused() {
         (Rule { replicas: 5, ..rule("a", b"", b"") }, "only 4 stores"),
         (Rule { constraints: not_in("a"), ..rule("a", b"", b"") }, "only 2 stores"),
         (Rule { constraints: not_in("c"), ..rule("a", b"", b"") }, "only 2 different values of \"zone\""),
+        (Rule { constraints: vec![constraint("Zone", LabelOp::NotIn, &["a"])], ..rule("a", b"", b"") }, "\"zone\""),
         (Rule { leader_constraints: absent, ..rule("a", b"", b"") }, "leader constraints"),
     ] {
         let refused = world.bench.placement.check_rule(&rule).unwrap_err();

@@ -66,3 +66,11 @@ fn a_full_store_gets_no_leader() {
     world.run(5 * MINUTE);
     assert_eq!(world.leaders(), [3, 3, 0]);
 }
+
+#[test]
+fn a_young_store_is_not_filled_until_it_sheds() {
+    let mut world = World::new(PlacementConfig::default(), 4, 200);
+    world.store_mut(4).available_bytes = 80 * GIB;
+    world.run(10 * MINUTE);
+    assert_eq!((world.replicas_on(4), world.operators_in(15 * MINUTE)), (50, 0));
+}

@@ -96,3 +96,37 @@ fn a_slow_store_is_better_than_an_evicted_one() {
     world.run(MINUTE);
     assert_eq!((world.leaders(), world.operators_in(10 * MINUTE)), (vec![0, 0, 3], 0));
 }
+
+#[test]
+fn leaders_do_not_return_to_a_slow_store_in_an_overload() {
+    let mut world = world(30);
+    world.store_mut(1).is_slow = true;
+    world.run(10);
+    world.store_mut(2).is_slow = true;
+    world.run(5 * MINUTE);
+    assert_eq!((world.leaders(), slowness(&world, 1)), (vec![0, 15, 15], Slowness::Overloaded));
+}
+
+#[test]
+fn an_eviction_does_not_wait_for_a_copy() {
+    let mut world = World::new(PlacementConfig::default(), 4, 30);
+    world.stuck.extend(world.bench.regions.keys());
+    world.run(5);
+    let region = world.bench.placement.operators().next().unwrap().region();
+    world.bench.placement.set_evicted(BTreeSet::from([world.leader_of(region.0).into()]));
+    world.run(10);
+    assert_eq!(world.bench.placement.operator(region).unwrap().name(), "evict-leader");
+}
+
+#[test]
+fn a_store_is_needed_while_another_one_is_away() {
+    let mut world = world(6);
+    let needed_by = |world: &World| world.bench.placement.needed_by(world.bench.now, 1.into());
+    assert_eq!(needed_by(&world), 0);
+    world.bench.down(1, 3, 700);
+    world.run(10);
+    assert_eq!(needed_by(&world), 1);
+    world.silent.insert(2);
+    world.run(30);
+    assert_eq!(needed_by(&world), 6);
+}

@@ -55,6 +55,7 @@ fn scheduler(view: &View<'_>, scheduler: Scheduler) -> SchedulerNow {
 fn store(view: &View<'_>, store: &StoreView<'_>) -> StoreBalance {
     let (id, placement) = (store.record.description.id, view.placement());
     let (counts, scores) = (view.store_counts(id), placement.scores(id));
+    let is_evicted = placement.evicted().contains(&id);
     StoreBalance {
         id: id.0,
         state: state_name(store).to_owned(),
@@ -62,7 +63,8 @@ fn store(view: &View<'_>, store: &StoreView<'_>) -> StoreBalance {
         leaders: counts.leaders,
         scores: Scores { load: scores.load, fill: scores.fill, leaders: scores.leaders },
         slowness: placement.slowness(view.now(), id).name().to_owned(),
-        is_evicted: placement.evicted().contains(&id),
+        is_evicted,
+        needed_by: is_evicted.then(|| placement.needed_by(view.now(), id)),
         is_shedding: placement.is_shedding(view.now(), id),
     }
 }
