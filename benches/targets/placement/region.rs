@@ -17,7 +17,7 @@ const MOST_MEMBERS: usize = 5;
 
 /// What a command did.
 pub enum Effect {
-    /// Nothing: it was stale, or a repetition.
+    /// Nothing: it was stale, or was refused.
     None,
     /// The leader or a role has changed.
     Changed,
@@ -64,6 +64,8 @@ impl Region {
             },
             CommandKind::ChangePeer(change) => return self.change(*change),
             CommandKind::ChangePeers(changes) => match changes[..] {
+                // A leader does not make its own demotion final.
+                [] if self.leading().role == PeerRole::DemotingVoter => return Effect::None,
                 [] => self.leave_joint(),
                 [change] => return self.change(change),
                 _ => changes.iter().for_each(|change| self.enter_joint(*change)),
@@ -106,6 +108,10 @@ impl Region {
         }
     }
 
+    fn leading(&self) -> Peer {
+        *self.peers.iter().find(|peer| peer.store_id == self.leader).expect("the leader is a member")
+    }
+
     fn epoch(&self) -> RegionEpoch {
         RegionEpoch { conf_ver: self.conf_ver, version: 1 }
     }
@@ -128,7 +134,7 @@ impl Region {
                 epoch: self.epoch(),
                 peers,
             }),
-            leader: *self.peers.iter().find(|peer| peer.store_id == self.leader).expect("the leader is a member"),
+            leader: self.leading(),
             term: self.term,
             down_peers: self.peers.iter().filter_map(down).collect(),
             pending_peers: self.peers.iter().filter(is_pending).copied().collect(),
