@@ -158,6 +158,10 @@ impl Model {
             self.placement.drain_totals();
             self.peak_bytes = self.peak_bytes.max(resident_bytes()?.saturating_sub(self.own_bytes));
         }
+        if self.steps.is_multiple_of(3600 * STEPS_IN_SECOND) {
+            let Work { copies, transfers, .. } = self.work;
+            println!("  hour {}: {copies} copies, {transfers} transfers", self.steps / (3600 * STEPS_IN_SECOND));
+        }
         Ok(())
     }
 

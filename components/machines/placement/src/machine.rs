@@ -19,7 +19,9 @@ use crate::operator::{Ending, Operator, OperatorId, Priority, Scheduler};
 use crate::plan::candidates::{Context, Unfit};
 use crate::policy::{Policy, Rules};
 use crate::scheduler::{Balancer, Budget, SchedulerState, TICK};
-use crate::table::{Cluster, RegionReport, RegionSet, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState};
+use crate::table::{
+    Cluster, RegionInfo, RegionReport, RegionSet, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState,
+};
 use crate::unplaced::Unplaced;
 
 /// How many regions that wait are looked at when a store reports.
@@ -32,6 +34,8 @@ const PATROL_STORES: usize = 2048;
 const PATROL_ON_END: usize = 16;
 /// How many regions that wait are looked at in a tick.
 const PATROL_ON_TICK: usize = 64;
+/// When all regions are to be looked at, so many begin to wait in each tick.
+const LISTED_AT_ONCE: usize = 1024;
 /// The time between two sweeps over the traces of old operators.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -62,6 +66,8 @@ pub struct Placement {
     /// Regions for which something is to be done that was not possible when they were looked at.
     waiting: RegionSet,
     unplaced: Unplaced,
+    /// While all regions are to be looked at: the first one that has not been put into `waiting` yet.
+    unlisted: Option<RegionId>,
     /// The region that the next patrol begins behind.
     patrolled: RegionId,
 }
@@ -94,6 +100,7 @@ impl Placement {
             delayed: RegionSet::default(),
             waiting: RegionSet::default(),
             unplaced: Unplaced::default(),
+            unlisted: None,
             patrolled: RegionId(0),
         }
     }
@@ -234,7 +241,17 @@ impl Placement {
     }
 
     fn check_all(&mut self) {
-        self.waiting = self.table().reported();
+        self.unlisted = Some(RegionId(0));
+        self.list_more();
+    }
+
+    /// Lets the next regions wait for a patrol, until all regions have had their turn.
+    fn list_more(&mut self) {
+        let Some(first) = self.unlisted else { return };
+        let mut regions = self.cluster.table().records_from(first);
+        let listed = regions.by_ref().take(LISTED_AT_ONCE).filter_map(RegionInfo::reported);
+        self.waiting.extend(listed.map(RegionReport::id));
+        self.unlisted = regions.next().map(|next| next.descriptor().id);
     }
 
     /// What the stores say of merges. Regions merge only while every store understands merges.
@@ -335,6 +352,7 @@ impl Placement {
             self.expired = now;
             self.controller.expire_recent(&self.config, now);
         }
+        self.list_more();
         // The patrol comes before the balancers, so that repairs get the free places first (B6).
         self.patrol(now, PATROL_ON_TICK, ids, commands);
         self.may_balance =

@@ -518,3 +518,21 @@ fn shared_state_is_not_copied() {
     bench.hear_without_ids(report.clone());
     assert!(Arc::ptr_eq(&bench.placement.cluster().region(1.into()).unwrap().descriptor, &report.descriptor));
 }
+
+#[test]
+fn a_new_setting_reaches_more_regions_than_one_tick_lists() {
+    let config = PlacementConfig { replica_schedule_limit: 0, leader_schedule_limit: 0, ..PlacementConfig::default() };
+    let mut bench = Bench::new(config, 4);
+    for id in 1..=3000_u64 {
+        let mut region = region(1, &[1, 2, 3]);
+        let range = types::KeyRange::new(id.to_be_bytes().to_vec(), (id + 1).to_be_bytes().to_vec());
+        let descriptor = Arc::make_mut(&mut region.descriptor);
+        (descriptor.id, descriptor.range) = (id.into(), range);
+        bench.set(region);
+    }
+    assert_eq!(bench.placement.waiting(), 0);
+    bench.placement.set_config(PlacementConfig { max_replicas: 4, ..bench.placement.config().clone() });
+    assert!(bench.placement.waiting() < 3000, "timestamps would wait for a walk over the whole table");
+    (0..2).for_each(|_| bench.placement.tick(bench.now, &mut || None, &mut Vec::new()));
+    assert_eq!(bench.placement.waiting(), 3000);
+}

@@ -1,6 +1,6 @@
 //! The best move that one store can make.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 
 use types::{RegionId, StoreId};
 
@@ -15,6 +15,10 @@ use crate::table::RegionReport;
 const OFFERS: usize = 64;
 /// How many regions are read at most to find them. A store does not lead all of its regions.
 const MAX_READ: usize = 4 * OFFERS;
+/// Reading a region of a large table takes as long as checking so many stores.
+const CHECKS_FOR_READ: usize = 8;
+/// A search that has a move reads so many regions, divided by the number of stores. A large cluster needs many moves in a tick.
+const READ_FOR_BETTER: usize = 32 * MAX_READ;
 
 /// A move that passes all checks and limits.
 #[derive(Debug)]
@@ -80,9 +84,13 @@ impl<'a> Search<'a> {
             Measure::Fill => &[Kind::Replica],
             Measure::Leaders => &[Kind::Leadership],
         };
+        let (read, enough) = (Cell::new(0), READ_FOR_BETTER / self.stores.len());
         let offers = self
             .regions(from.id(), *cursor)
-            .inspect(|region| *cursor = region.id())
+            .inspect(|region| {
+                *cursor = region.id();
+                read.set(read.get() + 1);
+            })
             .flat_map(|region| kinds.iter().filter_map(move |kind| Offer::new(context, region, *kind, from)))
             .filter(|offer| offer.amount(measure) > 0.0);
         // A leadership costs less than a copy, and a copy alone costs less than both.
@@ -105,7 +113,11 @@ impl<'a> Search<'a> {
             if *checks == 0 || kinds.len() == 1 && nearest.reason.is_limit() {
                 break;
             }
+            if best.is_some() && read.get() > enough {
+                break;
+            }
         }
+        *checks = checks.saturating_sub(CHECKS_FOR_READ * read.get());
         best.ok_or(nearest)
     }
 

@@ -6,8 +6,8 @@ use types::RegionId;
 
 use super::info::RegionInfo;
 
-/// The records in a page.
-const PAGE: usize = 4096;
+/// The records in a page. It fills one of the allocator's sizes.
+const PAGE: usize = (1 << 20) / size_of::<Option<RegionInfo>>();
 
 /// The records lie side by side. In the nodes of a tree, or each in a box of the allocator's sizes, they would take more memory.
 /// They lie in pages, so that no report has to wait for a copy of all of them.
@@ -24,14 +24,9 @@ impl Records {
         self.slots.len()
     }
 
-    /// Ascending.
-    pub(super) fn ids(&self) -> impl Iterator<Item = RegionId> {
-        self.slots.keys().copied()
-    }
-
-    /// Ordered by id.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &RegionInfo> {
-        self.slots.values().filter_map(|slot| self.slot(*slot))
+    /// Those with this id or a higher one, ordered by id.
+    pub(super) fn iter_from(&self, first: RegionId) -> impl Iterator<Item = &RegionInfo> {
+        self.slots.range(first..).filter_map(|(_, slot)| self.slot(*slot))
     }
 
     pub(super) fn get(&self, id: RegionId) -> Option<&RegionInfo> {
@@ -45,7 +40,8 @@ impl Records {
     pub(super) fn insert(&mut self, info: RegionInfo) {
         let slot = self.free.pop().unwrap_or_else(|| {
             let slot = self.slots.len();
-            self.pages.resize_with(slot / PAGE + 1, Vec::new);
+            // The first page grows as needed, so that a small table stays small.
+            self.pages.resize_with(slot / PAGE + 1, || Vec::with_capacity(slot.min(PAGE)));
             self.pages[slot / PAGE].push(None);
             u32::try_from(slot).expect("no memory holds more records")
         });

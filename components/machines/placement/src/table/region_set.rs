@@ -16,18 +16,6 @@ pub(crate) struct RegionSet {
 }
 
 impl RegionSet {
-    /// The set of strictly ascending ids.
-    pub(crate) fn of_ascending(ids: impl Iterator<Item = RegionId>) -> Self {
-        let (mut set, mut ids) = (Self::default(), ids.fuse());
-        loop {
-            let mut page = Vec::with_capacity(PAGE);
-            page.extend(ids.by_ref().take(PAGE));
-            let Some(&last) = page.last() else { return set };
-            set.len += page.len();
-            set.pages.push((last, page));
-        }
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -115,7 +103,8 @@ mod tests {
     fn it_agrees_with_a_tree_while_it_grows_and_shrinks() {
         let mut rng = Rng::new(1);
         let mut tree: BTreeSet<RegionId> = (0..600).map(|id| RegionId(3 * id)).collect();
-        let mut set = RegionSet::of_ascending(tree.iter().copied());
+        let mut set = RegionSet::default();
+        set.extend(tree.iter().copied());
         for step in 0..40_000 {
             let id = RegionId(rng.below(2000));
             assert_eq!(set.contains(id), tree.contains(&id));

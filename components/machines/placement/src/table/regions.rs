@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use types::{Instant, KeyRange, PeerId, RegionDescriptor, RegionId, Term};
 
 use super::hot::HotRegions;
 use super::info::RegionInfo;
 use super::rates::Rates;
 use super::records::Records;
-use super::region_set::RegionSet;
 use super::report::{RegionLoad, RegionReport};
 use super::stale_routes::{StaleRoute, StaleRoutes};
 use super::store_index::StoreIndex;
@@ -207,8 +207,8 @@ impl RegionTable {
     fn with_shared_keys(&self, range: &KeyRange) -> KeyRange {
         let left = self.last_start(Bound::Excluded(&range.start)).map(|left| &left.range.end);
         let right = self.by_key.get(&range.end[..]).map(|right| &right.0.range.start);
-        let start = left.filter(|key| **key == range.start).unwrap_or(&range.start);
-        KeyRange { start: start.clone(), end: right.unwrap_or(&range.end).clone() }
+        let start = left.filter(|key| **key == range.start).map_or_else(|| shareable(&range.start), Bytes::clone);
+        KeyRange { start, end: right.map_or_else(|| shareable(&range.end), Bytes::clone) }
     }
 
     fn note_pending(&mut self, region: RegionId, now: Instant) {
@@ -369,14 +369,12 @@ impl RegionTable {
 
     /// All regions, ordered by id.
     pub(super) fn records(&self) -> impl Iterator<Item = &RegionInfo> {
-        self.by_id.iter()
+        self.records_from(RegionId(0))
     }
 
-    /// The regions that have reported.
-    pub(crate) fn reported(&self) -> RegionSet {
-        // Reading a million records would take ten times as long.
-        let have_all = self.with_leader == self.by_id.len();
-        RegionSet::of_ascending(self.by_id.ids().filter(|id| have_all || self.record(*id).heard.is_some()))
+    /// The regions with this id or a higher one, ordered by id.
+    pub(crate) fn records_from(&self, first: RegionId) -> impl Iterator<Item = &RegionInfo> {
+        self.by_id.iter_from(first)
     }
 
     pub(super) fn by_store(&self) -> &StoreIndex {
@@ -395,6 +393,14 @@ impl RegionTable {
     fn last_start(&self, bound: Bound<&[u8]>) -> Option<&RegionDescriptor> {
         self.by_key.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|found| &*found.0)
     }
+}
+
+/// An equal key that several owners can share. A short key lies in one allocation with the count of its owners.
+fn shareable(key: &Bytes) -> Bytes {
+    let mut short = [0; 40];
+    let Some(used) = short.get_mut(..key.len()) else { return key.clone() };
+    used.copy_from_slice(key);
+    Bytes::from_owner(short).slice(..key.len())
 }
 
 /// Prepares a descriptor for its stay in the table: it gets an equal range whose memory is shared, and loses its spare room.

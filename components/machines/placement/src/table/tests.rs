@@ -248,10 +248,12 @@ fn the_index_by_store_follows_the_records() {
 
 #[test]
 fn neighbours_keep_their_border_once_also_after_a_change_of_members() {
-    let mut table = table(&[report(1, "a", "b", 1), report(3, "c", "d", 1), report(2, "b", "c", 1)]);
+    let mut table = RegionTable::default();
     let mut changed = report(2, "b", "c", 1);
     Arc::make_mut(&mut changed.descriptor).epoch.conf_ver += 1;
-    table.report(changed, Instant::ORIGIN).expect("newer than what is known");
+    for report in [report(1, "a", "b", 1), report(3, "c", "d", 1), report(2, "b", "c", 1), changed] {
+        table.report(report, Instant::ORIGIN).expect("newer than what is known");
+    }
     let ranges: Vec<&KeyRange> = table.regions().map(|info| &info.descriptor().range).collect();
     assert!(ranges.windows(2).all(|pair| pair[0].end.as_ptr() == pair[1].start.as_ptr()));
 }
