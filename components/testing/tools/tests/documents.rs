@@ -37,7 +37,7 @@ fn defined(page: &str) -> impl Iterator<Item = &str> {
 
 /// The numbers that a text cites of the families with these letters.
 fn cited<'a>(text: &'a str, families: &BTreeSet<&str>) -> BTreeSet<&'a str> {
-    let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_\\".contains(letter));
+    let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_\\%".contains(letter));
     words.filter(|word| is_rule(word) && families.contains(&word[..1])).collect()
 }
 
@@ -129,7 +129,7 @@ fn the_links_and_paths_of_the_documents_exist() {
 #[test]
 fn each_fault_of_a_document_is_found() {
     assert_eq!(defined("**D1 — Order.** Not D2.\n- **P10 — End.**\n**Note — x**").collect::<Vec<_>>(), ["D1", "P10"]);
-    assert_eq!(cited("(D1, D99) X1 D100 3D2 `D3`", &["D"].into()), ["D1", "D3", "D99"].into());
+    assert_eq!(cited("(D1, D99) X1 D100 3D2 %D4 `D3`", &["D"].into()), ["D1", "D3", "D99"].into());
     let links = "[a](../README.md#documentation) [b](../README.md#gone) [c](gone.md) [d](#errors) [e](https://x/y.md)";
     assert_eq!(dead_links("docs/errors.md", links), ["../README.md#gone", "gone.md"]);
     let repository = ["components/base/a/src/b.rs", "src/lib.rs"].map(str::to_owned);
