@@ -90,7 +90,9 @@ impl<'a> Scored<'a> {
     /// `None` for a store that is neither source nor target.
     pub(super) fn new(context: Context<'a>, measure: Measure, store: &'a StoreState) -> Option<Self> {
         let load = store.load?;
+        // With a short `max-store-down-time`, repairs empty a lost store while it still counts as connected.
         let takes_part = store.is_connected(context.now)
+            && store.silence(context.now) <= context.config.max_store_down_time
             && !(store.is_leaving || load.is_stopping || load.is_busy)
             && context.policy.store_bar(context.now, store.id).is_none()
             && (!store.is_exclusive() || context.policy.rules.iter().any(|rule| rule.admits(store)));

@@ -1,6 +1,7 @@
 //! Slow stores and evictions (B7).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use placement::{AdminRequest, PlacementConfig, Scheduler, SchedulerState, Slowness};
 
@@ -52,6 +53,20 @@ fn a_slow_store_gets_no_replica_from_a_balancer() {
     let mut world = World::new(PlacementConfig::default(), 4, 30);
     world.store_mut(4).is_slow = true;
     assert_eq!(world.operators_in(5 * MINUTE), 0);
+}
+
+#[test]
+fn a_lost_store_gets_nothing_although_it_is_not_disconnected_yet() {
+    let config = PlacementConfig { max_store_down_time: Duration::from_secs(12), ..PlacementConfig::default() };
+    let mut world = World::new(config, 4, 30);
+    world.pause(&[Scheduler::Fill]);
+    world.run(1);
+    world.silent.insert(4);
+    world.run(13);
+    world.pause(&[]);
+    assert_eq!(world.operators_in(5), 0);
+    world.silent.clear();
+    assert!(world.operators_in(5) > 0);
 }
 
 #[test]
