@@ -8,7 +8,9 @@ use serde_json::json;
 use super::watch::Watch;
 use super::{Form, Mix};
 use crate::client_go::program::Program;
-use crate::support::{Cluster, bands, foreign, http};
+use crate::support::bands::Shares;
+use crate::support::wait::until;
+use crate::support::{Cluster, foreign, http};
 
 /// Cold regions lie before the alphabet. They are so many that even counts of leaders say nothing about the load.
 const COLD_REGIONS: u32 = 29;
@@ -20,9 +22,10 @@ const WITHIN: Duration = Duration::from_secs(300);
 pub async fn spreads(form: Form, program: Program) {
     let mut shape = form.shape((1..=COLD_REGIONS).map(|cut| format!("{cut:02}")).collect());
     if form == Form::Short {
+        // The load makes about eight parts, and each of them is well above the rate at which a region becomes hot.
         shape = shape
-            .setting("RAFTSTORE__SPLIT_QPS_THRESHOLD", 200)
-            .setting("RAFTSTORE__SPLIT_REGION_CHECK_TICK_INTERVAL_MS", 300)
+            .setting("RAFTSTORE__SPLIT_QPS_THRESHOLD", 250)
+            .setting("RAFTSTORE__SPLIT_REGION_CHECK_TICK_INTERVAL_MS", 1000)
             .setting("RAFTSTORE__SPLIT_DETECT_TIMES", 1);
     }
     let mut cluster = Cluster::start(shape).await;
@@ -33,9 +36,15 @@ pub async fn spreads(form: Form, program: Program) {
     cluster.add_store().await;
     cluster.add_store().await;
     let stores = placement.ids(&cluster.stores).await;
-    println!("before the load: {}", bands::reached(&placement, &stores).await);
+    // The bands take longer: two new stores need more copies than there are regions, and a region rests after each (B3).
+    let shares = until("the new stores lead regions", async || {
+        let shares = Shares::of(&placement.routes().await?, &stores);
+        let is_done = shares.leaders.values().all(|leaders| *leaders > 0) && placement.operators().await? == 0;
+        if is_done { Ok(shares) } else { Err(shares.to_string()) }
+    });
+    println!("before the load: {}", shares.await);
 
-    let load = Mix { writers: form.choose(50, 200), reads: 19, rate: form.choose(1500, 0) }.command(&program, &cluster);
+    let load = Mix { writers: form.choose(50, 200), reads: 19, rate: form.choose(1400, 0) }.command(&program, &cluster);
     let mut meter = Meter { window: Duration::from_secs(form.choose(2, 10)), readings: VecDeque::new() };
     let watch = Watch { placement: &placement, within: WITHIN, quiet: Duration::from_secs(form.choose(2, 30)) };
     let is_spread = async || {

@@ -34,7 +34,7 @@ pub async fn come_and_go(form: Form, program: Program) {
         cluster.leaders_known().await;
         let shares = Shares::of(&placement.routes().await.unwrap(), &stores);
         assert_eq!(shares.leaders[&restarted], 0, "{shares}");
-        cluster.restart(0).await;
+        cluster.stores[0].start();
         watch.after("a store restarts", async || bands::check(&placement, &stores).await).await;
 
         // Set only now: the store that restarted must not count as lost on a slow machine.

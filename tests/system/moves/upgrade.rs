@@ -10,7 +10,8 @@ use super::ending::{Clients, check_empty, check_logs, check_same, stop};
 use super::restless;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, this_version};
-use crate::support::{Cluster, ClusterShape, bands};
+use crate::support::wait::until;
+use crate::support::{Cluster, ClusterShape, bands, http};
 
 /// Peers that are moved between stores of both versions, at each step.
 const MOVES: usize = 4;
@@ -109,13 +110,17 @@ pub async fn coordinator_and_back(released: &Path) {
     placement.ctl(&["rule", "set", "-"], r#"{"id": "middle", "from": "h", "to": "n", "replicas": 3}"#);
     clients.progress().await;
 
-    // The released coordinator could not keep the pauses and the rule. It must not start without them.
+    // The released coordinator could not keep the pauses and the rule. It must not serve without them.
     stop_in_order(&mut cluster.coordinator).await;
     released.clone_into(&mut cluster.coordinator.program);
     cluster.coordinator.start();
-    let ended = cluster.coordinator.end().await;
-    assert!(!ended.status.success(), "the released coordinator has ignored records:\n{}", ended.log);
-    println!("the released coordinator refuses: {}", ended.log.lines().last().unwrap_or_default());
+    let refusal = until("the released coordinator refuses the records", async || {
+        let log = cluster.coordinator.log_of_this_start();
+        log.lines().find(|line| line.contains("use a newer build")).map(str::to_owned).ok_or_else(|| log.clone())
+    });
+    println!("the released coordinator refuses: {}", refusal.await);
+    assert_eq!(http::get(&cluster.coordinator.status_address, "/readyz").await.unwrap().0, 503);
+    cluster.coordinator.kill();
     start_as(&mut cluster.coordinator, &this_version()).await;
 
     placement.ctl(&["rule", "remove", "middle"], "");
