@@ -1,6 +1,6 @@
 //! Sizes, requests and disks as in production. The real data of a simulation are tiny, and its real load is low.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use placement::{Rates, StoreLoad};
@@ -53,8 +53,8 @@ pub(super) struct Model {
     /// By the first key.
     regions: BTreeMap<Bytes, Figures>,
     disks: BTreeMap<StoreId, Disk>,
-    /// Whether all stores say that they are slow.
-    pub(super) is_overloaded: bool,
+    /// The stores that say that they are slow.
+    pub(super) slow: BTreeSet<StoreId>,
     /// For the jitter of sizes.
     pub(super) dice: Dice,
 }
@@ -86,7 +86,7 @@ impl Model {
             let gib = if are_alike { least_gib } else { dice.within(least_gib, most_gib) };
             (StoreId(at as u64 + 1), Disk { capacity_bytes: gib * GIB, foreign_bytes: 0 })
         });
-        Self { regions, disks: disks.collect(), is_overloaded: false, dice }
+        Self { regions, disks: disks.collect(), slow: BTreeSet::new(), dice }
     }
 
     pub(super) fn figures(&self, start: &[u8]) -> Figures {
@@ -102,7 +102,7 @@ impl Model {
     pub(super) fn load(&self, store: StoreId, held_bytes: u64) -> StoreLoad {
         let Disk { capacity_bytes, foreign_bytes } = self.disks[&store];
         let available_bytes = capacity_bytes.saturating_sub(foreign_bytes + held_bytes);
-        StoreLoad { capacity_bytes, available_bytes, is_slow: self.is_overloaded, ..StoreLoad::default() }
+        StoreLoad { capacity_bytes, available_bytes, is_slow: self.slow.contains(&store), ..StoreLoad::default() }
     }
 
     /// Other programs fill a disk up to a percentage. At 100 they also take each byte that becomes free.

@@ -1,6 +1,6 @@
 //! The profile `balance`: stores join a balanced cluster, and the real processes must balance it again.
 //!
-//! Meanwhile a store may be dead, a disk may be nearly full or full, and all stores may be slow.
+//! Meanwhile a store may be dead, a disk may be nearly full or full, and all first stores may be slow.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(super) struct Scene {
     dead: Option<usize>,
     /// A store whose disk other programs fill, and up to how many percent.
     crowded: Option<(usize, u64)>,
-    /// Whether all stores become slow.
+    /// Whether all first stores become slow. The stores that join are quick, and must take work from them (B7).
     is_overloaded: bool,
 }
 
@@ -116,7 +116,9 @@ impl Simulation {
 
     fn begin_scene(&mut self, scene: Scene, cluster: &Steady) -> Result<(), Wrong> {
         let model = self.balance.model.as_mut().expect("a run with a scene has a model");
-        model.is_overloaded = scene.is_overloaded;
+        if scene.is_overloaded {
+            model.slow = self.nodes[..self.shape.stores].iter().map(|node| node.store).collect();
+        }
         if let Some((at, percent)) = scene.crowded {
             let (store, reports) = (self.nodes[at].store, cluster.regions.values().map(|region| &region.report));
             let held = reports.filter(|report| report.peer_on(store).is_some()).map(|report| &*report.descriptor);

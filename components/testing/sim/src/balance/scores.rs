@@ -77,7 +77,7 @@ impl Region {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Disconnected,
-    /// It is evicted, leaving, stopping or busy, or has sent no heartbeat.
+    /// It is evicted, lost, leaving, stopping or busy, or has sent no heartbeat.
     Excluded,
     /// It was slow, and may be trusted again by now (B7).
     Suspect,

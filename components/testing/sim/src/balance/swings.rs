@@ -85,9 +85,10 @@ impl Swings {
 
     fn standing(&self, placement: &Placement, now: Instant, store: &StoreState) -> Standing {
         let is_at_work = store.load.is_some_and(|load| !load.is_stopping && !load.is_busy);
+        let is_lost = store.silence(now) > placement.config().max_store_down_time;
         if !store.is_connected(now) {
             Standing::Disconnected
-        } else if !is_at_work || store.is_leaving || placement.evicted().contains(&store.id) {
+        } else if !is_at_work || is_lost || store.is_leaving || placement.evicted().contains(&store.id) {
             Standing::Excluded
         } else if self.suspects.contains(&store.id) {
             Standing::Suspect
