@@ -11,7 +11,7 @@ use super::restless;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, this_version};
 use crate::support::wait::until;
-use crate::support::{Cluster, ClusterShape, bands, http};
+use crate::support::{Cluster, ClusterShape, bands};
 
 /// Peers that are moved between stores of both versions, at each step.
 const MOVES: usize = 4;
@@ -119,7 +119,7 @@ pub async fn coordinator_and_back(released: &Path) {
         log.lines().find(|line| line.contains("use a newer build")).map(str::to_owned).ok_or_else(|| log.clone())
     });
     println!("the released coordinator refuses: {}", refusal.await);
-    assert_eq!(http::get(&cluster.coordinator.status_address, "/readyz").await.unwrap().0, 503);
+    placement.operators().await.expect_err("the released coordinator serves without the records");
     cluster.coordinator.kill();
     start_as(&mut cluster.coordinator, &this_version()).await;
 
