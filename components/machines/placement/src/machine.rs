@@ -387,11 +387,15 @@ impl Placement {
         commands: &mut Vec<RegionCommand>,
     ) -> Result<Option<RegionCommand>, ReportError> {
         let id = report.id();
+        let last_leader = self.cluster.region(id).map(|known| known.leader.id);
         // The replaced regions go first: a merge is finished only when its source is gone.
         for replaced in self.cluster.table_mut().report(report, now)? {
             self.forget_region(replaced);
         }
         let region = self.cluster.region(id).expect("its leader has just reported").clone();
+        if last_leader.is_some_and(|last| last != region.leader.id) {
+            self.controller.leader_changed(now, id);
+        }
         let merged = self.controller.heard_target(now, &self.cluster, &region);
         self.waiting.extend(merged);
         let has_ended = match self.advance(now, &region) {

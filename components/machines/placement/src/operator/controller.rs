@@ -128,6 +128,13 @@ impl Controller {
         &self.recent
     }
 
+    /// A region has reported another leader.
+    pub(crate) fn leader_changed(&mut self, now: Instant, region: RegionId) {
+        if !self.running.contains_key(&region) {
+            self.recent.leader_changed(now, region);
+        }
+    }
+
     /// Forgets the traces of old operators.
     pub(crate) fn expire_recent(&mut self, config: &PlacementConfig, now: Instant) {
         self.recent.expire(config, now);

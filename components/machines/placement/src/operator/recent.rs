@@ -13,6 +13,10 @@ use crate::config::PlacementConfig;
 /// For so long the bytes of a removed replica count as free, because its store frees them only by compaction (B5).
 const FREED_WITHIN: Duration = Duration::from_secs(10 * 60);
 
+/// Leaders that have moved without an operator begin no rest while so many leaders rest. People move few leaders by hand, but the
+/// loss of a zone moves a third of them.
+const MAX_UNPLANNED_RESTS: usize = 4096;
+
 /// Rests of regions (B3), bytes that have left stores (B5), and the stores that were to get a peer (C11).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recent {
@@ -50,6 +54,13 @@ impl Recent {
         for store in operator.removes_from().filter(|_| *ending == Ending::Finished) {
             self.removals.push_back((now, store, operator.approximate_bytes));
             *self.removed_bytes.entry(store).or_default() += operator.approximate_bytes;
+        }
+    }
+
+    /// A leadership has moved without an operator. A person may have asked the store directly.
+    pub(super) fn leader_changed(&mut self, now: Instant, region: RegionId) {
+        if self.leader_moved.len() < MAX_UNPLANNED_RESTS {
+            self.leader_moved.insert(region, now);
         }
     }
 

@@ -91,6 +91,18 @@ fn a_moved_region_rests() {
 }
 
 #[test]
+fn a_leader_that_was_moved_at_its_store_rests_too() {
+    let mut world = World::empty(PlacementConfig::default(), 3);
+    (1..=3).for_each(|id| world.add_region(id, &[id, id % 3 + 1, (id + 1) % 3 + 1]));
+    world.run(5);
+    let region = world.bench.region_mut(2);
+    (region.leader, region.term.0) = (region.peer_on(3.into()).unwrap(), 2);
+    world.report(2.into());
+    world.run(20);
+    assert_eq!([1, 2, 3].map(|id| world.leader_of(id)), [1, 3, 2]);
+}
+
+#[test]
 fn moved_replicas_rest_for_longer() {
     let mut world = world(4, 4);
     world.run(MINUTE);
