@@ -68,3 +68,19 @@ fn a_store_that_replays_the_log_of_another_region_gets_no_leadership() {
     pass(&mut cluster, 3);
     assert_eq!((cluster.leader(region), answer.lock().unwrap().take()), (Some(1), Some(Ok(()))));
 }
+
+#[test]
+fn a_store_with_a_poller_that_hangs_gets_no_leadership() {
+    for hangs in [false, true] {
+        let (mut cluster, region) = asleep();
+        let target = cluster.nodes[1].stepper.as_mut().unwrap();
+        target.set_raft_busy(0, hangs);
+        (0..10).for_each(|_| target.tick());
+        // The store knows of the hang until its next tick. Its poller answers meanwhile, as a second poller would.
+        target.set_raft_busy(0, false);
+        let answer = transfer_to_second(&mut cluster, region);
+        assert_eq!(cluster.leader(region), Some(usize::from(!hangs)));
+        cluster.tick_until("the answer", |_| answer.lock().unwrap().is_some());
+        assert_eq!((cluster.leader(region), answer.lock().unwrap().take()), (Some(1), Some(Ok(()))));
+    }
+}

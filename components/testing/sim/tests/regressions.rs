@@ -106,3 +106,10 @@ fn a_log_writer_that_hangs_beyond_the_heal() {
 fn a_coordinator_that_writes_while_the_regions_sleep() {
     passes(Settings { steps: 50_000, ..Settings::new(1_798_284_076, Profile::Everything) });
 }
+
+/// A store with one poller that hung lost its leaders (P8), and took new ones from the scheduler through its other poller.
+/// `store/tests/pre_transfer.rs`.
+#[test]
+fn a_store_that_hangs_while_leaders_are_balanced() {
+    passes(Settings { steps: 50_000, ..Settings::new(5004, Profile::Idle) });
+}

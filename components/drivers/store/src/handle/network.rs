@@ -20,8 +20,9 @@ impl StoreHandle {
         let here = message.to.store_id == self.shared.env.ident.store;
         // A snapshot's message comes with its data, and is judged before that: see `offer_snapshot`.
         let bare_snapshot = message.note.is_none() && message.raft.get_msg_type() == MessageType::MsgSnapshot;
-        // A store that replays its logs, or stops, wants no leadership (B7).
-        let unwanted = message.is_pre_transfer() && self.state() != StoreState::Serving;
+        // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say yes.
+        let unwanted =
+            message.is_pre_transfer() && (self.state() != StoreState::Serving || self.shared.liveness.hangs());
         if !here || bare_snapshot || unwanted || !self.deliver(message) {
             metrics.messages_dropped[kind].inc();
         }

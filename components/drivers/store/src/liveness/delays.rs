@@ -59,6 +59,11 @@ impl Liveness {
         self.env.config.tick.saturating_mul(self.delays.hung_ticks.load(Ordering::Relaxed))
     }
 
+    /// Whether a watched thread has been in one round for as long as stops the liveness heartbeats (P8).
+    pub(crate) fn hangs(&self) -> bool {
+        self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().promise_ticks() / 2
+    }
+
     /// A wait for the log or for apply has ended.
     pub(crate) fn note_wait(&self, wait: Duration) {
         self.delays.longest_wait_us.fetch_max(wait.as_micros() as u64, Ordering::Relaxed);
