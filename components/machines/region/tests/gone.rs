@@ -178,6 +178,22 @@ fn a_peer_that_knew_nothing_but_its_name_leaves_its_number() {
     }
 }
 
+/// A heartbeat that leaves in the round of a removal has the epoch after the removal, and may still create the peer.
+#[test]
+fn a_peer_that_was_created_under_the_epoch_of_its_removal_goes() {
+    let mut cluster = three();
+    let change = cluster.change_members(&cluster.region_of(1), vec![MemberChange::learn(PeerId(4), StoreId(4))], "add");
+    cluster.round(1, vec![change]);
+    cluster.member(1).holds_build = true;
+    cluster.deliver_until_quiet();
+    for (older, stays) in [(1, true), (0, false)] {
+        let mut order = RegionMessage { to: voter(4), ..gc(&cluster) };
+        order.epoch.conf_ver = cluster.region_of(1).epoch.conf_ver - older;
+        cluster.round(4, vec![message(order)]);
+        assert_eq!(cluster.members.contains_key(&4), stays, "a leader that is {older} changes behind");
+    }
+}
+
 /// The order to go was meant for another peer of the store: the one before, whose removal took its time, or a later one.
 /// Obeying it removes a member that is alive.
 #[test]

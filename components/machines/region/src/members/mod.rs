@@ -28,8 +28,8 @@ use crate::core::Core;
 pub(crate) struct Members {
     /// Peers that are not in the descriptor, and whose messages have a newer epoch.
     contacts: Contacts,
-    /// A conf_ver at which a peer without a descriptor was a member; zero if none is known.
-    member_at: u64,
+    /// A conf_ver by which a peer without a descriptor had been added, and perhaps removed again; zero if none is known.
+    added_by: u64,
     /// Ticks since the last message of a leader.
     leaderless_ticks: u32,
     /// Whether the membership is in doubt since then: another region claims the peer's keys, its leader's store does not
@@ -55,15 +55,15 @@ pub(crate) struct LeaderMembers {
 }
 
 impl Members {
-    /// An uninitialized peer remembers the sender of its first message, which it may ask later, and a conf_ver at which
-    /// it was a member.
+    /// An uninitialized peer remembers the sender of its first message, which it may ask later, and a conf_ver by which
+    /// it had been added.
     pub(crate) fn new(core: &Core, invitation: Option<Invitation>) -> Self {
-        let (mut contacts, mut member_at) = (Contacts::new(core.config().capacities.contacts), 0);
+        let (mut contacts, mut added_by) = (Contacts::new(core.config().capacities.contacts), 0);
         if let Some(Invitation { by, store, conf_ver }) = invitation.filter(|_| !core.is_initialized()) {
             contacts.add(Peer::voter(by, store));
-            member_at = conf_ver;
+            added_by = conf_ver;
         }
-        Self { contacts, member_at, leaderless_ticks: 0, is_contested: false, end_reason: None, has_ended: false }
+        Self { contacts, added_by, leaderless_ticks: 0, is_contested: false, end_reason: None, has_ended: false }
     }
 
     /// A peer's store, if known. A leader also knows the members that a change has just removed, because its last
@@ -79,7 +79,7 @@ impl Members {
             self.contacts.add(message.from);
         }
         if !core.is_initialized() {
-            self.member_at = self.member_at.max(message.epoch.conf_ver);
+            self.added_by = self.added_by.max(message.epoch.conf_ver);
         }
         let leads = matches!(
             message.raft.get_msg_type(),

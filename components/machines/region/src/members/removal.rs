@@ -117,8 +117,8 @@ impl Members {
         if core.is_removed() {
             return conf_ver >= ours;
         }
-        let member_at = ours.max(self.member_at);
-        member_at > 0 && conf_ver > member_at
+        // A message gets its epoch when it leaves. So the last message to this peer may carry the conf_ver of its removal.
+        (ours > 0 || self.added_by > 0) && conf_ver > ours && conf_ver >= self.added_by
     }
 
     /// A leader has this peer as a member, so the peer has no reason to ask.
@@ -172,7 +172,7 @@ impl Members {
         if own && message.to.id > peer.id && message.from.id != peer.id {
             // A store has one peer of a region at a time, and later peers have larger ids. So this peer was a member
             // before the sender's epoch.
-            self.member_at = self.member_at.max(message.epoch.conf_ver.saturating_sub(1));
+            self.added_by = self.added_by.max(message.epoch.conf_ver.saturating_sub(1));
             core.send_note(message.from, Note::WhoAreMembers, effects);
         }
     }
