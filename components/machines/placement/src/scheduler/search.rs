@@ -95,7 +95,9 @@ impl<'a> Search<'a> {
             .filter(|offer| offer.amount(measure) > 0.0);
         // A leadership costs less than a copy, and a copy alone costs less than both.
         let worth = |Found { offer, to }: &Found<'_>| {
-            (offer.kind == Kind::Leadership, offer.is_simple(), from.gain(to, offer.amount(measure)))
+            // If the largest regions went first, the smallest would stay together on the first stores, with all their leaders.
+            let gain = if measure == Measure::Fill { -to.score } else { from.gain(to, offer.amount(measure)) };
+            (offer.kind == Kind::Leadership, offer.is_simple(), gain)
         };
         let mut best = None;
         let mut nearest = Refusal { region: None, from: from.id(), to: None, reason: Reason::NoRegion };

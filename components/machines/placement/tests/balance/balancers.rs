@@ -38,6 +38,17 @@ fn a_new_store_is_filled_with_no_copy_too_many() {
 }
 
 #[test]
+fn small_regions_do_not_stay_behind_on_the_first_stores() {
+    let mut world = world(16, 240);
+    let mut rng = Rng::new(1);
+    world.bench.regions.values_mut().for_each(|region| region.approximate_bytes = (1 + rng.below(400)) << 20);
+    world.run(45 * MINUTE);
+    let (replicas, leaders) = (world.replicas(), world.leaders());
+    // An even share is 45 replicas.
+    assert!(replicas[..3].iter().sum::<usize>() <= 3 * 52 && spread(&leaders) <= 2, "{replicas:?} {leaders:?}");
+}
+
+#[test]
 fn a_larger_disk_takes_more() {
     let mut world = world(6, 60);
     world.store_mut(6).capacity_bytes *= 2;
