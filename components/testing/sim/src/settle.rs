@@ -56,14 +56,18 @@ impl Simulation {
 
     /// People have the coordinator mend what it can.
     fn mend_placement(&mut self) -> Result<(), Wrong> {
-        let settings = [
+        self.configure(&[
             ("schedule.halt-scheduling", "false"),
             ("schedule.replica-schedule-limit", "64"),
             ("schedule.max-store-down-time", "3s"),
             // The data grow no more, and a small disk that is nearly full may be the only place for a peer.
             ("schedule.low-space-ratio", "1"),
-        ];
-        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+        ])
+    }
+
+    /// People change settings of placement, and do not wait for the answer.
+    pub(crate) fn configure(&mut self, settings: &[(&str, &str)]) -> Result<(), Wrong> {
+        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         self.tell_operator(|coordinator| {
             coordinator.request(Change::Configure { settings, reply: Reply::new(|_| {}) });
         })

@@ -66,6 +66,8 @@ impl Simulation {
 
     /// Waits until no region has sent a message or got a tick for a while.
     fn stay_still(&mut self, lasts: Duration) -> Result<(), Wrong> {
+        // Settling gives stores up sooner than they report. Balancers would pass over each store between its heartbeats.
+        self.configure(&[("schedule.max-store-down-time", "20s")])?;
         let (start, mut deadline) = (self.now, self.now + BOUND);
         let (mut since, mut stirs) = (self.now, self.stirs);
         while self.now < since + lasts {
