@@ -129,13 +129,18 @@ async fn a_store_is_evicted(ctl: &Ctl) {
     assert!(ctl.says(&["--timeout", "120", "scheduler", "evict", &store]).contains("maintenance can begin"));
     assert_eq!(ctl.json(&["store", &store])["status"]["leader_count"], 0);
     let shown = ctl.says(&["scheduler"]);
-    assert!(shown.contains("paused for ") && shown.lines().any(|row| row.ends_with("  evicted")), "{shown}");
+    assert!(shown.contains("paused for ") && shown.lines().any(|row| row.ends_with(" evicted")), "{shown}");
     let said = is_healthy(ctl).await;
     assert!(said.contains(&format!("note: Store {store} is evicted")) && said.contains("fill is paused"), "{said}");
 
     ctl.says(&["scheduler", "unevict", &store]);
     assert!(ctl.json(&["scheduler", "resume", "all"])["cluster_id"].is_u64());
-    assert!(!is_healthy(ctl).await.contains("note:"));
+    // On a busy machine a store may have been slow, which is a note too.
+    until("no note is left", async || {
+        let said = is_healthy(ctl).await;
+        if said.contains("note:") { Err(said) } else { Ok(()) }
+    })
+    .await;
     assert!(ctl.fails(4, &["scheduler", "evict", "999"]).contains("999"));
     for wrong in [&["pause", "full"][..], &["pause", "fill", "10"], &["resume"]] {
         assert_eq!(ctl.ends(&[&["scheduler"], wrong].concat()).0, Some(2), "{wrong:?}");

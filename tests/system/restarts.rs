@@ -13,7 +13,7 @@ use types::KeyRange;
 use crate::support::placement::Placement;
 use crate::support::process::Process;
 use crate::support::wait::{TIMEOUT, until};
-use crate::support::{Cluster, ClusterShape, bands, run};
+use crate::support::{Cluster, ClusterShape, run};
 
 /// A key of each region of the default shape.
 const ONE_OF_EACH_REGION: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
@@ -180,9 +180,8 @@ fn writes_go_on_without_the_coordinator() {
     run(async {
         let shape = ClusterShape::default().setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 300);
         let mut cluster = Cluster::start(shape).await;
-        // The client needs the coordinator to find a leader that has moved. In a balanced cluster no leader moves.
-        let placement = Placement::unchanged(&cluster).await;
-        bands::reached(&placement, &placement.ids(&cluster.stores).await).await;
+        // The client needs the coordinator to find a leader that has moved.
+        Placement::unchanged(&cluster).await.pause_schedulers().await;
         let client = cluster.tikv_client().await;
         // From here on the client knows every region and has a connection to each leader.
         for region in ONE_OF_EACH_REGION {

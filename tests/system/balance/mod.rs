@@ -73,6 +73,8 @@ impl Form {
         }
         let placement = Placement::of(cluster).await;
         placement.configure(json!({ "replica-rest-time": "1s", "leader-rest-time": "1s" })).await;
+        // On a busy machine any store may be slow for a moment, and would then get no leader for minutes.
+        placement.ctl(&["scheduler", "pause", "slow"], "");
         placement
     }
 }

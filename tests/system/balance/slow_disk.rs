@@ -31,6 +31,7 @@ pub async fn loses_its_leaders(form: Form, program: Program) {
     let watch = Watch { placement: &placement, within: WITHIN, quiet: Duration::from_secs(form.choose(1, 30)) };
 
     let events = async {
+        placement.ctl(&["scheduler", "resume", "slow"], "");
         fs::write(&switch, "").unwrap();
         let leads_nothing = async || {
             let shares = Shares::of(&placement.routes().await?, &stores);

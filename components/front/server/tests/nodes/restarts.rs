@@ -124,6 +124,9 @@ fn a_restarted_store_is_not_ready_before_it_has_heard_its_leaders() {
 #[test]
 fn a_removed_store_is_not_ready() {
     let mut cluster = Cluster::with(|config| config.raftstore.pd_store_heartbeat_interval_ms = 100);
+    // The new store stays empty, so that it is gone at once.
+    let paused = http_post(&cluster.coordinator_address, "/pd/api/v1/balance/pauses/all", "{}");
+    assert!(paused.starts_with("HTTP/1.1 200"), "{paused}");
     let at = cluster.add_store();
     let (status, id) = (cluster.store(at).status_address(), cluster.store(at).store_id());
     until("readiness", || http_get(status, "/readyz").starts_with("HTTP/1.1 200"));

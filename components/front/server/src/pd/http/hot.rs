@@ -3,7 +3,8 @@
 //! Queries are the smoothed rates by which the load is balanced: a request counts 1, and 1 more for each 4 KiB. Bytes and keys are
 //! those of the last report.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -17,10 +18,19 @@ use types::{PeerRole, RegionId};
 use super::{Answer, bad};
 use crate::pd::bridge::Bridge;
 
+/// Most regions of one answer: the hottest. The coordinator does nothing else while it lists them.
+const MAX_REGIONS: usize = 4096;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Read,
     Write,
+}
+
+impl Access {
+    fn queries(self, rates: Rates) -> u32 {
+        if self == Self::Read { rates.reads } else { rates.writes }
+    }
 }
 
 /// The peer of a hot region.
@@ -60,25 +70,42 @@ pub(super) async fn write(State(bridge): State<Bridge>, wanted: Wanted) -> Answe
 async fn regions(bridge: &Bridge, access: Access, wanted: Wanted) -> Answer {
     let ids = wanted?.0.into_iter().filter(|(word, _)| word == "store_id");
     let id = |(_, id): (String, String)| id.parse().map_err(|_| bad(format!("store_id is {id:?}: give a number")));
-    let stores: Vec<u64> = ids.map(id).collect::<Result<_, _>>()?;
-    let mut peers = bridge.query(move |view| Ok(hot_peers(&view, access))).await?;
-    peers.retain(|peer| stores.is_empty() || stores.contains(&peer.store_id));
-    peers.sort_by_key(|peer| (std::cmp::Reverse(peer.flow_query), peer.region_id));
+    let stores: BTreeSet<u64> = ids.map(id).collect::<Result<_, _>>()?;
+    let mut peers = bridge.query(move |view| Ok(hot_peers(&view, access, &stores))).await?;
+    peers.sort_by_key(|peer| (Reverse(peer.flow_query), peer.region_id));
     let as_leader = by_store(peers.iter().filter(|peer| peer.is_leader).cloned());
     Ok(Json(json!({ "as_leader": as_leader, "as_peer": by_store(peers) })))
 }
 
-fn hot_peers(view: &View<'_>, access: Access) -> Vec<HotPeer> {
-    let of_region = |(region, rates): (RegionId, Rates)| Some(peers(view.region(region)?, rates, access));
-    view.placement().table().hot().filter_map(of_region).flatten().collect()
+/// The peers of the hottest regions on these stores, or on all stores if none is named.
+fn hot_peers(view: &View<'_>, access: Access, stores: &BTreeSet<u64>) -> Vec<HotPeer> {
+    let is_wanted = |store: u64| stores.is_empty() || stores.contains(&store);
+    let mut hot: Vec<(RegionId, Rates)> = view.placement().table().hot().collect();
+    hot.sort_by_key(|(_, rates)| Reverse(access.queries(*rates)));
+    let regions = hot.into_iter().filter_map(|(region, rates)| Some((view.region(region)?, rates)));
+    let wanted = regions.filter(|(info, _)| info.report.stores().any(|store| is_wanted(store.0)));
+    let listed = wanted.take(MAX_REGIONS).flat_map(|(info, rates)| peers(info, rates, access));
+    listed.filter(|peer| is_wanted(peer.store_id)).collect()
+}
+
+/// The queries of the hot regions that each store leads.
+fn led_queries(view: &View<'_>, access: Access) -> BTreeMap<u64, u64> {
+    let mut queries = BTreeMap::new();
+    for (region, rates) in view.placement().table().hot() {
+        if let Some(leader) = view.region(region).and_then(RegionInfo::leader) {
+            *queries.entry(leader.store_id.0).or_default() += u64::from(access.queries(rates));
+        }
+    }
+    queries
 }
 
 /// The peers that do the work: the leader reads, and all peers write.
 fn peers(info: &RegionInfo, rates: Rates, access: Access) -> Vec<HotPeer> {
     let (flow, descriptor) = (&info.report.flow, info.descriptor());
-    let (queries, bytes, keys) = match access {
-        Access::Read => (rates.reads, flow.bytes_read, flow.keys_read),
-        Access::Write => (rates.writes, flow.bytes_written, flow.keys_written),
+    let queries = access.queries(rates);
+    let (bytes, keys) = match access {
+        Access::Read => (flow.bytes_read, flow.keys_read),
+        Access::Write => (flow.bytes_written, flow.keys_written),
     };
     let seconds = info.report.sample.map_or(0, |sample| u64::from(sample.seconds));
     let hot_peer = |peer: &types::Peer| HotPeer {
@@ -111,14 +138,13 @@ fn by_store(peers: impl IntoIterator<Item = HotPeer>) -> BTreeMap<u64, HotStore>
 /// Bytes and keys are those of each store's last heartbeat. Queries are those of the hot regions that the store leads.
 pub(super) async fn stores(State(bridge): State<Bridge>) -> Answer {
     let query = |view: View<'_>| {
-        let led = |access| by_store(hot_peers(&view, access).into_iter().filter(|peer| peer.is_leader));
-        let (read, written) = (led(Access::Read), led(Access::Write));
+        let (read, written) = (led_queries(&view, Access::Read), led_queries(&view, Access::Write));
         let mut rates: BTreeMap<&'static str, BTreeMap<u64, u64>> = BTreeMap::new();
         for store in view.stores(true) {
             let (id, stats) = (store.record.description.id.0, store.stats.cloned().unwrap_or_default());
             let rate =
                 |amount: u64| amount.checked_div(stats.interval_s.1.saturating_sub(stats.interval_s.0)).unwrap_or(0);
-            let queries = |stores: &BTreeMap<u64, HotStore>| stores.get(&id).map_or(0, |store| store.total_flow_query);
+            let queries = |stores: &BTreeMap<u64, u64>| stores.get(&id).copied().unwrap_or_default();
             for (name, rate) in [
                 ("bytes-read-rate", rate(stats.bytes_read)),
                 ("bytes-write-rate", rate(stats.bytes_written)),
