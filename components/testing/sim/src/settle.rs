@@ -29,7 +29,7 @@ const NUDGE_INTERVAL: Duration = Duration::from_secs(10);
 type Peers = BTreeMap<RegionId, RegionStatus>;
 
 impl Simulation {
-    /// Steps until every region has a leader, as many voters as it should have and nobody else, rules and evictions hold, and
+    /// Steps until every region has a leader, the right number of voters and no other member, rules and evictions hold, and
     /// nothing is under way.
     pub(crate) fn settle(&mut self) -> Result<(), Wrong> {
         self.mend_placement()?;

@@ -84,7 +84,7 @@ impl Recent {
         self.targeted.get(&store).copied()
     }
 
-    /// Forgets the rests and removals that have no effect any more.
+    /// Forgets the rests that have ended, and the removals whose bytes are free.
     pub(super) fn expire(&mut self, config: &PlacementConfig, now: Instant) {
         self.replica_moved.retain(|_, moved| now.since(*moved) < config.replica_rest_time);
         self.leader_moved.retain(|_, moved| now.since(*moved) < config.leader_rest_time);
