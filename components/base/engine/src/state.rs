@@ -133,6 +133,9 @@ impl StateBatch {
     }
 }
 
+/// The bytes in which the keys of [one row](IterRange::is_one_row) differ.
+pub const VERSION_BYTES: usize = 9;
+
 /// The part of the key space that an iterator may see.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IterRange {
@@ -146,6 +149,9 @@ pub struct IterRange {
     /// [`EngineError::Unfinished`](crate::EngineError::Unfinished), and the iterator is of no use any more. Zero for any
     /// number.
     pub max_dead: u64,
+    /// Whether the range holds only keys of one length that differ in their last [`VERSION_BYTES`], and the iterator only seeks
+    /// such keys and moves forward. The engine may then skip files by a filter.
+    pub is_one_row: bool,
 }
 
 impl IterRange {

@@ -30,6 +30,7 @@ pub use logging::{
 };
 pub use metrics::{
     ConnectionMetrics, CoordinatorMetrics, QueueMetrics, ServerMetrics, SnapshotMetrics, StoreMetrics, SystemMetrics,
+    TxnMetrics,
 };
 /// What the metrics are made of.
 pub use prometheus;

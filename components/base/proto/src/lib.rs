@@ -37,10 +37,12 @@ mod raftyard {
         members = "raftyard.members";
         /// What our stores and our coordinator say to each other beyond `pdpb`.
         coordinator = "raftyard.coordinator";
+        /// Requests of transactions beyond `kvrpcpb`, and the service that carries the calls of a layer.
+        txn = "raftyard.txn";
     }
 }
 
-pub use raftyard::{coordinator, log, members, transport};
+pub use raftyard::{coordinator, log, members, transport, txn};
 
 packages! {
     /// Stores, regions and peers.

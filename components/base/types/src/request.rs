@@ -18,6 +18,18 @@ pub struct RequestHeader {
     pub epoch: RegionEpoch,
 }
 
+/// What a write means for a full disk (D18, T8). The log does not keep this mark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Growth {
+    /// The write is refused if it puts a key.
+    #[default]
+    Grows,
+    /// The write is a step towards a delete. It passes until a needed member has used half of its reserve.
+    Frees,
+    /// The write ends work that has begun, and that work bounds the number of such writes. It always passes.
+    Ends,
+}
+
 /// What one applied command gave back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandOutput {

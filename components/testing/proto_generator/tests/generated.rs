@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
@@ -23,6 +23,7 @@ const FILES: [&str; 16] = [
     "raftyard/log.proto",
     "raftyard/members.proto",
     "raftyard/transport.proto",
+    "raftyard/txn.proto",
     "tikvpb.proto",
 ];
 

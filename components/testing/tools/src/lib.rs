@@ -22,6 +22,9 @@ pub const DETERMINISTIC: &[&str] = &[
     "routes",
     "overview",
     "node",
+    "layer",
+    "mvcc",
+    "txn",
 ];
 
 /// The directory of the workspace.

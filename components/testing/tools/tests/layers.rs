@@ -17,8 +17,8 @@ use tools::{DETERMINISTIC, FOLDERS, directory_of, root};
 /// the root of the workspace. An edge may point only to a lower layer, or to a lower rank of the same layer.
 const LAYERS: &[(&str, &[&[&str]])] = &[
     ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
-    ("machines", &[&["lease", "routes"], &["region", "apply", "placement", "overview"]]),
-    ("drivers", &[&["snapshot"], &["store"], &["node"], &["coordinator"]]),
+    ("machines", &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"]]),
+    ("drivers", &[&["snapshot", "txn"], &["store"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks"], &["transport", "client"]]),
     ("front", &[&["embed"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),

@@ -7,6 +7,7 @@ pub mod refusal;
 pub mod server;
 pub mod snapshot;
 pub mod store;
+pub mod txn;
 
 pub use connections::ConnectionMetrics;
 pub use coordinator::CoordinatorMetrics;
@@ -15,3 +16,4 @@ pub use refusal::Refusal;
 pub use server::ServerMetrics;
 pub use snapshot::{SnapshotMetrics, SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
 pub use store::StoreMetrics;
+pub use txn::TxnMetrics;

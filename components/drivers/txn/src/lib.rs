@@ -1,0 +1,1 @@
+//! Transactions as futures over a host and an oracle.

@@ -1,0 +1,143 @@
+//! What a layer is, and what it tells the store.
+
+use bytes::Bytes;
+use types::{Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Term};
+
+use crate::batch::WriteBatch;
+use crate::turn::{ReadError, Turn};
+
+/// Code that serves requests at a region's leader.
+///
+/// The store calls [`declare`](Self::declare), waits for the latches, takes a snapshot, and calls [`evaluate`](Self::evaluate). Both
+/// run on the caller's thread or on a read worker, and must not block. A panic stops the store.
+///
+/// When the tenure ends under a request, the request starts again in the next tenure with a fresh [`Progress`](Self::Progress), or
+/// gets a region's error. After the request's first applied write, each such end is `Undetermined` (T1).
+pub trait Layer: Send + Sync + 'static {
+    /// The kind of the cluster, on disk and in handshakes: see [`LayerName`](types::LayerName) for its form.
+    const NAME: &'static str;
+    /// A request. It is encoded only between processes.
+    type Request: Wire;
+    /// The answer to a request.
+    type Answer: Wire;
+    /// What the layer remembers within one tenure. It is made at the tenure's first request, and dropped after the tenure's end.
+    type Memory: Send + Sync + 'static;
+    /// How far one request has come in one tenure.
+    type Progress: Default + Send + 'static;
+
+    /// The row of a stored key, which is a prefix of the key; `None` if the key belongs to no row. A row is its own row. No row is
+    /// empty, or a prefix of another row.
+    fn row(stored_key: &[u8]) -> Option<&[u8]>;
+
+    /// The memory of a new tenure.
+    fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory;
+
+    /// Says what the next evaluation of the request reads or writes.
+    fn declare(&self, memory: &Self::Memory, request: &Self::Request, progress: &mut Self::Progress) -> Access;
+
+    /// Reads the snapshot, and says what follows.
+    ///
+    /// # Errors
+    /// Those of the turn, or a refusal of the layer. The caller gets the error.
+    fn evaluate(
+        &self,
+        memory: &Self::Memory,
+        request: &Self::Request,
+        progress: &mut Self::Progress,
+        turn: &Turn<'_>,
+    ) -> Result<Step<Self::Answer>, ReadError>;
+}
+
+/// What an evaluation reads or writes. Rows outside of the region are refused with `KeyNotInRegion`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Reads rows, and holds no latch (T4).
+    Read {
+        /// The rows.
+        rows: Vec<Bytes>,
+        /// The reader waits for the writers that hold one of the rows at this moment, with `blocks_from <= at`.
+        at: u64,
+    },
+    /// The same for the rows of ranges. A scan never runs on the caller's thread.
+    Scan {
+        /// The ranges; parts outside of the region do not count.
+        ranges: Vec<KeyRange>,
+        /// As for a read.
+        at: u64,
+    },
+    /// Latches rows, from before the snapshot until the write is applied (T3).
+    Write {
+        /// The rows, in any order.
+        rows: Vec<Bytes>,
+        /// Which readers wait for this write; `None` for no reader.
+        blocks_from: Option<u64>,
+    },
+    /// Latches all rows of the region. Only this access may delete ranges. No reader waits for it.
+    Region,
+}
+
+/// What follows an evaluation.
+#[derive(Debug)]
+pub enum Step<A> {
+    /// The request ends without a write.
+    Answer(A),
+    /// Replicate and apply a batch, whose keys must lie in the latched rows. Then answer, or with `None` declare again. An empty batch
+    /// costs nothing.
+    Write(WriteBatch, Option<A>),
+    /// Wait without latches until this moment, or until a [`Waker`](crate::Waker) is used. Then declare again. The wait may end up to
+    /// a tick late.
+    Wait(Instant),
+    /// Declare again at once, for example because a scan has found rows to latch.
+    Again,
+    /// Evaluate again on the same snapshot and with the same latches, on a worker for long reads.
+    More,
+}
+
+impl<A> Step<A> {
+    /// The same step with another answer.
+    pub fn map<B>(self, change: impl FnOnce(A) -> B) -> Step<B> {
+        match self {
+            Self::Answer(answer) => Step::Answer(change(answer)),
+            Self::Write(batch, answer) => Step::Write(batch, answer.map(change)),
+            Self::Wait(until) => Step::Wait(until),
+            Self::Again => Step::Again,
+            Self::More => Step::More,
+        }
+    }
+}
+
+/// A request of a layer, the region that it is for, and the caller's conditions.
+#[derive(Clone, Debug)]
+pub struct Call<R> {
+    /// What the caller knows of the region.
+    pub header: RequestHeader,
+    /// When the caller stops waiting, by the clock of the receiver. A request whose turn comes later is refused as busy.
+    pub deadline: Option<Instant>,
+    /// Whether the call is upkeep. It then does not count as traffic, so it keeps no region from merging (T6).
+    pub is_background: bool,
+    /// The request.
+    pub request: R,
+}
+
+/// A value that can travel between processes.
+pub trait Wire: Sized + Send + Sync + 'static {
+    /// The value's bytes.
+    fn encode(&self) -> Bytes;
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    ///
+    /// # Errors
+    /// When the bytes are no such value. They may come from a stranger.
+    fn decode(bytes: Bytes) -> Result<Self, WireError>;
+}
+
+/// Why bytes are no request or answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the layer cannot decode the message: {0}")]
+pub struct WireError(pub String);
+
+impl From<WireError> for RequestError {
+    fn from(error: WireError) -> Self {
+        Self::Invalid { reason: error.to_string() }
+    }
+}

@@ -1,0 +1,235 @@
+//! Takes a layer's calls to the leaders of their regions. Servers, embedded stores, tools and the simulator all use this one loop,
+//! and give it their own [`Executor`] and [`Links`].
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+pub use futures::future::BoxFuture;
+use futures::future::{Either, select};
+use parking_lot::RwLock;
+use routes::{RegionCache, Route, Seek};
+use types::backoff::Backoff;
+use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId};
+
+use crate::contract::{Call, Layer};
+
+/// The first and the longest pause between two tries.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(200));
+/// The longest wait for the location of a region. After it, the last known route is used.
+const LOCATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An answer from another part of the cluster. Every error but `Undetermined` promises that the request had no effect.
+pub type Reply<T> = BoxFuture<'static, Result<T, RequestError>>;
+
+/// Time, tasks and chance.
+pub trait Executor: Send + Sync + 'static {
+    /// This moment by a monotonic clock.
+    fn now(&self) -> Instant;
+    /// Completes at this moment or soon after.
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()>;
+    /// Runs a task, never within this call. The task is dropped when its store stops.
+    fn spawn(&self, task: BoxFuture<'static, ()>);
+    /// A new number that looks random.
+    fn seed(&self) -> u64;
+}
+
+/// The way to the stores. Deadlines are moments of the [`Executor`]'s clock.
+pub trait Links<L: Layer>: Send + Sync + 'static {
+    /// A region and its leader, as far as that is known. The answer may be stale.
+    fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)>;
+    /// Sends a call to one store, once. A failure after the call may have left is `Undetermined`.
+    fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer>;
+    /// See [`Host::led`].
+    fn led(&self, _from: &[u8], _limit: usize) -> Vec<Led> {
+        Vec::new()
+    }
+}
+
+/// A region that this store leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Led {
+    /// The region.
+    pub region: Arc<RegionDescriptor>,
+    /// About how many stored keys the region has; zero before the first measurement.
+    pub keys: u64,
+    /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with the peer's start.
+    pub written_keys: u64,
+}
+
+/// Which region a call is for, and the caller's conditions.
+#[derive(Clone, Debug)]
+pub struct Target {
+    key: Bytes,
+    is_end: bool,
+    deadline: Instant,
+    is_background: bool,
+}
+
+impl Target {
+    /// The region that holds a stored key.
+    pub fn at(key: impl Into<Bytes>, deadline: Instant) -> Self {
+        Self { key: key.into(), is_end: false, deadline, is_background: false }
+    }
+
+    /// The region that holds the keys just below the end of a range. An empty end means the last region.
+    pub fn before(end: impl Into<Bytes>, deadline: Instant) -> Self {
+        Self { is_end: true, ..Self::at(end, deadline) }
+    }
+
+    /// Says whether the call is [upkeep](Call::is_background).
+    #[must_use]
+    pub fn in_background(self, is_background: bool) -> Self {
+        Self { is_background, ..self }
+    }
+
+    fn seek(&self) -> Seek<'_> {
+        if self.is_end { Seek::Before(&self.key) } else { Seek::At(&self.key) }
+    }
+}
+
+/// A layer's view of the cluster. Cheap to clone; clones share what they know of regions.
+pub struct Host<L: Layer> {
+    executor: Arc<dyn Executor>,
+    links: Arc<dyn Links<L>>,
+    cache: Arc<RwLock<RegionCache>>,
+}
+
+impl<L: Layer> Clone for Host<L> {
+    fn clone(&self) -> Self {
+        Self { executor: Arc::clone(&self.executor), links: Arc::clone(&self.links), cache: Arc::clone(&self.cache) }
+    }
+}
+
+impl<L: Layer> Host<L> {
+    /// A host that knows no region yet.
+    pub fn new(executor: Arc<dyn Executor>, links: Arc<dyn Links<L>>) -> Self {
+        Self { executor, links, cache: Arc::default() }
+    }
+
+    /// Has the leader of a region serve a request. Returns the region too, because the answer covers only this region's range.
+    ///
+    /// `build` makes the request for the region as it is known at each try. It declines with `None`, for example when its keys no
+    /// longer share a region, and then there is no answer. A call is tried again only after a certain refusal.
+    ///
+    /// # Errors
+    /// `Undetermined` when the request may have taken effect, also when no answer came before the deadline. Otherwise the last
+    /// refusal: at once if the request is wrong or the disks are full, else at the deadline.
+    pub async fn call(
+        &self,
+        to: Target,
+        build: &(dyn Fn(&RegionDescriptor) -> Option<L::Request> + Send + Sync),
+    ) -> Result<(Arc<RegionDescriptor>, Option<L::Answer>), RequestError> {
+        let mut pauses = None;
+        loop {
+            let route = self.route(&to).await?;
+            let Some(request) = build(&route.region) else { return Ok((route.region, None)) };
+            let call = Call { header: route.header(), deadline: Some(to.deadline), is_background: to.is_background, request };
+            let answer = self.before(to.deadline, self.links.send(route.peer.store_id, call)).await;
+            match answer.unwrap_or(Err(RequestError::Undetermined { reason: "the answer did not come in time" })) {
+                Ok(answer) => {
+                    if self.cache.read().has_failures(&route) {
+                        self.cache.write().clear_failures(&route);
+                    }
+                    return Ok((route.region, Some(answer)));
+                }
+                Err(error) => {
+                    self.correct(&route, &error);
+                    self.pause(&mut pauses, &to, error).await?;
+                }
+            }
+        }
+    }
+
+    /// The region for a target, as far as it is known. It may have split or merged since.
+    ///
+    /// # Errors
+    /// When no region is found before the deadline. Never `Undetermined`.
+    pub async fn locate(&self, target: &Target) -> Result<Arc<RegionDescriptor>, RequestError> {
+        Ok(self.route(target).await?.region)
+    }
+
+    /// At most `limit` of the regions that this store leads, in the order of their keys, from the first one that starts at or after
+    /// `from`. Empty outside of a store.
+    pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
+        self.links.led(from, limit)
+    }
+
+    /// Time, tasks and chance.
+    pub fn executor(&self) -> &Arc<dyn Executor> {
+        &self.executor
+    }
+
+    /// This moment.
+    pub fn now(&self) -> Instant {
+        self.executor.now()
+    }
+
+    /// Completes after this time.
+    pub fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        self.executor.sleep_until(self.now() + time)
+    }
+
+    /// Runs a task until it ends, or until the store stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.executor.spawn(Box::pin(task));
+    }
+
+    /// The result of a future; `None` if the deadline comes first.
+    pub async fn before<T>(&self, deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(future), self.executor.sleep_until(deadline)).await {
+            Either::Left((result, _)) => Some(result),
+            Either::Right(_) => None,
+        }
+    }
+
+    async fn route(&self, to: &Target) -> Result<Route, RequestError> {
+        let mut pauses = None;
+        loop {
+            if let Some(route) = self.cache.read().find(to.seek()) {
+                return Ok(route);
+            }
+            let deadline = to.deadline.min(self.now() + LOCATE_TIMEOUT);
+            let route = match self.before(deadline, self.links.locate(to.seek())).await {
+                Some(Ok((region, leader))) if to.seek().fits(&region.range) => self.cache.write().learn(region, leader),
+                Some(Err(error @ RequestError::Invalid { .. })) => return Err(error),
+                _ => self.cache.write().recall(to.seek()),
+            };
+            if let Some(route) = route {
+                return Ok(route);
+            }
+            self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" }).await?;
+        }
+    }
+
+    /// Learns from a failed try.
+    fn correct(&self, route: &Route, error: &RequestError) {
+        let mut cache = self.cache.write();
+        match error {
+            RequestError::NotLeader { leader: Some(leader), .. } => cache.redirect(route, *leader),
+            RequestError::NotLeader { leader: None, .. } | RequestError::Undetermined { .. } => cache.failed(route),
+            RequestError::EpochNotMatch { current, .. } => cache.replace(route, current.clone()),
+            RequestError::StoreNotMatch { .. }
+            | RequestError::RegionNotFound { .. }
+            | RequestError::MismatchPeerId { .. }
+            | RequestError::KeyNotInRegion { .. } => cache.invalidate(route),
+            _ => {}
+        }
+    }
+
+    /// Waits before the next try, or gives the error back if there is none. The first refusal has no pause: most often it names the way.
+    async fn pause(&self, pauses: &mut Option<Backoff>, to: &Target, error: RequestError) -> Result<(), RequestError> {
+        let pause = pauses.as_mut().map_or(Duration::ZERO, Backoff::pause);
+        pauses.get_or_insert_with(|| Backoff::new(PAUSES.0, PAUSES.1, self.executor.seed()));
+        // A try just before the deadline would turn a certain refusal into an unknown outcome.
+        let is_late = self.now() + pause + PAUSES.1 >= to.deadline;
+        if is_late || !error.is_retryable() || matches!(error, RequestError::DiskFull { .. }) {
+            return Err(error);
+        }
+        if !pause.is_zero() {
+            self.sleep(pause).await;
+        }
+        Ok(())
+    }
+}

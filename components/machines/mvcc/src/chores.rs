@@ -1,0 +1,56 @@
+//! Work that needs the oracle or another region. A request queues a chore and waits; the store's tasks do the chore.
+
+use bytes::Bytes;
+use futures::channel::{mpsc, oneshot};
+use proto::deadlock::WaitForEntry;
+use types::{Responder, SafePoints, Timestamp};
+
+/// The stream of a layer's chores. A dropped responder tells the layer that its chore has failed, and the layer asks again.
+pub type Chores = mpsc::Receiver<Chore>;
+
+/// Work for the store's tasks.
+#[derive(Debug)]
+pub enum Chore {
+    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this chore was taken (T10, T17).
+    Sync(Responder<Option<(Timestamp, SafePoints)>>),
+    /// End a transaction at its primary key, and tell its outcome (T14).
+    Resolve(Resolve, Responder<Option<Outcome>>),
+    /// Send the edge of a wait to the graph, and withdraw the edge after the wait (T16).
+    Detect {
+        /// The wait.
+        edge: WaitForEntry,
+        /// Gets the cycle that the edge closes, which is empty in most cases.
+        responder: Responder<Option<Vec<WaitForEntry>>>,
+        /// Completes, with an error, when the wait ends.
+        ended: oneshot::Receiver<()>,
+    },
+}
+
+/// A transaction that the resolver must end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resolve {
+    /// Its primary key, plain.
+    pub primary: Bytes,
+    /// Its start timestamp.
+    pub start_ts: Timestamp,
+    /// What is wanted.
+    pub goal: Goal,
+}
+
+/// How the resolver ends a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// Its client has given up. Roll the primary key back, even with an async lock, unless the key is committed.
+    RollBack,
+    /// Its async lock has expired. Commit it if all its locks exist, and otherwise roll it back. The primary key comes first.
+    Decide,
+}
+
+/// How a transaction has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It is committed at this timestamp.
+    Committed(Timestamp),
+    /// It will never commit.
+    RolledBack,
+}

@@ -1,0 +1,1 @@
+//! Transactions at a region's leader.

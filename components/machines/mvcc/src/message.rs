@@ -1,0 +1,115 @@
+//! The requests and answers of the layer. Most are TiKV's own messages, so the gRPC service converts nothing.
+//!
+//! Keys in requests and answers are plain. Of a request's `Context` the layer reads only `isolation_level`, `resolved_locks`,
+//! `committed_locks` and `resource_group_tag`. The layer never sets `region_error`.
+
+use bytes::Bytes;
+use layer::{Wire, WireError};
+use prost::Message;
+use proto::{kvrpcpb, txn};
+
+/// A message that is a [`Request`].
+pub trait Command: Into<Request> + Clone + Send + Sync + 'static {
+    /// The message of its answer.
+    type Response: Default + Send + 'static;
+
+    /// The message in an answer; `None` if the answer belongs to another kind of request.
+    fn response(answer: Answer) -> Option<Self::Response>;
+}
+
+macro_rules! messages {
+    ($($(#[$doc:meta])* $tag:literal $name:ident($request:ty) -> $response:ty;)*) => {
+        /// A request to one region.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Request {
+            $($(#[$doc])* $name($request),)*
+        }
+
+        /// The answer to the [`Request`] of the same name.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Answer {
+            $($(#[$doc])* $name($response),)*
+        }
+
+        $(
+            impl From<$request> for Request {
+                fn from(request: $request) -> Self {
+                    Self::$name(request)
+                }
+            }
+
+            impl Command for $request {
+                type Response = $response;
+
+                fn response(answer: Answer) -> Option<$response> {
+                    if let Answer::$name(response) = answer { Some(response) } else { None }
+                }
+            }
+        )*
+
+        messages!(@wire Request $($tag $name)*);
+        messages!(@wire Answer $($tag $name)*);
+    };
+    (@wire $enum:ident $($tag:literal $name:ident)*) => {
+        /// The message, and one byte for its kind behind it.
+        impl Wire for $enum {
+            fn encode(&self) -> Bytes {
+                let (mut bytes, tag) = match self {
+                    $(Self::$name(message) => (message.encode_to_vec(), $tag),)*
+                };
+                bytes.push(tag);
+                bytes.into()
+            }
+
+            fn decode(bytes: Bytes) -> Result<Self, WireError> {
+                let message = bytes.slice(..bytes.len().saturating_sub(1));
+                let decoded = match bytes.last() {
+                    $(Some($tag) => Message::decode(message).map(Self::$name),)*
+                    tag => return Err(WireError(format!("the kind {tag:?} is unknown to this build"))),
+                };
+                decoded.map_err(|error| WireError(error.to_string()))
+            }
+        }
+    };
+}
+
+messages! {
+    /// Reads a key.
+    1 Get(kvrpcpb::GetRequest) -> kvrpcpb::GetResponse;
+    /// Reads keys.
+    2 BatchGet(kvrpcpb::BatchGetRequest) -> kvrpcpb::BatchGetResponse;
+    /// Reads the region's part of a range. A page below the limit means that this part has no more keys.
+    3 Scan(kvrpcpb::ScanRequest) -> kvrpcpb::ScanResponse;
+    /// Locks keys with their new values, or commits them at once.
+    4 Prewrite(kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse;
+    /// Turns locks into versions.
+    5 Commit(kvrpcpb::CommitRequest) -> kvrpcpb::CommitResponse;
+    /// Rolls keys back, after their primary key (T14).
+    6 BatchRollback(kvrpcpb::BatchRollbackRequest) -> kvrpcpb::BatchRollbackResponse;
+    /// Rolls an expired lock back, for old clients.
+    7 Cleanup(kvrpcpb::CleanupRequest) -> kvrpcpb::CleanupResponse;
+    /// Lets a primary lock live longer.
+    8 HeartBeat(kvrpcpb::TxnHeartBeatRequest) -> kvrpcpb::TxnHeartBeatResponse;
+    /// Asks a primary key about its transaction.
+    9 CheckTxnStatus(kvrpcpb::CheckTxnStatusRequest) -> kvrpcpb::CheckTxnStatusResponse;
+    /// Asks the other keys of an async commit.
+    10 CheckSecondaryLocks(kvrpcpb::CheckSecondaryLocksRequest) -> kvrpcpb::CheckSecondaryLocksResponse;
+    /// Commits or rolls back the locks of decided transactions.
+    11 ResolveLock(kvrpcpb::ResolveLockRequest) -> kvrpcpb::ResolveLockResponse;
+    /// Lists old locks.
+    12 ScanLock(kvrpcpb::ScanLockRequest) -> kvrpcpb::ScanLockResponse;
+    /// Locks keys before their prewrite, and waits for other locks.
+    13 PessimisticLock(kvrpcpb::PessimisticLockRequest) -> kvrpcpb::PessimisticLockResponse;
+    /// Removes pessimistic locks.
+    14 PessimisticRollback(kvrpcpb::PessimisticRollbackRequest) -> kvrpcpb::PessimisticRollbackResponse;
+    /// Deletes all versions and locks in the region's part of a range (T15).
+    15 DeleteRange(kvrpcpb::DeleteRangeRequest) -> kvrpcpb::DeleteRangeResponse;
+    /// Checks the reads of a serializable transaction (T24).
+    16 Validate(txn::ValidateRequest) -> txn::ValidateResponse;
+    /// Deletes old versions (T20).
+    17 Sweep(txn::SweepRequest) -> txn::SweepResponse;
+    /// Changes the graph of waits (T16).
+    18 Detect(txn::DetectRequest) -> txn::DetectResponse;
+    /// Lists the region's waits.
+    19 Waits(txn::WaitsRequest) -> txn::WaitsResponse;
+}
