@@ -3,7 +3,7 @@
 use raft_proto::eraftpb::Entry;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
-use types::{Bounds, ClusterId, InstanceId, LogIndex, PeerId, RegionId, StoreId, StoreState, Term};
+use types::{Bounds, ClusterId, ClusterKind, InstanceId, LogIndex, PeerId, RegionId, StoreId, StoreState, Term};
 
 use crate::error::Result;
 use crate::marker::SnapshotMarker;
@@ -13,6 +13,9 @@ pub const LOG_FORMAT_VERSION: u8 = 1;
 
 /// The newest version of the lifecycle record.
 pub const LIFECYCLE_VERSION: u8 = 2;
+
+/// The newest version of the store ident. Only a store that is not raw writes it, and older builds refuse it (T21).
+pub const IDENT_VERSION: u8 = 2;
 
 /// Raft's hard state, which a peer must never lose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,7 +151,7 @@ impl Lifecycle {
     }
 }
 
-/// A store's identity, written once, at the end of its bootstrap (D14).
+/// A store's identity, written at the end of its bootstrap (D14), and once more when its open cluster gets a kind (T21).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreIdent {
     /// The cluster that the store belongs to.
@@ -157,24 +160,34 @@ pub struct StoreIdent {
     pub store: StoreId,
     /// The instance id of its disk.
     pub instance: InstanceId,
+    /// The kind of the cluster, as far as the store knows it.
+    pub kind: ClusterKind,
 }
 
 impl StoreIdent {
-    /// The record's bytes: version, cluster, store, instance, checksum.
+    /// S's copy of this ident. It names no kind, so the decision of a kind is one write to L.
+    #[must_use]
+    pub fn copy_for_state(self) -> Self {
+        Self { kind: ClusterKind::Raw, ..self }
+    }
+
+    /// The record's bytes: version, cluster, store, instance, in version 2 the kind, checksum.
     pub fn encode(&self) -> Vec<u8> {
-        Writer::record(LOG_FORMAT_VERSION)
-            .u64(self.cluster.0)
-            .u64(self.store.0)
-            .u64(self.instance.0)
-            .seal(crc32fast::hash)
+        let begin = |version| Writer::record(version).u64(self.cluster.0).u64(self.store.0).u64(self.instance.0);
+        match self.kind {
+            ClusterKind::Raw => begin(LOG_FORMAT_VERSION),
+            kind => begin(IDENT_VERSION).kind(kind),
+        }
+        .seal(crc32fast::hash)
     }
 
     /// Reads what [`encode`](Self::encode) wrote.
     pub fn decode(bytes: &[u8]) -> std::result::Result<Self, DecodeError> {
-        let (_, mut reader) = Reader::open("store ident", LOG_FORMAT_VERSION, bytes, crc32fast::hash)?;
-        let ident = Self { cluster: reader.u64()?.into(), store: reader.u64()?.into(), instance: reader.u64()?.into() };
+        let (version, mut reader) = Reader::open("store ident", IDENT_VERSION, bytes, crc32fast::hash)?;
+        let (cluster, store, instance) = (reader.u64()?.into(), reader.u64()?.into(), reader.u64()?.into());
+        let kind = if version == IDENT_VERSION { reader.kind()? } else { ClusterKind::Raw };
         reader.finish()?;
-        Ok(ident)
+        Ok(Self { cluster, store, instance, kind })
     }
 }
 

@@ -603,7 +603,8 @@ mod tests {
 
     #[test]
     fn the_ident_reads_back() {
-        let ident = StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into() };
+        let ident =
+            StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into(), kind: types::ClusterKind::Raw };
         let state = engine_with(|batch| batch.put(Family::Meta, ident_key(), ident.encode()));
         assert_eq!(read_ident(&state).unwrap(), Some(ident));
         assert_eq!(read_ident(&engine_with(|_| {})).unwrap(), None);

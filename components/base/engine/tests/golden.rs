@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 
-use engine::log::{LIFECYCLE_VERSION, LOG_FORMAT_VERSION};
+use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION};
 use engine::marker::MARKER_VERSION;
 use engine::meta::{self, META_FORMAT_VERSION};
 use engine::{
@@ -17,8 +17,8 @@ use engine::{
 };
 use types::codec::DecodeError;
 use types::{
-    Bounds, ClusterId, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer, PeerId, PeerRole,
-    RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
+    Bounds, ClusterId, ClusterKind, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer, PeerId,
+    PeerRole, RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
 };
 
 fn folder() -> PathBuf {
@@ -64,6 +64,7 @@ fn check_versions<T>(name: &str, bytes: &[u8], decode: &impl Fn(&[u8]) -> Result
     let newest = match name {
         _ if name.starts_with("lifecycle") => LIFECYCLE_VERSION,
         _ if name.starts_with("snapshot_marker") => MARKER_VERSION,
+        _ if name.starts_with("store_ident") => IDENT_VERSION,
         _ => 1,
     };
     for version in (0..=u8::MAX).filter(|version| !(1..=newest).contains(version)) {
@@ -173,8 +174,18 @@ fn gaps_and_ends() {
 
 #[test]
 fn store_ident() {
-    let ident = StoreIdent { cluster: ClusterId(7), store: StoreId(2), instance: InstanceId(0xFEDC_BA98_7654_3210) };
+    let ident = StoreIdent {
+        cluster: ClusterId(7),
+        store: StoreId(2),
+        instance: InstanceId(0xFEDC_BA98_7654_3210),
+        kind: ClusterKind::Raw,
+    };
     check("store_ident", ident, StoreIdent::encode, StoreIdent::decode);
+    let ident = StoreIdent { kind: ClusterKind::TXN, ..ident };
+    check("store_ident_2", ident, StoreIdent::encode, StoreIdent::decode);
+    assert_eq!(ident.copy_for_state().encode(), golden("store_ident"));
+    let no_name = reseal(&golden("store_ident_2"), 29, b'T');
+    assert!(matches!(StoreIdent::decode(&no_name), Err(DecodeError::Value { field: "kind", .. })));
 }
 
 #[test]

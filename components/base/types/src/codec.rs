@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::{EndedRegion, KeyRange, Peer, PeerRole, RangeChanges, RegionDescriptor, RegionEpoch};
+use crate::{ClusterKind, EndedRegion, KeyRange, Peer, PeerRole, RangeChanges, RegionDescriptor, RegionEpoch};
 
 /// A record could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,6 +126,12 @@ impl Writer {
         })
     }
 
+    /// Appends the name of a cluster's kind behind its length.
+    #[must_use]
+    pub fn kind(self, kind: ClusterKind) -> Self {
+        self.bytes(kind.name().as_bytes())
+    }
+
     /// Ends the record with the checksum of what was written.
     pub fn seal(self, checksum: impl Fn(&[u8]) -> u32) -> Vec<u8> {
         let sum = checksum(&self.0);
@@ -234,6 +240,13 @@ impl<'a> Reader<'a> {
             ended.push(EndedRegion { region, last, last_term: self.u64()?.into(), version: self.u64()? });
         }
         RangeChanges::checked(changes, ended).ok_or_else(|| self.impossible("range changes", count.into()))
+    }
+
+    /// Reads what [`Writer::kind`] wrote. Records of raw clusters name no kind, so `raw` is impossible.
+    pub fn kind(&mut self) -> Result<ClusterKind, DecodeError> {
+        let name = self.bytes()?;
+        let kind = std::str::from_utf8(name).ok().and_then(ClusterKind::from_name);
+        kind.filter(|kind| *kind != ClusterKind::Raw).ok_or_else(|| self.impossible("kind", name.len() as u64))
     }
 
     /// The error for a field with an impossible value.

@@ -13,7 +13,7 @@ use observe::{CoordinatorMetrics, Registry, StoreMetrics};
 use runtime::clock::{ManualClock, ManualWallClock, WallClock};
 use store::{Engines, Outbox, Stepper, Store, StoreConfig};
 use types::seed::Rng;
-use types::{ClusterId, InstanceId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use crate::common::{Outcomes, config, description, reply};
 
@@ -42,7 +42,7 @@ impl Bench {
         let (disk, clock) = (MemDisk::default(), ManualClock::new());
         let wall_clock = ManualWallClock::new(1_700_000_000_000);
         let mut bench = Self { disk, clock, wall_clock, running: None };
-        let ident = StoreIdent { cluster: ClusterId(1), store: HOME, instance: InstanceId(1) };
+        let ident = StoreIdent { cluster: ClusterId(1), store: HOME, instance: InstanceId(1), kind: ClusterKind::Raw };
         store::bootstrap(&bench.engines(), ident, &[home_region(HOME)]).unwrap();
         bench.start();
         bench

@@ -7,7 +7,7 @@ use engine::memory::{CrashPoint, Fault, FaultPoint, MemDisk};
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StoreIdent, meta};
 use store::layout::static_regions;
 use store::{Engines, StoreError};
-use types::{ClusterId, ColumnFamily, InstanceId, LogIndex, RegionDescriptor, StoreId};
+use types::{ClusterId, ClusterKind, ColumnFamily, InstanceId, LogIndex, RegionDescriptor, StoreId};
 
 use crate::support::{Cluster, pairs};
 
@@ -16,7 +16,7 @@ fn engines(disk: &MemDisk) -> Engines {
 }
 
 fn ident(instance: u64) -> StoreIdent {
-    StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(instance) }
+    StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(instance), kind: ClusterKind::Raw }
 }
 
 fn layout(regions: usize) -> Vec<RegionDescriptor> {

@@ -17,7 +17,9 @@ use store::{
     Engines, Outbox, RegionView, RunningStore, StopProgress, Store, StoreConfig, StoreError, StoreHandle,
     StoreObserver, StoreState, Surroundings,
 };
-use types::{ClusterId, ColumnFamily, InstanceId, RegionDescriptor, RequestHeader, Responder, StoreId, WriteResult};
+use types::{
+    ClusterId, ClusterKind, ColumnFamily, InstanceId, RegionDescriptor, RequestHeader, Responder, StoreId, WriteResult,
+};
 
 /// Longest that any condition may take; only a hang meets it.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -59,8 +61,12 @@ impl Threaded {
         let disks = (0..3).map(|_| MemDisk::default()).collect();
         let mut cluster = Self { hub: Hub::default(), disks, stores: (0..3).map(|_| None).collect(), regions, config };
         for at in 0..3 {
-            let ident =
-                StoreIdent { cluster: ClusterId(1), store: StoreId(at as u64 + 1), instance: InstanceId(at as u64) };
+            let ident = StoreIdent {
+                cluster: ClusterId(1),
+                store: StoreId(at as u64 + 1),
+                instance: InstanceId(at as u64),
+                kind: ClusterKind::Raw,
+            };
             store::bootstrap(&cluster.engines(at), ident, &cluster.regions).unwrap();
             cluster.start(at);
         }

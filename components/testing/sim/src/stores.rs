@@ -7,7 +7,7 @@ use engine::StoreIdent;
 use observe::metrics::store::Queue;
 use proto::metapb;
 use store::{Bystanders, SplitConfig, StoreError};
-use types::RegionDescriptor;
+use types::{ClusterKind, RegionDescriptor};
 
 use crate::cell::{crash_disk, is_disk_trouble};
 use crate::engines;
@@ -64,7 +64,7 @@ impl Simulation {
     /// The ident that a node with an empty disk takes.
     fn fresh_ident(&mut self, at: usize) -> StoreIdent {
         let instance = self.nodes[at].draw_instance();
-        StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance }
+        StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance, kind: ClusterKind::Raw }
     }
 
     fn begin(&mut self, at: usize) -> Result<(), Wrong> {

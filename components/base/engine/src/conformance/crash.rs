@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use types::{Bounds, ClusterId, InstanceId, LogIndex, PeerId, RegionId, Round, StoreId, StoreState};
+use types::{Bounds, ClusterId, ClusterKind, InstanceId, LogIndex, PeerId, RegionId, Round, StoreId, StoreState};
 
 use super::sample::{
     DATA, all_entries, append, batch, bounds, entries, get, hard_state, ingest, lifecycle, range, term, write,
@@ -41,7 +41,7 @@ pub const STATE_CHECKS: &[StateCrashCheck] = &[
 ];
 
 fn ident() -> StoreIdent {
-    StoreIdent { cluster: ClusterId(1), store: StoreId(2), instance: InstanceId(3) }
+    StoreIdent { cluster: ClusterId(1), store: StoreId(2), instance: InstanceId(3), kind: ClusterKind::Raw }
 }
 
 const TOLD: Told = Told { bounds: Bounds { ids: 4, timestamps_ms: 5 }, state: StoreState::Offline };

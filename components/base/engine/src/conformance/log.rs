@@ -1,6 +1,6 @@
 //! Checks of a log engine while its process lives.
 
-use types::{Bounds, ClusterId, InstanceId, LogIndex, PeerId, RegionId, StoreId, StoreState};
+use types::{Bounds, ClusterId, ClusterKind, InstanceId, LogIndex, PeerId, RegionId, StoreId, StoreState};
 
 use super::LogCheck;
 use super::sample::{
@@ -260,7 +260,8 @@ fn remove_keeps_next_peer(log: &dyn LogEngine) {
 }
 
 fn ident(log: &dyn LogEngine) {
-    let ident = StoreIdent { cluster: ClusterId(7), store: StoreId(2), instance: InstanceId(u64::MAX) };
+    let ident =
+        StoreIdent { cluster: ClusterId(7), store: StoreId(2), instance: InstanceId(u64::MAX), kind: ClusterKind::Raw };
     write(log, vec![LogOp::PutIdent(ident)]);
     assert_eq!(log.ident().unwrap(), Some(ident));
     let put = |store: u64, instance: u64| LogOp::PutInstance { store: store.into(), instance: instance.into() };

@@ -14,7 +14,8 @@ use region::{RegionMessage, Role};
 use runtime::clock::{Clock, ManualClock, ManualWallClock};
 use store::{Engines, NoCarrier, Outbox, Stepper, Store, StoreConfig};
 use types::{
-    ClusterId, ColumnFamily, InstanceId, NewRegion, PeerId, RegionId, RequestHeader, Responder, SplitPlan, StoreId,
+    ClusterId, ClusterKind, ColumnFamily, InstanceId, NewRegion, PeerId, RegionId, RequestHeader, Responder, SplitPlan,
+    StoreId,
 };
 
 use super::*;
@@ -58,7 +59,7 @@ impl Bench {
         let (clock, wall_clock) = (ManualClock::new(), ManualWallClock::new(START_UNIX_MS));
         let engines = Engines::in_memory(&MemDisk::default()).unwrap();
         let regions = store::layout::static_regions(&[id], &["m".into()]).unwrap();
-        let ident = StoreIdent { cluster: ClusterId(7), store: id, instance: InstanceId(9) };
+        let ident = StoreIdent { cluster: ClusterId(7), store: id, instance: InstanceId(9), kind: ClusterKind::Raw };
         store::bootstrap(&engines, ident, &regions).unwrap();
         let metrics = Arc::new(StoreMetrics::new(&Registry::new(), id));
         let agent_config = AgentConfig {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::StoreIdent;
 use slog::{Logger, info};
 use store::{Engines, StoreError};
-use types::{ClusterId, InstanceId, RegionDescriptor, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
 use crate::error::Error;
 
@@ -72,7 +72,7 @@ impl MemberConfig {
                 Err(Error::NotBootstrapped(self.data_dir.display().to_string()))
             }
             None => {
-                let ident = StoreIdent { cluster: self.cluster, store: self.store, instance };
+                let ident = StoreIdent { cluster: self.cluster, store: self.store, instance, kind: ClusterKind::Raw };
                 // A member that joins gets its regions from the other members.
                 let regions = if self.joins { &[] } else { first_regions };
                 store::bootstrap(engines, ident, regions)?;

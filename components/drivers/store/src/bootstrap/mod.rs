@@ -125,7 +125,7 @@ fn write_state(
         batch.delete_range(ColumnFamily::Default, KeyRange::all());
         data.iter().for_each(|(key, value)| batch.put(ColumnFamily::Default, key.clone(), value.clone()));
     }
-    batch.put(Family::Meta, meta::ident_key(), ident.encode());
+    batch.put(Family::Meta, meta::ident_key(), ident.copy_for_state().encode());
     batch.set_round(WriterId::Bootstrap, round);
     engines.state.write(&batch)?;
     Ok(round)

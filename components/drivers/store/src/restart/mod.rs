@@ -134,7 +134,7 @@ fn read_ident(engines: &Engines) -> Result<StoreIdent, StoreError> {
     let cause = "the data directory holds no store: bootstrap it first".to_owned();
     let ident = engines.log.ident()?.ok_or(StoreError::Ident { cause })?;
     let copy = meta::read_ident(&*engines.state)?;
-    if copy == Some(ident) {
+    if copy == Some(ident.copy_for_state()) {
         return Ok(ident);
     }
     Err(StoreError::Ident { cause: format!("the log directory belongs to {ident:?}, the state directory to {copy:?}") })

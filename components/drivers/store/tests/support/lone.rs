@@ -12,7 +12,9 @@ use store::{
     Engines, NoCarrier, Outbox, Query, ReadAnswer, ReadRequest, RegionView, Scan, Store, StoreConfig, StoreError,
     StoreHandle, StoreObserver, Surroundings,
 };
-use types::{ClusterId, ColumnFamily, InstanceId, KeyRange, RequestError, RequestHeader, Responder, StoreId};
+use types::{
+    ClusterId, ClusterKind, ColumnFamily, InstanceId, KeyRange, RequestError, RequestHeader, Responder, StoreId,
+};
 
 pub type Read = Result<ReadAnswer, RequestError>;
 
@@ -35,7 +37,8 @@ impl StoreObserver for Silent {
 /// A store of one region that is its own quorum, and what its clients know.
 pub fn lone(engines: Engines, config: StoreConfig) -> (Store, RequestHeader) {
     let regions = static_regions(&[StoreId(1)], &[]).unwrap();
-    let ident = StoreIdent { cluster: ClusterId(1), store: StoreId(1), instance: InstanceId(1) };
+    let ident =
+        StoreIdent { cluster: ClusterId(1), store: StoreId(1), instance: InstanceId(1), kind: ClusterKind::Raw };
     store::bootstrap(&engines, ident, &regions).unwrap();
     let around = Surroundings {
         outbox: Arc::new(Silent),

@@ -22,8 +22,8 @@ use store::{
 };
 use types::seed::Seed;
 use types::{
-    ClusterId, ColumnFamily, CommandOutput, InstanceId, Instant, KeyRange, RegionDescriptor, RegionId, RequestError,
-    RequestHeader, Responder, StoreId, WriteResult,
+    ClusterId, ClusterKind, ColumnFamily, CommandOutput, InstanceId, Instant, KeyRange, RegionDescriptor, RegionId,
+    RequestError, RequestHeader, Responder, StoreId, WriteResult,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -278,7 +278,12 @@ impl Cluster {
     }
 
     pub fn ident(&self, at: usize) -> StoreIdent {
-        StoreIdent { cluster: ClusterId(7), store: self.nodes[at].id, instance: InstanceId(100 + at as u64) }
+        StoreIdent {
+            cluster: ClusterId(7),
+            store: self.nodes[at].id,
+            instance: InstanceId(100 + at as u64),
+            kind: ClusterKind::Raw,
+        }
     }
 
     pub fn engines(&self, at: usize) -> Engines {

@@ -21,7 +21,7 @@ use store::{
     Surroundings,
 };
 use tokio::sync::watch;
-use types::{ClusterId, StoreId};
+use types::{ClusterId, ClusterKind, StoreId};
 
 use super::error::NodeError;
 use super::listen::listen;
@@ -225,7 +225,7 @@ fn bring_up(engines: &Engines, logger: &Logger) -> Result<StoreIdent, NodeError>
     }
     // Ids go through clients that know only signed numbers.
     let cluster = ClusterId((entropy_seed() >> 1).max(1));
-    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into() };
+    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
     store::bootstrap(engines, ident, &[home_region(STORE)])?;
     fail_point!("cluster-made");
     info!(logger, "a new cluster is made"; "cluster_id" => cluster.0);
@@ -247,7 +247,7 @@ async fn make_anew(
     let surveys = survey_stores(&from.addresses, security, logger).await?;
     let Recovery { cluster, records, roll, bounds, is_halted } =
         coordinator::recover(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
-    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into() };
+    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
     store::bootstrap_holding(engines, ident, &[home_region(STORE)], &records)?;
     info!(logger, "the coordinator is made anew"; "cluster_id" => cluster.0, "stores" => %roll,
         "ids_above" => bounds.ids, "timestamps_above_ms" => bounds.timestamps_ms);

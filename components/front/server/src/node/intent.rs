@@ -124,7 +124,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = dir.path().join("deep").join("store");
         assert_eq!(read(&data_dir).unwrap(), None);
-        let ident = StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into() };
+        let ident =
+            StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into(), kind: types::ClusterKind::Raw };
         write(&data_dir, ident).unwrap();
         assert_eq!(read(&data_dir).unwrap(), Some(ident));
         remove(&data_dir).unwrap();
@@ -136,7 +137,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let region = RegionDescriptor { id: 2.into(), ..RegionDescriptor::default() };
         remove_first(dir.path()).unwrap();
-        write(dir.path(), StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into() }).unwrap();
+        write(
+            dir.path(),
+            StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into(), kind: types::ClusterKind::Raw },
+        )
+        .unwrap();
         write_first(dir.path(), &region).unwrap();
         assert_eq!(read_first(dir.path()).unwrap(), Some(region));
         remove(dir.path()).unwrap();
@@ -146,7 +151,11 @@ mod tests {
     #[test]
     fn damage_is_noticed() {
         let dir = tempfile::tempdir().unwrap();
-        write(dir.path(), StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into() }).unwrap();
+        write(
+            dir.path(),
+            StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into(), kind: types::ClusterKind::Raw },
+        )
+        .unwrap();
         let mut bytes = fs::read(dir.path().join(NAME)).unwrap();
         bytes[5] ^= 1;
         fs::write(dir.path().join(NAME), bytes).unwrap();

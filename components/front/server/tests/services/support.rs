@@ -31,7 +31,9 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Server};
-use types::{ClusterId, InstanceId, NewRegionIds, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId};
+use types::{
+    ClusterId, ClusterKind, InstanceId, NewRegionIds, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
+};
 
 pub const CLUSTER: u64 = 7;
 pub const STORE: u64 = 3;
@@ -118,7 +120,12 @@ impl TestStore {
         let engines = Engines::in_memory(&disk).unwrap();
         let split_keys: Vec<Bytes> = split_keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect();
         let regions = static_regions(&[StoreId(STORE)], &split_keys).unwrap();
-        let ident = StoreIdent { cluster: ClusterId(CLUSTER), store: StoreId(STORE), instance: InstanceId(1) };
+        let ident = StoreIdent {
+            cluster: ClusterId(CLUSTER),
+            store: StoreId(STORE),
+            instance: InstanceId(1),
+            kind: ClusterKind::Raw,
+        };
         store::bootstrap(&engines, ident, &regions).unwrap();
 
         let registry = Registry::new();

@@ -9,7 +9,7 @@ use node::serve::request::execute;
 use region::RegionMessage;
 use snapshot::{Received, Reception, Refusal, Transfer};
 use store::Signal;
-use types::{ClusterId, InstanceId, RequestError, Responder, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, RequestError, Responder, StoreId};
 
 use super::address_book::AddressBook;
 use super::wire::{self, Introduction, MemberCall};
@@ -37,7 +37,8 @@ impl Receiver for Inbox {
     }
 
     fn call(&self, from: StoreIdentity, question: Bytes, answer: Answer) {
-        let from = StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance };
+        let from =
+            StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance, kind: ClusterKind::Raw };
         match wire::decode_question(question) {
             Ok(MemberCall::Meet(Introduction { card, setup, address })) if card.ident == from => {
                 self.book.learn(from.store, &address);

@@ -15,8 +15,8 @@ use proto::members::region_call::Request;
 use proto::members::{self as wire, Answer, Question, RegionCall};
 use proto::metapb;
 use types::{
-    ColumnFamily, CommandOutput, KeyRange, Peer, PeerId, RegionDescriptor, RegionId, RequestError, RequestHeader,
-    StoreId,
+    ClusterKind, ColumnFamily, CommandOutput, KeyRange, Peer, PeerId, RegionDescriptor, RegionId, RequestError,
+    RequestHeader, StoreId,
 };
 
 /// A question makes no sense, or is of a later release.
@@ -196,8 +196,12 @@ fn encode_card(card: &Card, setup: &Setup, address: &str) -> wire::Card {
 
 fn decode_card(card: wire::Card) -> Introduction {
     let ids = |stores: Vec<u64>| stores.into_iter().map(StoreId).collect();
-    let ident =
-        StoreIdent { cluster: card.cluster_id.into(), store: card.store_id.into(), instance: card.instance.into() };
+    let ident = StoreIdent {
+        cluster: card.cluster_id.into(),
+        store: card.store_id.into(),
+        instance: card.instance.into(),
+        kind: ClusterKind::Raw,
+    };
     let met: BTreeMap<_, _> = card.met.iter().map(|disk| (disk.store_id.into(), disk.instance.into())).collect();
     let (hosts, named) = (ids(card.hosts), ids(card.named));
     let setup = card.setup.map(|setup| Setup {
@@ -347,7 +351,12 @@ mod tests {
     #[test]
     fn cards_survive_the_way() {
         let card = Card {
-            ident: StoreIdent { cluster: ClusterId(1), store: 2.into(), instance: u64::MAX.into() },
+            ident: StoreIdent {
+                cluster: ClusterId(1),
+                store: 2.into(),
+                instance: u64::MAX.into(),
+                kind: types::ClusterKind::Raw,
+            },
             hosts: [1, 2].map(StoreId).into(),
             named: [3].map(StoreId).into(),
             met: [(StoreId(1), 5.into())].into(),

@@ -15,8 +15,8 @@ use proto::log::{Admin, ChangeMembers, Command, CompactLog, EntryBatch, NewRegio
 use region::{MessageType, RegionMessage, Role};
 use store::{RegionView, StoreConfig};
 use types::{
-    ClusterId, ColumnFamily, InstanceId, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionDescriptor,
-    RegionEpoch, RegionId, Round, StoreId, Term,
+    ClusterId, ClusterKind, ColumnFamily, InstanceId, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId,
+    RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, Term,
 };
 
 use crate::check::{Checker, Config, Violation, Watch, all};
@@ -247,7 +247,7 @@ impl Script {
         self.flush(store).fine();
         self.instances += 1;
         let instance = InstanceId(self.instances);
-        let ident = StoreIdent { cluster: ClusterId(1), store: StoreId(store), instance };
+        let ident = StoreIdent { cluster: ClusterId(1), store: StoreId(store), instance, kind: ClusterKind::Raw };
         let mut ops = vec![LogOp::PutIdent(ident)];
         for region in [LOW, HIGH] {
             let peer = peer(region, store).id;

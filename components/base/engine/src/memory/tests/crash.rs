@@ -55,7 +55,8 @@ fn every_kind_of_unsynced_operation_is_taken_back() {
     write(&log, vec![append(1, 10, entries(6, 20, 5)), append(2, 20, entries(6, 9, 5))]);
     let records = |log: &MemLogEngine| (log.ident().unwrap(), log.instances().unwrap(), log.told().unwrap());
     let before = (log.regions().unwrap(), records(&log), disk.used_bytes());
-    let ident = crate::StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into() };
+    let ident =
+        crate::StoreIdent { cluster: 1.into(), store: 2.into(), instance: 3.into(), kind: types::ClusterKind::Raw };
     let ops = vec![
         append(1, 10, entries(8, 10, 6)),
         LogOp::Remove { region: RegionId(2), next_peer: PeerId(21) },

@@ -16,7 +16,7 @@ use engine::{StoreIdent, fail_point};
 use proto::metapb;
 use proto::pdpb::ErrorType;
 use slog::{Logger, info};
-use types::{ClusterId, InstanceId, RegionDescriptor, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
 use self::founding::Founding;
 pub(super) use self::registration::Registration;
@@ -143,7 +143,7 @@ impl Join {
         logger: Logger,
     ) -> Self {
         let ident = records.bootstrapped.or(records.intent);
-        let ident = ident.unwrap_or(StoreIdent { cluster, store: StoreId(0), instance });
+        let ident = ident.unwrap_or(StoreIdent { cluster, store: StoreId(0), instance, kind: ClusterKind::Raw });
         Self { records, cluster, ident, description, stage: Stage::Start, layout_calls: 0, stores: None, logger }
     }
 

@@ -13,7 +13,7 @@ use region::{RegionMessage, Role};
 use runtime::clock::ManualClock;
 use store::layout::static_regions;
 use store::{Engines, Outbox, RegionView, Stepper, Store, StoreConfig, StoreError, StoreObserver, Surroundings};
-use types::{ClusterId, InstanceId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use super::*;
 use crate::kv::{KvConfig, TikvService};
@@ -46,7 +46,8 @@ fn store_with(config: StoreConfig) -> (Stepper, RegionContext) {
     let disk = MemDisk::default();
     let engines = Engines::in_memory(&disk).unwrap();
     let regions = static_regions(&[StoreId(1)], &[]).unwrap();
-    let ident = StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(1) };
+    let ident =
+        StoreIdent { cluster: ClusterId(7), store: StoreId(1), instance: InstanceId(1), kind: ClusterKind::Raw };
     store::bootstrap(&engines, ident, &regions).unwrap();
     let around = Surroundings {
         outbox: Arc::new(Discard),
