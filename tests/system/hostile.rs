@@ -321,6 +321,7 @@ fn damaged_raft_messages_harm_nobody() {
                 range: None,
                 range_changes: Default::default(),
                 disk_full: false,
+                disk_spent: false,
                 ended: Vec::new(),
             };
             // Also for a region that is not there, and without a sender.

@@ -76,12 +76,21 @@ impl<J> Jobs<J> {
     /// # Errors
     /// The job comes back with the reason.
     pub fn push(&self, job: J) -> Result<(), PushError<J>> {
+        self.push_within(job, self.capacity)
+    }
+
+    /// Queues a job also when the queue is full, for a caller that bounds its own jobs. A stopped queue drops the job.
+    pub fn force_push(&self, job: J) {
+        drop(self.push_within(job, usize::MAX));
+    }
+
+    fn push_within(&self, job: J, capacity: usize) -> Result<(), PushError<J>> {
         let wanted = {
             let mut inner = self.inner.lock();
             if inner.is_stopped {
                 return Err(PushError::Stopped(job));
             }
-            if inner.waiting.len() >= self.capacity {
+            if inner.waiting.len() >= capacity {
                 self.metrics.full.inc();
                 return Err(PushError::Full(job));
             }

@@ -4,7 +4,8 @@
 //! - **Raft pollers** step a batch of regions, write their entries and hard states in one synced batch of the log
 //!   engine, and then send the messages that waited for the write (D1).
 //! - **Apply pollers** execute the committed entries of a batch of regions in one batch of the state engine (D2).
-//! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2).
+//! - **Read workers** read user data, except for short reads under a lease, which run on the caller's thread (V1, V2). They
+//!   also evaluate the requests of a layer (T6).
 //! - **The ticker** sends liveness heartbeats to the other stores, and ticks to the regions that are awake (P1, Q1).
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
 //!   space of deleted data and log entries.
@@ -33,6 +34,7 @@
 //! | `disk` | `DiskWatch`, `Watermark`, `Instances` | free space, flush watermark, instance ids | |
 //! | `snapshots` | `Snapshots` | building, sending and receiving snapshots | `Snapshot` |
 //! | [`reads`] | `Reads` | reads of user data and of logs | `ReadLog` |
+//! | `layers` | `Layers` | a layer's requests: tenures, latches and waits | |
 //! | `lifecycle` | `Lifecycle` | creating, replacing and removing peers | `Range`, `Consistency` |
 //! | [`mod@bootstrap`], `restart` | | the first start; every later start | |
 //! | `shared` | `Shared`, `Supervisor` | puts the parts together; stops them after a failure | |
@@ -54,6 +56,7 @@ pub mod drive;
 mod env;
 pub mod error;
 pub mod handle;
+mod layers;
 mod lifecycle;
 mod liveness;
 mod peer;
@@ -75,7 +78,7 @@ pub use env::carrier::{self, DeliveryResponder, NoCarrier, Shipment, SnapshotCar
 pub use env::ids::{SplitIds, SplitIdsAnswer};
 pub use env::{Engines, Outbox, RegionView, StoreObserver, StoreState, Surroundings};
 pub use error::StoreError;
-pub use handle::{Backlog, CatchUp, StoreCounts, StoreHandle, Vitals, WeakStoreHandle};
+pub use handle::{Backlog, CatchUp, LayerHandle, StoreCounts, StoreHandle, Vitals, WeakStoreHandle};
 pub use lease::Signal;
 pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};

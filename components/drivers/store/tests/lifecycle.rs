@@ -177,6 +177,7 @@ fn gc(region: &RegionDescriptor) -> RegionMessage {
         range: None,
         range_changes,
         is_disk_full,
+        is_disk_spent: false,
         fortification: None,
     }
 }

@@ -103,6 +103,7 @@ fn a_peer_that_cannot_be_is_not_made() {
             range,
             range_changes: Default::default(),
             is_disk_full: false,
+            is_disk_spent: false,
             fortification: None,
         });
         cluster.tick();

@@ -231,6 +231,7 @@ impl Story {
                     range,
                     range_changes,
                     is_disk_full,
+                    is_disk_spent: false,
                     fortification,
                 });
             }

@@ -169,6 +169,7 @@ mod tests {
             range: None,
             range_changes: Default::default(),
             is_disk_full: false,
+            is_disk_spent: false,
             fortification: None,
         }
     }

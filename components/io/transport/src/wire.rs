@@ -107,6 +107,7 @@ pub(crate) fn encode(message: &RegionMessage) -> wire::RegionMessage {
         range: message.range.clone().map(|KeyRange { start, end }| wire::KeyRange { start, end }),
         range_changes: encode_range_changes(&message.range_changes),
         disk_full: message.is_disk_full,
+        disk_spent: message.is_disk_spent,
         word: message.fortification.map_or(0, PromiseNumber::get),
         ended: message.range_changes.ended().iter().map(encode_ended).collect(),
     }
@@ -232,6 +233,7 @@ pub(crate) fn decode(message: wire::RegionMessage, from: StoreId, to: StoreId) -
         range,
         range_changes,
         is_disk_full: message.disk_full,
+        is_disk_spent: message.disk_spent,
         fortification: PromiseNumber::new(message.word),
     })
 }
@@ -267,6 +269,7 @@ mod tests {
             range: Some(KeyRange::new(vec![1; 9], vec![2; 9])),
             range_changes: range_changes(8),
             is_disk_full: true,
+            is_disk_spent: true,
             fortification: None,
         }
     }

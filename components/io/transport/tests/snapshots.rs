@@ -423,6 +423,7 @@ fn transport_message(message: &region::RegionMessage) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         disk_full: false,
+        disk_spent: false,
         ended: Vec::new(),
     }
 }

@@ -125,7 +125,8 @@ impl<L: Layer> Host<L> {
         loop {
             let route = self.route(&to).await?;
             let Some(request) = build(&route.region) else { return Ok((route.region, None)) };
-            let call = Call { header: route.header(), deadline: Some(to.deadline), is_background: to.is_background, request };
+            let call =
+                Call { header: route.header(), deadline: Some(to.deadline), is_background: to.is_background, request };
             let answer = self.before(to.deadline, self.links.send(route.peer.store_id, call)).await;
             match answer.unwrap_or(Err(RequestError::Undetermined { reason: "the answer did not come in time" })) {
                 Ok(answer) => {
@@ -199,7 +200,8 @@ impl<L: Layer> Host<L> {
             if let Some(route) = route {
                 return Ok(route);
             }
-            self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" }).await?;
+            self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
+                .await?;
         }
     }
 

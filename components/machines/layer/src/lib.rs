@@ -12,15 +12,19 @@
 //!
 //! This crate must never know raft, the store or a socket, read a clock or start a thread.
 //!
-//! Reading order: `contract`, `turn`, `batch`, `latches`, `host`.
+//! Reading order: `contract`, `turn`, `batch`, `latches`, `check`, `host`, `sandbox`.
 
 mod batch;
+mod check;
 mod contract;
 mod host;
 pub mod latches;
+mod sandbox;
 mod turn;
 
 pub use batch::{Mutation, WriteBatch};
+pub use check::RowOf;
 pub use contract::{Access, Call, Layer, Step, Wire, WireError};
 pub use host::{BoxFuture, Executor, Host, Led, Links, Reply, Target};
+pub use sandbox::Sandbox;
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

@@ -77,6 +77,7 @@ fn from_leader(cluster: &Cluster, kind: MessageType, change: impl FnOnce(&mut Me
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     };
     Input::Message(Box::new(message))

@@ -38,6 +38,7 @@ fn message(from: u64, to: u64, kind: MessageType, change: impl FnOnce(&mut Messa
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     }
 }

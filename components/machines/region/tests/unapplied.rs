@@ -42,6 +42,7 @@ fn message(cluster: &Cluster, raft: Message, note: Option<Note>, changes: &[(u64
         range: None,
         range_changes: RangeChanges::checked(changes.collect(), Vec::new()).unwrap(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     }))
 }

@@ -168,6 +168,9 @@ pub struct RegionMessage {
     /// for none.
     #[prost(fixed64, tag = "12")]
     pub word: u64,
+    /// Beside disk_full: whether more than half of the disk's reserve is gone too.
+    #[prost(bool, tag = "13")]
+    pub disk_spent: bool,
 }
 /// A region that has ended in its neighbour.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

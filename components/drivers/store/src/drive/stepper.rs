@@ -67,6 +67,7 @@ impl Stepper {
     /// Leases are safe only if two ticks are at least `StoreConfig::tick` apart by the store's clock.
     pub fn tick(&mut self) {
         self.shared.liveness.tick();
+        self.shared.layers.tick();
     }
 
     /// Says whether a raft poller is still in its last round. For drivers whose rounds return at once and take virtual time.

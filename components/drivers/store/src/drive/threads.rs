@@ -79,8 +79,12 @@ impl Store {
             others.push(spawn(spawner, &format!("scan-{store}-{number}"), run)?);
         }
         others.push(spawn_periodic(spawner, format!("tick-{store}"), config.tick, stopped.clone(), {
-            let (liveness, supervisor) = (Arc::clone(&shared.liveness), Arc::clone(&shared.supervisor));
-            move || _ = supervisor.check(catch(|| liveness.tick()).map(Ok), RegionId(0))
+            let Shared { liveness, layers, supervisor, .. } = Shared::clone(&shared);
+            let tick = move || {
+                liveness.tick();
+                layers.tick();
+            };
+            move || _ = supervisor.check(catch(&tick).map(Ok), RegionId(0))
         })?);
         others.push(spawn(spawner, &format!("lifecycle-{store}"), {
             let (worker, supervisor) = (LifecycleWorker::new(&shared.lifecycle)?, Arc::clone(&shared.supervisor));
@@ -308,6 +312,7 @@ impl RunningStore {
         self.stop = None;
         let pools = [self.raft.take().map(Pool::stop), self.apply.take().map(Pool::stop)];
         self.shared.reads.stop();
+        self.shared.layers.stop();
         let others = self.others.drain(..).map(Joinable::join).filter(|ended_cleanly| !ended_cleanly).count();
         if others > 0 || pools.contains(&Some(false)) {
             warn!(self.shared.env.logger, "a thread of the store ended by a panic");

@@ -5,6 +5,7 @@
 pub mod carrier;
 mod engines;
 pub mod ids;
+mod kind;
 pub(crate) mod metrics;
 mod panic;
 mod status;
@@ -23,6 +24,7 @@ use types::{LogIndex, RegionId};
 
 use self::carrier::SnapshotCarrier;
 use self::ids::SplitIds;
+use self::kind::Kind;
 use self::status::Status;
 use crate::config::StoreConfig;
 
@@ -43,6 +45,7 @@ pub(crate) struct Env {
     pub(crate) metrics: Arc<StoreMetrics>,
     pub(crate) logger: Logger,
     pub(crate) status: Status,
+    pub(crate) kind: Kind,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -58,7 +61,20 @@ impl Env {
         let Surroundings { outbox, observer, carrier, clock, metrics, logger } = around;
         let logger = logger.new(o!("store_id" => ident.store.0));
         let (status, split_ids) = (Status::new(replaying, Arc::clone(&metrics), logger.clone()), RwLock::new(None));
-        Self { ident, config, engines, outbox, observer, carrier, clock, metrics, logger, status, split_ids }
+        Self {
+            ident,
+            config,
+            engines,
+            outbox,
+            observer,
+            carrier,
+            clock,
+            metrics,
+            logger,
+            status,
+            kind: Kind::new(ident.kind),
+            split_ids,
+        }
     }
 
     /// Queues a message for another store, and counts the message.

@@ -5,6 +5,7 @@
 //! Invariant: each responder gets exactly one answer, also when the store is busy, stops or has failed.
 
 mod catch_up;
+mod layers;
 mod network;
 mod reads;
 mod records;
@@ -23,8 +24,8 @@ use region::{
     RangeInput, Request, SplitRequest, SplitResponder, TransferResponder,
 };
 use types::{
-    Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader,
-    Responder, SplitPlan, StoreId, WriteResponder,
+    Growth, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionEpoch, RegionId, RequestError,
+    RequestHeader, Responder, SplitPlan, StoreId, WriteResponder,
 };
 
 use crate::disk::DiskStatus;
@@ -34,6 +35,7 @@ use crate::regions::{RequestKind, Served};
 use crate::shared::Shared;
 
 pub use self::catch_up::{Backlog, CatchUp};
+pub use self::layers::LayerHandle;
 pub use self::vitals::Vitals;
 pub use crate::env::{Outbox, RegionView, StoreObserver, StoreState};
 
@@ -147,6 +149,9 @@ impl StoreHandle {
         deadline: Option<Instant>,
         responder: WriteResponder,
     ) {
+        if let Err(error) = self.shared.env.kind.check_raw_write() {
+            return responder.respond(Err(error));
+        }
         apply::spare_reserved(&mut command);
         let keys = match apply::check_command(&command) {
             Ok(keys) => keys,
@@ -169,7 +174,18 @@ impl StoreHandle {
         }
         self.shared.regions.flows().note_write(header.region_id, RequestKind::of_write(&command), &keys);
         let responder = self.timed(ProposalKind::Write, responder);
-        self.request(header.region_id, Request::Write(Proposal { header, command, keys, deadline, responder }));
+        self.request(
+            header.region_id,
+            Request::Write(Proposal {
+                header,
+                command,
+                keys,
+                deadline,
+                tenure: None,
+                growth: Growth::Grows,
+                responder,
+            }),
+        );
     }
 
     /// Makes a region's peer on another store its leader. Only on the leader's store.
@@ -203,6 +219,9 @@ impl StoreHandle {
 
     /// Cuts a region into several. Only on the leader's store, under the epoch for which keys and ids were chosen.
     pub fn split(&self, region: RegionId, epoch: RegionEpoch, plan: SplitPlan, responder: SplitResponder) {
+        if let Err(error) = plan.regions.iter().try_for_each(|new| self.shared.layers.check_border(&new.key)) {
+            return responder.respond(Err(error));
+        }
         let responder = self.timed(ProposalKind::Split, responder);
         self.request(region, Request::Split(SplitRequest { epoch, plan, responder }));
     }

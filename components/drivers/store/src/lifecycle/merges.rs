@@ -81,6 +81,7 @@ impl Lifecycle {
             note: Some(if end.is_direct { Note::Ended { target: end.heir } } else { Note::Gc }),
             range_changes,
             is_disk_full: false,
+            is_disk_spent: false,
             fortification: None,
             ..message.clone()
         })

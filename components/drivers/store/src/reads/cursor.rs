@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
+use layer::ReadError;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, RequestError, successor};
 
 use super::checksum::Checksum;
-use super::error::ReadError;
 use super::pairs::{AnswerBudget, Pairs};
 use super::query::{Found, Scan};
 use super::scanner::{Scanner, Slice};

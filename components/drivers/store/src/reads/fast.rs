@@ -37,7 +37,7 @@ impl<K> FastRead<K> {
 impl Reads {
     #[inline]
     pub(crate) fn begin_fast<K: Borrow<Bytes>>(&self, family: ColumnFamily, key: K) -> Option<FastRead<K>> {
-        if !self.may_read_here(1) {
+        if !self.may_read_here(1) || self.env.kind.has_layer() {
             return None;
         }
         let leased = read_leases::of_key(&self.regions, key.borrow()).filter(|leased| self.holds(leased))?;

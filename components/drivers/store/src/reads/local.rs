@@ -48,7 +48,7 @@ impl Reads {
     }
 
     /// The read lease for a request, if it holds now. The data may be read later: they only get newer while the range guard lasts.
-    pub(super) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
+    pub(crate) fn leased_for(&self, header: &RequestHeader) -> Option<Arc<Leased>> {
         read_leases::of_region(&self.regions, header.region_id)
             .filter(|leased| leased.read_lease.admits(header) && self.holds(leased))
     }

@@ -22,7 +22,6 @@
 
 mod checksum;
 mod cursor;
-mod error;
 mod fast;
 mod local;
 mod pairs;
@@ -55,6 +54,7 @@ use crate::regions::Regions;
 
 pub use self::checksum::Checksum;
 pub use self::fast::{FastRead, UncheckedRead};
+pub(crate) use self::pairs::AnswerRoom;
 pub use crate::config::ReadConfig;
 
 /// The job of a quick worker.
@@ -63,12 +63,25 @@ enum Quick {
     Data(Granted),
     /// A piece of a log, for members that lag.
     Log(ReadLog),
+    /// A step of a layer's request.
+    Layer(Job),
 }
+
+/// The job of a long worker.
+enum Long {
+    /// Users' data.
+    Data(Unfinished),
+    /// A step of a layer's request.
+    Layer(Job),
+}
+
+/// Work of another part for the read workers.
+pub(crate) type Job = Box<dyn FnOnce() + Send>;
 
 /// The reads that wait for a worker.
 struct Queues {
     quick: Jobs<Quick>,
-    long: Jobs<Unfinished>,
+    long: Jobs<Long>,
 }
 
 /// The reads of a store.
@@ -96,7 +109,7 @@ impl Reads {
     /// See [`StoreHandle::query`](crate::StoreHandle::query).
     pub(crate) fn query(&self, request: ReadRequest, responder: AnswerResponder) {
         let ReadRequest { header, query, deadline, budget, replica_read } = request;
-        if let Some(error) = self.env.status.refusal() {
+        if let Some(error) = self.env.status.refusal().or_else(|| self.env.kind.check_raw_read().err()) {
             return responder.respond(Err(error));
         }
         let mut pending = PendingRead::new(self, header, deadline, budget, replica_read, responder);
@@ -120,6 +133,27 @@ impl Reads {
         }
     }
 
+    /// Has a quick worker do a job. The caller bounds the number of its jobs. A store that stops drops the job.
+    pub(crate) fn run_soon(&self, job: Job) {
+        self.queues.quick.force_push(Quick::Layer(job));
+    }
+
+    /// The same for a long worker.
+    pub(crate) fn run_later(&self, job: Job) {
+        self.queues.long.force_push(Long::Layer(job));
+    }
+
+    /// Does a read of so many keys on this thread if that is allowed now, and otherwise on a quick worker.
+    pub(crate) fn run_here(&self, keys: usize, job: impl FnOnce() + Send + 'static) {
+        let began = self.env.clock.now();
+        if self.may_read_here(keys) && self.detour.is_over(began) {
+            job();
+            self.detour.note_read(began, self.env.clock.now());
+        } else {
+            self.run_soon(Box::new(job));
+        }
+    }
+
     /// How many reads wait.
     pub(crate) fn waiting(&self) -> usize {
         self.queues.quick.len() + self.queues.long.len()
@@ -130,7 +164,7 @@ impl Reads {
         if let Some(read) = self.queues.quick.take() {
             guarded(&fail, || self.begin(read));
         } else if let Some(read) = self.queues.long.take() {
-            guarded(&fail, || read.finish(self));
+            guarded(&fail, || self.finish(read));
         } else {
             return false;
         }
@@ -144,7 +178,7 @@ impl Reads {
 
     /// Serves long reads on this thread until the queues are stopped. A panic goes to `fail`.
     pub(crate) fn run_long(&self, fail: impl Fn(StoreError)) {
-        self.queues.long.run(|read| guarded(&fail, || read.finish(self)));
+        self.queues.long.run(|read| guarded(&fail, || self.finish(read)));
     }
 
     /// Lets the workers go. Waiting clients hear that no answer comes.
@@ -157,6 +191,14 @@ impl Reads {
         match read {
             Quick::Data(read) => read.begin(self),
             Quick::Log(read) => self.answer_log_read(read, true),
+            Quick::Layer(job) => job(),
+        }
+    }
+
+    fn finish(&self, read: Long) {
+        match read {
+            Long::Data(read) => read.finish(self),
+            Long::Layer(job) => job(),
         }
     }
 

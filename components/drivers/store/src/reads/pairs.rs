@@ -50,25 +50,29 @@ impl AnswerBudget {
     }
 }
 
-/// The pairs of an answer.
+/// The size of an answer that grows.
 #[derive(Debug)]
-pub(super) struct Pairs {
-    pairs: Vec<Pair>,
+pub(crate) struct AnswerRoom {
     bytes: usize,
     /// The bytes that the budget has granted.
     taken: usize,
     budget: AnswerBudget,
 }
 
-impl Pairs {
-    pub(super) fn within(budget: AnswerBudget) -> Self {
-        Self { pairs: Vec::new(), bytes: 0, taken: SMALL_BYTES, budget }
+impl AnswerRoom {
+    /// An empty answer within a shared budget, or within the client's own.
+    pub(crate) fn new(budget: Option<Arc<dyn MemoryBudget>>) -> Self {
+        Self::within(budget.map_or(AnswerBudget::Own, AnswerBudget::Shared))
+    }
+
+    fn within(budget: AnswerBudget) -> Self {
+        Self { bytes: 0, taken: SMALL_BYTES, budget }
     }
 
     /// # Errors
     /// `Invalid` when the answer gets too large: a client would take a cut answer for complete. Otherwise the shared budget's error.
-    pub(super) fn add(&mut self, key: Bytes, value: Bytes) -> Result<(), RequestError> {
-        self.bytes += key.len() + value.len();
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), RequestError> {
+        self.bytes += bytes;
         let most = self.budget.most();
         if self.bytes > most {
             let reason = format!("the answer would be larger than {most} bytes: ask for fewer pairs");
@@ -81,12 +85,37 @@ impl Pairs {
             budget.take(step)?;
             self.taken += step;
         }
+        Ok(())
+    }
+
+    /// Begins another answer within the bytes that are granted. Returns the size of the last one.
+    pub(crate) fn clear(&mut self) -> usize {
+        std::mem::take(&mut self.bytes)
+    }
+}
+
+/// The pairs of an answer.
+#[derive(Debug)]
+pub(super) struct Pairs {
+    pairs: Vec<Pair>,
+    room: AnswerRoom,
+}
+
+impl Pairs {
+    pub(super) fn within(budget: AnswerBudget) -> Self {
+        Self { pairs: Vec::new(), room: AnswerRoom::within(budget) }
+    }
+
+    /// # Errors
+    /// Those of [`AnswerRoom::take`].
+    pub(super) fn add(&mut self, key: Bytes, value: Bytes) -> Result<(), RequestError> {
+        self.room.take(key.len() + value.len())?;
         self.pairs.push((key, value));
         Ok(())
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.room.bytes
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -102,7 +131,7 @@ impl Pairs {
     }
 
     pub(super) fn stats(&self, range: KeyRange) -> ReadStats {
-        ReadStats { range, keys: self.pairs.len() as u64, bytes: self.bytes as u64 }
+        ReadStats { range, keys: self.pairs.len() as u64, bytes: self.bytes() as u64 }
     }
 }
 

@@ -9,9 +9,8 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use engine::{EngineError, IterRange, RegionSnapshot};
+use layer::ReadError;
 use types::{ColumnFamily, KeyRange};
-
-use super::error::ReadError;
 
 /// How much is looked at in one go: it ends with the pair that reaches one of the bounds.
 #[derive(Clone, Copy, Debug)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::RegionSnapshot;
+use layer::ReadError;
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
 use region::{GrantResponder, Input, Read, ReadGrant, Request};
@@ -13,12 +14,11 @@ use slog::error;
 use types::{Instant, RegionDescriptor, RequestError, RequestHeader};
 
 use super::cursor::{Cursor, ReadStats, check_key, stats_of_key};
-use super::error::ReadError;
 use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::scanner::Slice;
 use super::unchecked::{self, Value};
-use super::{Queues, Quick, Reads};
+use super::{Long, Queues, Quick, Reads};
 use crate::env::metrics;
 use crate::regions::RequestKind;
 use crate::regions::flow::Counters;
@@ -181,10 +181,10 @@ impl Granted {
             Query::Checksum { ranges } => Cursor::checksum(ranges),
         };
         let Some(unfinished) = (Unfinished { pending, region, cursor }).advance(reads, Slice::QUICK) else { return };
-        match reads.queues.long.push(unfinished) {
-            Ok(()) => {}
-            Err(PushError::Full(read)) => read.pending.refuse_as_busy("too many long reads wait"),
-            Err(PushError::Stopped(read)) => read.pending.refuse_as_busy(STOPPED),
+        match reads.queues.long.push(Long::Data(unfinished)) {
+            Err(PushError::Full(Long::Data(read))) => read.pending.refuse_as_busy("too many long reads wait"),
+            Err(PushError::Stopped(Long::Data(read))) => read.pending.refuse_as_busy(STOPPED),
+            _ => {}
         }
     }
 }

@@ -175,6 +175,14 @@ impl RegionTable {
         self.inner.read().by_id.iter().filter(|(_, view)| view.role == Role::Leader).map(|(id, _)| *id).collect()
     }
 
+    /// At most `limit` regions that are led here, from the first one that starts at or after a key.
+    pub(crate) fn led_from(&self, from: &[u8], limit: usize) -> Vec<Arc<RegionDescriptor>> {
+        let inner = self.inner.read();
+        let ids = inner.by_start.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).map(|(_, id)| id);
+        let led = ids.filter_map(|id| inner.by_id.get(id)).filter(|view| view.role == Role::Leader);
+        led.take(limit).map(|view| Arc::clone(&view.descriptor)).collect()
+    }
+
     /// How many regions are led here.
     pub(crate) fn leaders(&self) -> usize {
         self.inner.read().leaders

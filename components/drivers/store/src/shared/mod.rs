@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::disk::{DiskWatch, Instances, Watermark};
 use crate::env::Env;
 use crate::error::StoreError;
+use crate::layers::Layers;
 use crate::lifecycle::{Claims, Lifecycle};
 use crate::liveness::Liveness;
 use crate::peer::Router;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) instances: Arc<Instances>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) reads: Arc<Reads>,
+    pub(crate) layers: Arc<Layers>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) supervisor: Arc<Supervisor>,
 }
@@ -47,8 +49,22 @@ impl Shared {
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
         let snapshots = Arc::new(Snapshots::new(&env, &router, &disk, next_snapshot));
         let reads = Arc::new(Reads::new(&env, &regions, &router));
+        let layers = Layers::new(&env, &regions, &router, &reads);
         let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims));
-        let supervisor = Arc::new(Supervisor::new(&env, &router, &reads));
-        Ok(Self { env, regions, router, liveness, disk, watermark, instances, snapshots, reads, lifecycle, supervisor })
+        let supervisor = Arc::new(Supervisor::new(&env, &router, &reads, &layers));
+        Ok(Self {
+            env,
+            regions,
+            router,
+            liveness,
+            disk,
+            watermark,
+            instances,
+            snapshots,
+            reads,
+            layers,
+            lifecycle,
+            supervisor,
+        })
     }
 }

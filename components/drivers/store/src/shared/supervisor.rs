@@ -7,6 +7,7 @@ use types::RegionId;
 
 use crate::env::{Env, catch};
 use crate::error::StoreError;
+use crate::layers::Layers;
 use crate::peer::Router;
 use crate::reads::Reads;
 
@@ -15,11 +16,12 @@ pub(crate) struct Supervisor {
     env: Arc<Env>,
     router: Arc<Router>,
     reads: Arc<Reads>,
+    layers: Arc<Layers>,
 }
 
 impl Supervisor {
-    pub(super) fn new(env: &Arc<Env>, router: &Arc<Router>, reads: &Arc<Reads>) -> Self {
-        Self { env: Arc::clone(env), router: Arc::clone(router), reads: Arc::clone(reads) }
+    pub(super) fn new(env: &Arc<Env>, router: &Arc<Router>, reads: &Arc<Reads>, layers: &Arc<Layers>) -> Self {
+        Self { env: Arc::clone(env), router: Arc::clone(router), reads: Arc::clone(reads), layers: Arc::clone(layers) }
     }
 
     /// Stops everything because of a fatal error. Only the first error is reported.
@@ -34,6 +36,7 @@ impl Supervisor {
         }
         self.router.stop();
         self.reads.stop();
+        self.layers.stop();
     }
 
     /// Does a step of a worker, if the store runs. An error or a panic stops the store.

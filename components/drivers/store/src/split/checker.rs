@@ -203,6 +203,7 @@ impl SplitChecker {
                 budget.cuts -= 1;
                 let most = config.keys_per_split.max(1);
                 let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, most)?;
+                let keys = borders(&self.store, region, keys);
                 if !keys.is_empty() {
                     self.begin(&**ids, counters, region, keys, SplitCause::Size);
                     return Ok(());
@@ -212,9 +213,10 @@ impl SplitChecker {
         watch.busy = if config.is_busy(passed, time) && !time.is_zero() { watch.busy + 1 } else { 0 };
         if let Some(ids) = ids
             && watch.busy >= config.busy_checks.max(1)
-            && let Some(key) = load::split_key(&region.range, &samples)
+            && let keys = borders(&self.store, region, load::split_key(&region.range, &samples))
+            && !keys.is_empty()
         {
-            self.begin(&*ids, counters, region, vec![key], SplitCause::Load);
+            self.begin(&*ids, counters, region, keys, SplitCause::Load);
         }
         Ok(())
     }
@@ -242,6 +244,14 @@ impl SplitChecker {
         });
         self.store.cut(ids, region, keys, done);
     }
+}
+
+/// Rounds ascending keys down to borders inside the region (T7). A region of one row stays whole.
+fn borders(store: &StoreHandle, region: &RegionDescriptor, keys: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
+    let rounded = keys.into_iter().filter_map(|key| store.border(&key));
+    let mut borders: Vec<Bytes> = rounded.filter(|border| *border > region.range.start).collect();
+    borders.dedup();
+    borders
 }
 
 pub(super) fn measure(env: &Env, region: &RegionDescriptor) -> Result<RegionSize, StoreError> {

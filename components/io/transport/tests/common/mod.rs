@@ -249,6 +249,7 @@ pub fn message(from: u64, to: u64, number: u64) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     }
 }
@@ -268,6 +269,7 @@ pub fn travelling(from: u64, to: u64, number: u64) -> proto::transport::RegionMe
         range: None,
         range_changes: Default::default(),
         disk_full: false,
+        disk_spent: false,
         ended: Vec::new(),
     }
 }

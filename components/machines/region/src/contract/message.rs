@@ -97,6 +97,8 @@ pub struct RegionMessage {
     pub range_changes: RangeChanges,
     /// Whether the disk of the sender's store is full, so that it wants nothing that it is not needed for.
     pub is_disk_full: bool,
+    /// Whether more than half of that disk's reserve is gone too (T8). False from older builds.
+    pub is_disk_spent: bool,
     /// With an answer to the leader: "I follow you in this term, under my store's promise with this number" (P4).
     pub fortification: Option<PromiseNumber>,
 }

@@ -1,4 +1,4 @@
-//! What readers check on their own threads: the range guard and the read lease.
+//! What readers check on their own threads: the range guard, the tenure and the read lease.
 //!
 //! A reader takes a [`RangeGuard`], reads the region's data, and *then* checks whether the guard has ended (V1). A guard
 //! ends *before* an event that makes it untrue (V2). So if the guard has not ended, the reader has seen the region's
@@ -32,6 +32,41 @@ impl RangeGuard {
     }
 }
 
+/// The time in which one peer leads one range in one term (T1). At its beginning every earlier write to the range is applied, or never
+/// will be. It needs no lease, and outlasts changes of members and sleep. A tenure never changes, it only ends.
+#[derive(Clone, Debug)]
+pub struct Tenure(Arc<(RangeGuard, Term, AtomicBool)>);
+
+impl Tenure {
+    pub(crate) fn new(range_guard: RangeGuard, term: Term) -> Self {
+        Self(Arc::new((range_guard, term, AtomicBool::new(false))))
+    }
+
+    /// The region at the beginning. Only its members may have changed.
+    pub fn descriptor(&self) -> &Arc<RegionDescriptor> {
+        &self.0.0.descriptor
+    }
+
+    /// The term of the leadership.
+    pub fn term(&self) -> Term {
+        self.0.1
+    }
+
+    /// Whether the range guard or the leadership has ended. Ask after the read (V1).
+    pub fn has_ended(&self) -> bool {
+        self.0.0.has_ended() || self.0.2.load(Ordering::Acquire)
+    }
+
+    /// Whether both are the same tenure. A split that apply refuses begins a new one, under the same term and version.
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    pub(crate) fn end(&self) {
+        self.0.2.store(true, Ordering::Release);
+    }
+}
+
 /// Permission to read the region from the state engine, now or later. The reader reads first, and then checks whether
 /// the range guard has ended (V1, V2). If it has, the reader drops the result and asks again.
 ///
@@ -44,6 +79,8 @@ pub struct ReadGrant {
     pub range_guard: RangeGuard,
     /// An index that is applied. Under a lease, many later entries may be applied too.
     pub applied: LogIndex,
+    /// The peer's tenure, if the peer leads.
+    pub tenure: Option<Tenure>,
 }
 
 /// Lets readers on any thread find out whether a peer leads, without a message. A read lease never changes, it only ends (V2).
@@ -53,6 +90,8 @@ pub struct ReadLease {
     pub range_guard: RangeGuard,
     /// The term of the leadership.
     pub term: Term,
+    /// The tenure. It lasts at least as long as the read lease.
+    pub tenure: Option<Tenure>,
     leader: PeerId,
     applied: LogIndex,
     /// The support behind each member's fortification, in the order of the region's members.
@@ -62,9 +101,9 @@ pub struct ReadLease {
 
 impl ReadLease {
     pub(crate) fn new(grant: ReadGrant, leader: PeerId, term: Term, supports: Vec<Option<Arc<Support>>>) -> Self {
-        let ReadGrant { range_guard, applied } = grant;
+        let ReadGrant { range_guard, applied, tenure } = grant;
         assert_eq!(supports.len(), range_guard.descriptor.peers.len(), "each member needs a slot for its support");
-        Self { range_guard, term, leader, applied, supports, ended: AtomicBool::new(false) }
+        Self { range_guard, term, tenure, leader, applied, supports, ended: AtomicBool::new(false) }
     }
 
     /// Whether no other leader had been elected at this moment of the store's clock. If so, the state engine holds every
@@ -85,7 +124,7 @@ impl ReadLease {
 
     /// The grant for a read that began while the lease held.
     pub fn grant(&self) -> ReadGrant {
-        ReadGrant { range_guard: self.range_guard.clone(), applied: self.applied }
+        ReadGrant { range_guard: self.range_guard.clone(), applied: self.applied, tenure: self.tenure.clone() }
     }
 
     /// Whether the lease will never hold again.

@@ -2,11 +2,11 @@
 
 use proto::log::Command;
 use types::{
-    Freeze, Instant, KeyRange, MemberChange, PeerId, RegionDescriptor, RegionEpoch, RequestError, RequestHeader,
-    Responder, SplitPlan, WriteResponder,
+    Freeze, Growth, Instant, KeyRange, MemberChange, PeerId, RegionDescriptor, RegionEpoch, RequestError,
+    RequestHeader, Responder, SplitPlan, WriteResponder,
 };
 
-use super::read_lease::ReadGrant;
+use super::read_lease::{ReadGrant, Tenure};
 use super::status::RegionStatus;
 
 /// A request that gets exactly one [`Answer`], unless it is a write that goes to apply.
@@ -115,6 +115,10 @@ pub struct Proposal {
     /// When the client stops waiting; `None` if unknown. The store drops a write after its deadline, because the client
     /// may have repeated it by then.
     pub deadline: Option<Instant>,
+    /// The tenure in which a layer has evaluated the write. The write enters the log in no other one (T2).
+    pub tenure: Option<Tenure>,
+    /// Whether the write passes while disks are full (T8).
+    pub growth: Growth,
     /// Gets the result after the command is applied, an error if it will certainly never be applied, or *unknown*.
     pub responder: WriteResponder,
 }

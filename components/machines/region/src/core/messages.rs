@@ -21,6 +21,7 @@ impl Core {
             range: None,
             range_changes: RangeChanges::default(),
             is_disk_full: self.is_disk_full(),
+            is_disk_spent: self.disk_usage() == engine::DiskUsage::Spent,
             fortification: None,
         }
     }

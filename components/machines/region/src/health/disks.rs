@@ -10,6 +10,8 @@
 //! - **No.** The leader refuses writes that make the data grow, with `DiskFull`. Everything else continues: deletes,
 //!   splits, changes of members. Entries that are already in the log go to all members, also to those with full disks,
 //!   because a later delete cannot be committed before them.
+//!   A layer's writes that end begun work pass too, and so do its steps towards a delete while the needed members have more than
+//!   half of their reserve (T8).
 //!
 //! Meanwhile the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was held back for
 //! long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys may have been
@@ -20,7 +22,7 @@ use prost::Message as _;
 use proto::log::{Command, EntryBatch, command, operation};
 use raft::eraftpb::{Message, MessageType};
 use types::reserved::is_reserved;
-use types::{ColumnFamily, LogIndex, PeerId, PeerRole, RequestError, StoreId, planted};
+use types::{ColumnFamily, Growth, LogIndex, PeerId, PeerRole, RequestError, StoreId, planted};
 
 use super::Health;
 use crate::contract::is_quorum;
@@ -33,6 +35,8 @@ pub(super) struct FullDisk {
     ticks: u32,
     /// The value of `ticks` from which the next snapshot may be built for the member.
     snapshot_at: u32,
+    /// Whether more than half of the member's reserve is gone.
+    is_spent: bool,
 }
 
 /// Whether a command makes the data grow. Replacing a value does, because the old value frees its space much later.
@@ -76,10 +80,10 @@ pub(crate) fn spare_own_disk(core: &Core, message: &mut Message) -> bool {
 
 impl Health {
     /// Notes what a member says of its disk. Returns whether that is news.
-    pub(crate) fn note_disk(&mut self, member: PeerId, is_full: bool) -> bool {
+    pub(crate) fn note_disk(&mut self, member: PeerId, is_full: bool, is_spent: bool) -> bool {
         let is_news = is_full != self.full_disks.contains_key(&member);
         if is_full {
-            self.full_disks.entry(member).or_default();
+            self.full_disks.entry(member).or_default().is_spent = is_spent;
         } else {
             self.full_disks.remove(&member);
         }
@@ -109,6 +113,13 @@ impl Health {
         })
     }
 
+    /// Whether no member that gets a growing entry has spent its reserve. Without a quorum with space, all members get the entry.
+    fn has_reserve(&self, core: &Core) -> bool {
+        let is_spent = |(member, full): (&PeerId, &FullDisk)| full.is_spent && self.is_healthy(core, *member);
+        core.disk_usage() != DiskUsage::Spent
+            && (self.has_quorum_with_space(core) || !self.full_disks.iter().any(is_spent))
+    }
+
     /// Whether the leader's disk is full, and the members with free space could do without the leader.
     pub(crate) fn should_make_way(&self, core: &Core) -> bool {
         core.is_disk_full() && self.has_quorum_with_space(core)
@@ -120,9 +131,14 @@ impl Health {
     }
 
     /// Checks that the region may take a command although disks are full.
-    pub(crate) fn check_growth(&self, core: &Core, command: &Command) -> Result<(), RequestError> {
+    pub(crate) fn check_growth(&self, core: &Core, command: &Command, growth: Growth) -> Result<(), RequestError> {
         if !self.is_any_disk_full(core) || !grows(command) || planted!("growth-on-full-disk") {
             return Ok(());
+        }
+        match growth {
+            Growth::Ends if !planted!("commit-counts-as-growth") => return Ok(()),
+            Growth::Frees if self.has_reserve(core) || planted!("frees-when-spent") => return Ok(()),
+            _ => {}
         }
         let has_quorum = self.has_quorum_with_space(core);
         if has_quorum && !core.is_disk_full() {

@@ -100,7 +100,7 @@ impl LeaderLease {
         }
         let Some(range_guard) = range.guard(core) else { return };
         assert!(core.leads() && core.term().0 == core.raft().term, "a read lease outside of its leadership (V3)");
-        let grant = ReadGrant { range_guard, applied: core.apply_state().applied };
+        let grant = ReadGrant { range_guard, applied: core.apply_state().applied, tenure: range.tenure() };
         let supports = core.descriptor().peers.iter().map(|peer| self.support_of(peer.id).cloned()).collect();
         let read_lease = Arc::new(ReadLease::new(grant, core.peer().id, core.term(), supports));
         effects.push(Effect::Lease(LeaseEffect::Publish(Arc::clone(&read_lease))));

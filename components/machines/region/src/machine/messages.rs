@@ -109,7 +109,7 @@ impl Region {
                 leader.health.note_fenced(member.id);
             }
         }
-        if leader.health.note_disk(member.id, message.is_disk_full) {
+        if leader.health.note_disk(member.id, message.is_disk_full, message.is_disk_spent) {
             // The next tick may shorten the log, or transfer the leadership (D18).
             self.sleep.wake();
         }

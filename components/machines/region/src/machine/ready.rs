@@ -121,6 +121,7 @@ impl Region {
         self.range.resume_guard(apply_state.applied);
         self.log.advance_apply(&mut self.core, apply_state)?;
         // The rest waits for applied entries, and so comes after `advance_apply`.
+        self.range.begin_tenure(&self.core);
         self.resume_transfer();
         self.requests.grant_reads(&self.core, &self.range, effects);
         self.settle_held(effects)?;

@@ -23,7 +23,7 @@ impl Region {
         let Some(leader) = &self.leader else { return Err(self.core.not_leader()) };
         check_header(&self.core, &self.range, &proposal.header)?;
         let bytes = check_write(&self.core, proposal)?;
-        leader.health.check_growth(&self.core, &proposal.command)?;
+        leader.health.check_growth(&self.core, &proposal.command, proposal.growth)?;
         self.check_capacity()?;
         leader.requests.check_uncommitted(&self.core, bytes)?;
         Ok(bytes)

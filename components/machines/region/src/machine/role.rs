@@ -43,6 +43,8 @@ impl Region {
         let Leader { log, requests, range, members, lease, pre_transfer, health: _ } = *leader;
         // Ends the read lease at once, and so before any vote of this peer can leave (V2).
         drop(lease);
+        // Before the answers: a layer starts a refused request again only if its tenure has ended (T1).
+        self.range.end_tenure();
         log.abandon(&mut self.core, effects);
         requests.abandon(error, effects);
         range.abandon(error, effects);

@@ -20,13 +20,15 @@ use self::in_flight::InFlight;
 pub(crate) use self::in_flight::{InFlightCommand, leadership_lost};
 use self::merge::{Frozen, PendingMerge};
 pub(crate) use self::split::check_split;
-use crate::contract::{Effect, RangeGuard, Restored};
+use crate::contract::{Effect, RangeGuard, Restored, Tenure};
 use crate::core::Core;
 
 /// What a peer knows of its region's range, as far as it has applied the log.
 #[derive(Debug)]
 pub(crate) struct Range {
     guard: GuardState,
+    /// The peer's newest tenure, while it leads. The tenure may have ended with its guard.
+    tenure: Option<Tenure>,
     /// The regions that the last split separated from this one.
     siblings: Vec<RegionDescriptor>,
     /// The last changes of the range.
@@ -52,6 +54,7 @@ impl Range {
         }
         Self {
             guard,
+            tenure: None,
             siblings: Vec::new(),
             gap: gap.unwrap_or_else(|| range_changes.gap(core.config().capacities.ended_regions)),
             changes: range_changes,
@@ -69,6 +72,27 @@ impl Range {
         let guard = self.guard.range_guard(core.descriptor());
         assert!(guard.is_none() || self.frozen.is_none(), "a frozen region has a range guard (V2)");
         guard
+    }
+
+    /// The peer's tenure, if it has one now.
+    pub(crate) fn tenure(&self) -> Option<Tenure> {
+        self.tenure.clone().filter(|tenure| !tenure.has_ended())
+    }
+
+    /// Begins a tenure, if the peer has none and may have one (T1).
+    pub(crate) fn begin_tenure(&mut self, core: &Core) {
+        // An entry of the leader's own term stands behind all writes of earlier leaders. A change of the range ends the guard, and no
+        // write enters the log behind such a change.
+        if self.tenure.as_ref().is_none_or(Tenure::has_ended) && core.leads() && core.raft().apply_to_current_term() {
+            self.tenure = self.guard(core).map(|guard| Tenure::new(guard, core.term()));
+        }
+    }
+
+    /// Ends the tenure with the leadership.
+    pub(crate) fn end_tenure(&mut self) {
+        if let Some(tenure) = self.tenure.take() {
+            tenure.end();
+        }
     }
 
     /// Whether reads must wait: there is no guard now, and there may be one after a split or a thaw.

@@ -3,10 +3,10 @@
 use engine::Entry;
 use prost::Message as _;
 use proto::log::Command;
-use types::{CommandKind, LogIndex, RequestError, Term, WriteResponder};
+use types::{CommandKind, LogIndex, RequestError, Term, WriteResponder, planted};
 
 use super::{LeaderRequests, Requests};
-use crate::contract::{Answer, Effect, Proposal, RegionError};
+use crate::contract::{Answer, Effect, Proposal, RegionError, Tenure};
 use crate::core::Core;
 
 /// Most bytes that an `EntryBatch` takes beside its commands: two tags and two numbers.
@@ -23,6 +23,7 @@ const UNDECIDED_TIMEOUTS: u32 = 30;
 struct GatheredCommand {
     command: Command,
     responder: WriteResponder,
+    tenure: Option<Tenure>,
     bytes: u64,
 }
 
@@ -44,9 +45,19 @@ impl Gathered {
         self.commands.into_iter().map(|gathered| gathered.responder)
     }
 
-    fn push(&mut self, command: Command, responder: WriteResponder, bytes: u64) {
+    fn push(&mut self, Proposal { command, responder, tenure, .. }: Proposal, bytes: u64) {
         self.bytes += bytes;
-        self.commands.push(GatheredCommand { command, responder, bytes });
+        self.commands.push(GatheredCommand { command, responder, tenure, bytes });
+    }
+
+    /// Refuses the writes whose tenure has ended while they waited, for example behind a split that apply has refused (T2).
+    fn refuse_unbound(&mut self, core: &Core, effects: &mut Vec<Effect>) {
+        let is_unbound = |gathered: &mut GatheredCommand| gathered.tenure.as_ref().is_some_and(Tenure::has_ended);
+        for GatheredCommand { responder, bytes, .. } in self.commands.extract_if(.., is_unbound) {
+            self.bytes -= bytes;
+            effects
+                .push(Effect::Answer(Answer::Write(responder, RequestError::StaleCommand { region: core.region() })));
+        }
     }
 
     /// Cuts the commands into groups that each fit into one entry, in order.
@@ -69,8 +80,11 @@ impl Gathered {
 }
 
 /// Checks a write's keys and size, and that raft would take it. Returns the bytes that the write takes in an entry.
-pub(crate) fn check_write(core: &Core, Proposal { command, keys, .. }: &Proposal) -> Result<u64, RequestError> {
+pub(crate) fn check_write(core: &Core, Proposal { command, keys, tenure, .. }: &Proposal) -> Result<u64, RequestError> {
     let (region, range) = (core.region(), &core.descriptor().range);
+    if tenure.as_ref().is_some_and(Tenure::has_ended) && !planted!("write-outlives-tenure") {
+        return Err(RequestError::StaleCommand { region });
+    }
     if !range.encloses(keys) {
         // The client should see a key that lies outside the range.
         let key = if range.contains(&keys.start) { keys.end.clone() } else { keys.start.clone() };
@@ -97,7 +111,7 @@ impl LeaderRequests {
 
     /// Adds a write that was checked to the next entry.
     pub(crate) fn gather(&mut self, proposal: Proposal, bytes: u64) {
-        self.gathered.push(proposal.command, proposal.responder, bytes);
+        self.gathered.push(proposal, bytes);
     }
 
     /// Whether writes wait for an entry.
@@ -120,6 +134,9 @@ impl Requests {
         leader: &mut LeaderRequests,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
+        if !planted!("parked-write-unchecked") && !planted!("write-outlives-tenure") {
+            leader.gathered.refuse_unbound(core, effects);
+        }
         for (commands, responders) in std::mem::take(&mut leader.gathered).into_groups(core.config().max_entry_bytes) {
             match core.propose_batch(CommandKind::User, commands, None)? {
                 Some((term, index)) => self.waiting.push(term, index, responders),

@@ -219,7 +219,7 @@ impl Requests {
                     let result = match range_guard.clone() {
                         None => Err(core.not_leader()),
                         Some(_) if version != core.descriptor().epoch.version => Err(range.epoch_not_match(core)),
-                        Some(range_guard) => Ok(ReadGrant { range_guard, applied }),
+                        Some(range_guard) => Ok(ReadGrant { range_guard, applied, tenure: range.tenure() }),
                     };
                     effects.push(Effect::Answer(Answer::Read(responder, result)));
                 }

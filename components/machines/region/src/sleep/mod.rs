@@ -6,6 +6,7 @@
 //!
 //! Invariant: only a tick makes the pace slower, and a peer falls asleep only after an election timeout without an entry.
 
+use engine::DiskUsage;
 use types::LogIndex;
 
 use crate::contract::Pace;
@@ -32,8 +33,8 @@ pub(crate) struct Sleep {
     candidate_ticks: u32,
     /// Whether the leader has skipped raft's last tick, and so sends no heartbeats.
     is_quiet: bool,
-    /// Whether the peer's last message said that the disk is full.
-    told_full_disk: bool,
+    /// What the peer's last message said of the disk.
+    told_disk: DiskUsage,
 }
 
 impl Sleep {
@@ -108,13 +109,13 @@ impl Sleep {
 
     /// A message of raft leaves, and tells the state of the disk.
     pub(crate) fn note_sent(&mut self, core: &Core) {
-        self.told_full_disk = core.is_disk_full();
+        self.told_disk = core.disk_usage();
     }
 
     /// Whether a follower needs a heartbeat: to learn the commit of old entries, or to answer with the state of its disk.
     pub(crate) fn needs_heartbeat(&self, core: &Core) -> bool {
         let lacks_commit = core.committed() < core.last_index() && self.idle_ticks / 2 >= core.config().election_ticks;
-        lacks_commit || self.told_full_disk != core.is_disk_full()
+        lacks_commit || self.told_disk != core.disk_usage()
     }
 
     /// The machine has joined its store, which has had so many ticks.

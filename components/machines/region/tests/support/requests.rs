@@ -68,14 +68,22 @@ impl Cluster {
             let answer = result.map_or_else(Answer::Error, |_| Answer::Written);
             answers.lock().unwrap().push((name, answer));
         });
-        Input::Request(Request::Write(Proposal { header, command, keys, deadline: None, responder }))
+        Input::Request(Request::Write(Proposal {
+            header,
+            command,
+            keys,
+            deadline: None,
+            tenure: None,
+            growth: Default::default(),
+            responder,
+        }))
     }
 
     /// A client's read, with a name. It sees what the member that grants it holds at that moment.
     pub fn read(&self, header: RequestHeader, name: &str) -> Input {
         let (answers, name, state) = (self.answers.clone(), name.to_owned(), self.read_from.clone());
         let responder = Responder::new(move |granted: Result<ReadGrant, RequestError>| {
-            let read = |ReadGrant { range_guard, applied }: ReadGrant| {
+            let read = |ReadGrant { range_guard, applied, .. }: ReadGrant| {
                 let state = state.lock().unwrap().clone().expect("the granting member says where to read");
                 let (range, keys) = (range_guard.descriptor.range.clone(), keys(&*state, &range_guard.descriptor));
                 match range_guard.has_ended() {

@@ -186,6 +186,7 @@ pub fn message(kind: MessageType, from: u64, to: u64, term: u64) -> RegionMessag
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     };
     message.raft.set_msg_type(kind);

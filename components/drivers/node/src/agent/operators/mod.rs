@@ -310,14 +310,15 @@ fn propose_split(around: &Surroundings, mut split: Box<RequestedSplit>) {
 
 /// Searches for about the middle of a region's data. The properties of the engine's tables tell it as well as a scan would.
 fn find_middle(around: &Surroundings, region: Arc<RegionDescriptor>) -> Output {
-    let state = Arc::clone(&around.store.engines().state);
+    let (state, store) = (Arc::clone(&around.store.engines().state), around.store.downgrade());
     let done = responder(around, region.id, |found: Option<Result<Bytes, String>>| {
         Progress::Middle(found.unwrap_or_else(|| Err("the search for the middle has not ended".to_owned())))
     });
     Output::job(move || {
         let found = engine::split::middle_key(&*state, &region.range).map_err(|error| error.to_string());
+        let border = |key: Bytes| store.upgrade()?.border(&key).filter(|border| *border > region.range.start);
         let too_small = || "the region has too little data for a middle".to_owned();
-        done.respond(Some(found.and_then(|key| key.ok_or_else(too_small))));
+        done.respond(Some(found.and_then(|key| key.and_then(border).ok_or_else(too_small))));
     })
 }
 

@@ -1,0 +1,96 @@
+//! The functions of a store's handle for a layer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use layer::{Call, Layer, Led};
+use types::{ClusterKind, RegionDescriptor, RequestError, Responder};
+
+use super::{StoreHandle, WeakStoreHandle};
+use crate::env::catch;
+use crate::layers::{Typed, Work};
+use crate::reads::AnswerRoom;
+use crate::reads::query::MemoryBudget;
+
+/// The requests of a layer to one store. Cheap to clone. It does not keep the store open.
+pub struct LayerHandle<L> {
+    store: WeakStoreHandle,
+    layer: Arc<L>,
+}
+
+impl<L> Clone for LayerHandle<L> {
+    fn clone(&self) -> Self {
+        Self { store: self.store.clone(), layer: Arc::clone(&self.layer) }
+    }
+}
+
+impl<L: Layer> LayerHandle<L> {
+    /// The layer.
+    pub fn layer(&self) -> &L {
+        &self.layer
+    }
+
+    /// Has the layer serve a request, if this store leads the region. The answer may come within this call. The deadline is a moment of
+    /// [the store's clock](StoreHandle::now).
+    ///
+    /// The errors are those of [`StoreHandle::write`] and [`StoreHandle::query`], and `Invalid` in a cluster of another kind. Only
+    /// `Undetermined` leaves the outcome open.
+    pub fn call(&self, call: Call<L::Request>, responder: Responder<Result<L::Answer, RequestError>>) {
+        self.call_within(call, None, responder);
+    }
+
+    /// The same with shared memory for a large answer.
+    pub fn call_within(
+        &self,
+        call: Call<L::Request>,
+        budget: Option<Arc<dyn MemoryBudget>>,
+        responder: Responder<Result<L::Answer, RequestError>>,
+    ) {
+        let Some(store) = self.store.upgrade() else {
+            return responder.respond(Err(RequestError::ServerIsBusy { reason: "the store is stopped" }));
+        };
+        let Call { header, deadline, is_background, request } = call;
+        let request: Box<dyn Work> = Box::new(Typed::new(Arc::clone(&self.layer), request, responder));
+        store.call_layer(L::NAME, Call { header, deadline, is_background, request }, budget);
+    }
+}
+
+impl StoreHandle {
+    /// The kind of the store's cluster, as far as the store knows it.
+    pub fn kind(&self) -> ClusterKind {
+        self.shared.env.kind.get()
+    }
+
+    /// Gives the store its layer. The layer serves when the store's [kind](Self::kind) has the layer's name. Before this call, a store
+    /// that is not raw splits no region.
+    ///
+    /// # Panics
+    /// When the store has a layer already.
+    pub fn attach_layer<L: Layer>(&self, layer: L) -> LayerHandle<L> {
+        self.shared.layers.attach(L::row);
+        LayerHandle { store: self.downgrade(), layer: Arc::new(layer) }
+    }
+
+    /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7). `None` if the key
+    /// belongs to no row.
+    pub fn border(&self, key: &Bytes) -> Option<Bytes> {
+        self.shared.layers.border(key)
+    }
+
+    /// See [`Host::led`](layer::Host::led).
+    pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
+        let led = |region: Arc<RegionDescriptor>| Led {
+            keys: self.region_size(region.id).unwrap_or_default().keys,
+            written_keys: self.region_flow(region.id).unwrap_or_default().written_keys,
+            region,
+        };
+        self.shared.regions.table().led_from(from, limit).into_iter().map(led).collect()
+    }
+
+    fn call_layer(&self, kind: &str, call: Call<Box<dyn Work>>, budget: Option<Arc<dyn MemoryBudget>>) {
+        let region = call.header.region_id;
+        // The layer may run on this thread. Its panic would leave latches held for ever.
+        let outcome = catch(|| self.shared.layers.call(kind, call, AnswerRoom::new(budget)));
+        self.shared.supervisor.check(outcome.map(Ok), region);
+    }
+}

@@ -1,0 +1,219 @@
+//! Runs the requests of a [layer](::layer) at the leaders of their regions (T1 to T7).
+//!
+//! A request goes round these steps until it is answered:
+//!
+//! 1. A lease or a quorum confirms the region's tenure, as for a read (T5). Between two tenures the request waits in the machine.
+//! 2. The layer declares, and the request waits for the tenure's latches (T3, T4).
+//! 3. The store takes a snapshot and checks the tenure (V1). The layer evaluates.
+//! 4. A batch is proposed under the tenure (T2). Only its outcome frees the latches.
+//!
+//! Invariants:
+//! - Each request is answered exactly once, and the number of unanswered requests has a bound.
+//! - A request that has waited continues on a read worker. No layer runs on a poller (T6).
+//! - A waiting request does not keep the store open.
+//!
+//! Reading order: `work`, `tenure`, `sleeper`, this file, `task`.
+
+mod sleeper;
+mod task;
+mod tenure;
+mod work;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use layer::RowOf;
+use layer::latches::Ticket;
+use parking_lot::{Mutex, RwLock};
+use region::Tenure;
+use types::range::HexKey;
+use types::{ClusterKind, Instant, RegionId, RequestError, RequestHeader, planted};
+
+use self::sleeper::Sleepers;
+use self::task::{Claiming, Running};
+pub(crate) use self::work::{Typed, Work};
+use crate::env::Env;
+use crate::peer::Router;
+use crate::reads::Reads;
+use crate::regions::Regions;
+
+type TenureState = tenure::TenureState<Claiming>;
+
+/// Tenures that one tick looks at, to end their waits and free their memory.
+const TENURES_PER_TICK: usize = 256;
+
+/// The tenures of a store that have had a request, and the requests that wait.
+pub(crate) struct Layers {
+    this: Weak<Self>,
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
+    reads: Arc<Reads>,
+    row_of: OnceLock<RowOf>,
+    tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
+    /// The region at which the next tick begins to look.
+    cursor: Mutex<RegionId>,
+    sleepers: Sleepers<Running>,
+    /// For a planted bug alone.
+    abandoned: Mutex<Vec<(Instant, Arc<TenureState>, Ticket)>>,
+    /// Unanswered requests.
+    count: Arc<AtomicUsize>,
+}
+
+impl Layers {
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>, reads: &Arc<Reads>) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            env: Arc::clone(env),
+            regions: Arc::clone(regions),
+            router: Arc::clone(router),
+            reads: Arc::clone(reads),
+            row_of: OnceLock::new(),
+            tenures: RwLock::default(),
+            cursor: Mutex::default(),
+            sleepers: Sleepers::new(),
+            abandoned: Mutex::default(),
+            count: Arc::default(),
+        })
+    }
+
+    /// Takes the rows of the store's one layer.
+    pub(crate) fn attach(&self, row_of: RowOf) {
+        assert!(self.row_of.set(row_of).is_ok(), "a store has one layer");
+    }
+
+    /// See [`StoreHandle::border`](crate::StoreHandle::border).
+    pub(crate) fn border(&self, key: &Bytes) -> Option<Bytes> {
+        if self.env.kind.get() == ClusterKind::Raw || planted!("border-inside-row") {
+            return Some(key.clone());
+        }
+        self.row_of.get()?(key).map(|row| key.slice(..row.len()))
+    }
+
+    /// Checks that a region may be split at a key (T7).
+    pub(crate) fn check_border(&self, key: &Bytes) -> Result<(), RequestError> {
+        if self.border(key).as_ref() == Some(key) {
+            return Ok(());
+        }
+        if self.row_of.get().is_none() || self.env.kind.get() == ClusterKind::Open {
+            return Err(RequestError::ServerIsBusy { reason: "the store does not know yet which keys may be borders" });
+        }
+        let (key, kind) = (HexKey(key), self.env.kind.get());
+        Err(RequestError::Invalid { reason: format!("key {key} is no row of the layer `{kind}`: split at a row") })
+    }
+
+    /// Ends the waits that are due, and those in tenures that have ended.
+    pub(crate) fn tick(&self) {
+        let now = self.env.clock.now();
+        self.sleepers.tick(now);
+        if planted!("latch-freed-at-deadline") {
+            let late: Vec<_> = self.abandoned.lock().extract_if(.., |(deadline, ..)| *deadline <= now).collect();
+            late.into_iter().for_each(|(_, state, ticket)| task::release(self, &state, ticket));
+        }
+        for state in self.next_ended() {
+            let mut tenures = self.tenures.write();
+            // The region's next tenure may have taken the place meanwhile.
+            if tenures.get(&state.region().id).is_some_and(|present| Arc::ptr_eq(present, &state)) {
+                tenures.remove(&state.region().id);
+            }
+            drop(tenures);
+            self.close(&state);
+        }
+    }
+
+    /// Drops all waiting requests. Their callers hear that no answer comes.
+    pub(crate) fn stop(&self) {
+        self.sleepers.stop();
+        let tenures = std::mem::take(&mut *self.tenures.write());
+        tenures.values().for_each(|state| drop(state.close()));
+    }
+
+    /// Those of the next tenures, in a round over all, that have ended.
+    fn next_ended(&self) -> Vec<Arc<TenureState>> {
+        let (tenures, mut cursor) = (self.tenures.read(), self.cursor.lock());
+        let mut next = tenures.range(*cursor..);
+        let ended = next.by_ref().take(TENURES_PER_TICK).filter(|(_, state)| state.tenure.has_ended());
+        let ended = ended.map(|(_, state)| Arc::clone(state)).collect();
+        *cursor = next.next().map(|(region, _)| *region).unwrap_or_default();
+        ended
+    }
+
+    /// The state of a tenure; `None` if the tenure has ended.
+    fn tenure_state(&self, tenure: &Tenure, work: &dyn Work) -> Option<Arc<TenureState>> {
+        let region = tenure.descriptor().id;
+        let present = |tenures: &BTreeMap<RegionId, Arc<TenureState>>| {
+            tenures.get(&region).filter(|state| state.tenure.is(tenure)).cloned()
+        };
+        if let Some(state) = present(&self.tenures.read()) {
+            return Some(state);
+        }
+        let (mut memory, counters) =
+            (work.begin(tenure.descriptor(), tenure.term()), self.regions.flows().open(region));
+        let mut tenures = self.tenures.write();
+        // Under the lock: a late request of an earlier tenure must not replace the state of the present one.
+        if tenure.has_ended() {
+            return None;
+        }
+        if let Some(state) = present(&tenures) {
+            return Some(state);
+        }
+        if planted!("tenure-survives-absorb")
+            && let Some(old) = tenures.get(&region).filter(|old| old.tenure.term() == tenure.term())
+        {
+            memory = Arc::clone(&old.memory);
+        }
+        let state = Arc::new(TenureState::new(tenure.clone(), memory, counters));
+        let old = tenures.insert(region, Arc::clone(&state));
+        drop(tenures);
+        if let Some(old) = old {
+            self.close(&old);
+        }
+        Some(state)
+    }
+
+    /// Lets the requests that wait for a tenure's latches start again.
+    fn close(&self, state: &TenureState) {
+        state.close().into_iter().for_each(|waiting| waiting.restart(self));
+    }
+
+    /// For a planted bug alone: the tenure of the region's last request, if the tenure fits the header.
+    fn last_tenure(&self, header: &RequestHeader) -> Option<Tenure> {
+        let tenure = self.tenures.read().get(&header.region_id)?.tenure.clone();
+        (!tenure.has_ended() && tenure.descriptor().epoch.version == header.epoch.version).then_some(tenure)
+    }
+
+    /// Counts one more unanswered request, unless there are too many.
+    fn admit(&self) -> Option<Admission> {
+        let admission = Admission(Arc::clone(&self.count));
+        (self.count.fetch_add(1, Ordering::Relaxed) < self.env.config.reads.max_quick).then_some(admission)
+    }
+
+    /// Does a step of a request on a quick worker.
+    fn run_soon(&self, step: impl FnOnce(&Self) + Send + 'static) {
+        self.reads.run_soon(Box::new(self.job(step)));
+    }
+
+    /// A job for the read workers. It does nothing after the store's end.
+    fn job<S: FnOnce(&Self) + Send + 'static>(&self, step: S) -> impl FnOnce() + Send + use<S> {
+        let layers = self.this.clone();
+        move || _ = layers.upgrade().map(|layers| step(&layers))
+    }
+}
+
+impl Drop for Layers {
+    /// A waiting request and its tenure's state hold each other.
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// A request's place within the bound, until the request is dropped.
+struct Admission(Arc<AtomicUsize>);
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

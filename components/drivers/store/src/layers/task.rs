@@ -1,0 +1,409 @@
+//! One request on its way: the steps of [the module](super).
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::sync::{Arc, Weak};
+
+use apply::build;
+use engine::StateRead;
+use layer::latches::{Claim, Granted, Ticket};
+use layer::{Call, Caller, Mutation, ReadError, Step, Turn, Waker, WriteBatch};
+use observe::metrics::store::ProposalKind;
+use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
+use slog::error;
+use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, planted, successor};
+
+use super::sleeper::{Sleeper, Sleepy};
+use super::tenure::TenureState;
+use super::work::Work;
+use super::{Admission, Layers};
+use crate::env::metrics;
+use crate::reads::AnswerRoom;
+use crate::regions::RequestKind;
+
+/// How often a request starts again in another tenure. Then its caller looks for the leader.
+const MOST_RESTARTS: u8 = 3;
+
+/// A request between two tenures.
+struct Task {
+    layers: Weak<Layers>,
+    header: RequestHeader,
+    deadline: Option<Instant>,
+    is_background: bool,
+    since: Instant,
+    work: Box<dyn Work>,
+    answer: AnswerSize,
+    restarts: u8,
+    /// Whether a batch of this request was applied.
+    has_written: bool,
+    _admission: Admission,
+}
+
+struct AnswerSize {
+    room: RefCell<AnswerRoom>,
+    keys: Cell<u64>,
+}
+
+/// A request in a tenure.
+pub(super) struct Running {
+    task: Box<Task>,
+    tenure: Arc<TenureState<Claiming>>,
+    sleeper: OnceCell<Arc<Sleeper<Running>>>,
+}
+
+/// A request that has declared its rows.
+pub(super) struct Claiming {
+    running: Running,
+    claim: Claim,
+}
+
+/// A request that may evaluate. A writer holds its latches.
+struct Holding {
+    running: Running,
+    claim: Claim,
+    ticket: Option<Ticket>,
+}
+
+impl Layers {
+    /// See [`LayerHandle::call`](crate::LayerHandle::call). `kind` is the name of the request's layer.
+    pub(crate) fn call(&self, kind: &str, call: Call<Box<dyn Work>>, room: AnswerRoom) {
+        let Call { header, deadline, is_background, request: work } = call;
+        let busy = RequestError::ServerIsBusy { reason: "too many requests of the layer wait for an answer" };
+        let _admission = match self.env.kind.check(kind).and_then(|()| self.admit().ok_or(busy)) {
+            Ok(admission) => admission,
+            Err(error) => {
+                metrics::refused(&self.env.metrics, &error);
+                return work.finish(Err(error));
+            }
+        };
+        let (layers, since) = (self.this.clone(), self.env.clock.now());
+        let answer = AnswerSize { room: RefCell::new(room), keys: Cell::new(0) };
+        let task = Task {
+            layers,
+            header,
+            deadline,
+            is_background,
+            since,
+            work,
+            answer,
+            restarts: 0,
+            has_written: false,
+            _admission,
+        };
+        Box::new(task).confirm(self);
+    }
+}
+
+impl Task {
+    /// Has a lease or a quorum confirm the region's tenure (T5).
+    fn confirm(self: Box<Self>, layers: &Layers) {
+        if let Some(error) = layers.env.status.refusal() {
+            return self.finish(layers, Err(error));
+        }
+        let header = self.header;
+        let leased = layers.reads.leased_for(&header).and_then(|leased| leased.read_lease.tenure.clone());
+        let unconfirmed = || planted!("answer-unconfirmed").then(|| layers.last_tenure(&header)).flatten();
+        if let Some(tenure) = leased.or_else(unconfirmed) {
+            return self.enter(layers, &tenure);
+        }
+        let responder = GrantResponder::new(move |granted| {
+            let Some(layers) = self.layers.upgrade() else { return };
+            // A confirmed read outlasts the leadership, and then comes without a tenure.
+            let not_leader = RequestError::NotLeader { region: header.region_id, leader: None };
+            match granted.and_then(|grant| grant.tenure.ok_or(not_leader)) {
+                Ok(tenure) => layers.run_soon(move |layers| self.enter(layers, &tenure)),
+                Err(error) => self.finish(&layers, Err(error)),
+            }
+        });
+        layers.router.ask(header.region_id, Input::Request(Request::Read(Read { header, responder })));
+    }
+
+    fn enter(self: Box<Self>, layers: &Layers, tenure: &Tenure) {
+        if engine::polling::is_poller() {
+            let tenure = tenure.clone();
+            return layers.run_soon(move |layers| self.enter(layers, &tenure));
+        }
+        match layers.tenure_state(tenure, &*self.work) {
+            Some(tenure) => Running { task: self, tenure, sleeper: OnceCell::new() }.declare(layers, false),
+            None => self.restart(layers),
+        }
+    }
+
+    /// Starts again after the end of a tenure (T1).
+    fn restart(mut self: Box<Self>, layers: &Layers) {
+        self.restarts += 1;
+        if self.has_written && !planted!("progress-outlives-tenure") || self.restarts > MOST_RESTARTS {
+            let region = self.header.region_id;
+            return self.finish(layers, Err(RequestError::StaleCommand { region }));
+        }
+        layers.run_soon(move |layers| {
+            if !planted!("progress-outlives-tenure") {
+                self.work.reset();
+            }
+            self.answer.take();
+            self.confirm(layers);
+        });
+    }
+
+    fn finish(self: Box<Self>, layers: &Layers, result: Result<(), RequestError>) {
+        let (metrics, kind) =
+            (&layers.env.metrics, if self.has_written { ProposalKind::Write } else { ProposalKind::Read });
+        if !self.is_background {
+            metrics.proposals[kind].inc();
+            metrics.request_duration[kind].observe(layers.env.clock.now().since(self.since).as_secs_f64());
+        }
+        // A region's error would promise that the request had no effect.
+        let partly = RequestError::Undetermined { reason: "the request was interrupted after a part of its writes" };
+        self.work.finish(result.map_err(|error| if self.has_written { partly } else { error }));
+    }
+
+    fn is_late(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+}
+
+impl AnswerSize {
+    /// The keys and bytes so far. The count begins again.
+    fn take(&self) -> (u64, u64) {
+        (self.keys.take(), self.room.borrow_mut().clear() as u64)
+    }
+}
+
+impl Running {
+    /// Asks the layer for its rows, and the tenure for their latches.
+    fn declare(mut self, layers: &Layers, is_on_worker: bool) {
+        if self.tenure.has_ended() {
+            return self.task.restart(layers);
+        }
+        let claim = Claim::from(self.task.work.declare(&*self.tenure.memory));
+        if let Err(error) = claim.check_rows(self.tenure.region()) {
+            return self.task.finish(layers, Err(error));
+        }
+        let tenure = Arc::clone(&self.tenure);
+        let granted = tenure.latches.lock().acquire(claim.clone(), Claiming { running: self, claim });
+        let Some(holding) = granted.map(Holding::from) else { return };
+        let is_short =
+            matches!(holding.claim, Claim::Read(..) | Claim::Write(..)) && !holding.running.task.is_background;
+        if is_on_worker {
+            holding.begin(layers);
+        } else if is_short {
+            layers.reads.run_here(holding.claim.rows().len(), layers.job(move |layers| holding.begin(layers)));
+        } else {
+            layers.run_soon(move |layers| holding.begin(layers));
+        }
+    }
+
+    fn declare_soon(self, layers: &Layers) {
+        layers.run_soon(move |layers| self.declare(layers, true));
+    }
+}
+
+impl Sleepy for Running {
+    fn is_overdue(&self, now: Instant) -> bool {
+        self.task.is_late(now) || self.tenure.has_ended()
+    }
+
+    fn wake(self) {
+        if let Some(layers) = self.task.layers.upgrade() {
+            self.declare_soon(&layers);
+        }
+    }
+}
+
+impl Claiming {
+    /// The tenure has ended while the request waited for latches.
+    pub(super) fn restart(self, layers: &Layers) {
+        self.running.task.restart(layers);
+    }
+}
+
+impl From<Granted<Claiming>> for Holding {
+    fn from((Claiming { running, claim }, ticket): Granted<Claiming>) -> Self {
+        Self { running, claim, ticket }
+    }
+}
+
+impl Holding {
+    /// Takes the snapshot, after the latches (T3, T4).
+    fn begin(self, layers: &Layers) {
+        let data = layers.env.engines.state.snapshot();
+        // After the snapshot: if the tenure still lasts, the snapshot has all of the region and every earlier write (V1, T5).
+        if self.running.tenure.has_ended() {
+            return self.release(layers).task.restart(layers);
+        }
+        self.evaluate(layers, data, false);
+    }
+
+    fn evaluate(mut self, layers: &Layers, data: Arc<dyn StateRead>, is_long: bool) {
+        let now = layers.env.clock.now();
+        if self.running.task.is_late(now) {
+            let late = RequestError::ServerIsBusy { reason: "deadline is exceeded" };
+            return self.release(layers).task.finish(layers, Err(late));
+        }
+        let Running { task, tenure, sleeper } = &mut self.running;
+        let slice = Slice { now, is_background: task.is_background, is_long, answer: &task.answer, sleeper };
+        match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
+            Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
+            Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
+            Ok(Step::Again | Step::Write(_, None)) => self.release(layers).declare_soon(layers),
+            Ok(Step::Wait(until)) => {
+                let running = self.release(layers);
+                let sleeper = Arc::clone(running.sleeper.get_or_init(Arc::default));
+                layers.sleepers.sleep(&sleeper, running, until, now);
+            }
+            Ok(Step::More) => {
+                layers.reads.run_later(Box::new(layers.job(move |layers| self.evaluate(layers, data, true))))
+            }
+            Err(error) => {
+                if let ReadError::Engine(error) = &error {
+                    error!(layers.env.logger, "the state engine cannot be read";
+                        "region_id" => tenure.region().id.0, "code" => error.code().0, "error" => %error);
+                }
+                self.release(layers).task.finish(layers, Err(error.into()));
+            }
+        }
+    }
+
+    fn propose(self, layers: &Layers, mut batch: WriteBatch, is_last: bool) {
+        let row_of = *layers.row_of.get().expect("a layer's handle comes after its rows");
+        let checked = self.claim.check_batch(&mut batch, self.running.tenure.region(), row_of);
+        if checked.is_ok() && batch.is_empty() {
+            return self.go_on(layers, is_last);
+        }
+        let (growth, command) = (batch.growth, build::batch(batch.mutations.into_iter().map(operation).collect()));
+        let keys = match checked.and_then(|()| Ok(apply::check_command(&command)?)) {
+            Ok(keys) => keys,
+            Err(error) => return self.release(layers).task.finish(layers, Err(error)),
+        };
+        let Running { task, tenure, .. } = &self.running;
+        let (header, deadline, tenure) = (task.header, task.deadline, Some(tenure.tenure.clone()));
+        if planted!("latch-freed-at-deadline") {
+            self.free_at_deadline(layers);
+        }
+        let responder = WriteResponder::new(move |result| {
+            if let Some(layers) = self.running.task.layers.upgrade() {
+                self.settle(&layers, result, is_last);
+            }
+        });
+        let proposal = Proposal { header, command, keys, deadline, tenure, growth, responder };
+        layers.router.ask(header.region_id, Input::Request(Request::Write(proposal)));
+    }
+
+    /// Takes the outcome of a batch.
+    fn settle(mut self, layers: &Layers, result: WriteResult, is_last: bool) {
+        match result {
+            Ok(_) => {
+                self.running.task.has_written = true;
+                self.go_on(layers, is_last);
+            }
+            Err(error @ RequestError::Undetermined { .. }) => {
+                // The batch may still be applied, so no request of this tenure may get these rows (T3).
+                layers.close(&self.running.tenure);
+                self.running.task.finish(layers, Err(error));
+            }
+            Err(_) if self.running.tenure.has_ended() => self.release(layers).task.restart(layers),
+            Err(error) => self.release(layers).task.finish(layers, Err(error)),
+        }
+    }
+
+    fn go_on(self, layers: &Layers, is_last: bool) {
+        if is_last { self.answer(layers) } else { self.release(layers).declare_soon(layers) }
+    }
+
+    fn answer(self, layers: &Layers) {
+        let Running { task, tenure, .. } = &self.running;
+        if !task.is_background {
+            let (keys, bytes) = task.answer.take();
+            tenure.counters.note_read(
+                Some(kind(&self.claim, task.has_written)),
+                || sample(&self.claim, tenure),
+                keys,
+                bytes,
+            );
+        }
+        self.release(layers).task.finish(layers, Ok(()));
+    }
+
+    /// Frees the latches, and lets the next requests evaluate.
+    fn release(self, layers: &Layers) -> Running {
+        if let Some(ticket) = self.ticket {
+            release(layers, &self.running.tenure, ticket);
+        }
+        self.running
+    }
+
+    /// A planted bug: the latches go with the caller.
+    fn free_at_deadline(&self, layers: &Layers) {
+        let (tenure, ticket) = (Arc::clone(&self.running.tenure), self.ticket);
+        let deadline = self.running.task.deadline.unwrap_or(Instant(u64::MAX));
+        layers.abandoned.lock().extend(ticket.map(|ticket| (deadline, tenure, ticket)));
+    }
+}
+
+pub(super) fn release(layers: &Layers, tenure: &TenureState<Claiming>, ticket: Ticket) {
+    let granted = tenure.latches.lock().release(ticket);
+    for holding in granted.into_iter().map(Holding::from) {
+        layers.run_soon(move |layers| holding.begin(layers));
+    }
+}
+
+fn operation(mutation: Mutation) -> proto::log::Operation {
+    match mutation {
+        Mutation::Put(family, key, value) => build::put(family, key, value),
+        Mutation::Delete(family, key) => build::delete(family, key),
+        Mutation::DeleteRange(family, range) => build::delete_range(family, range),
+    }
+}
+
+/// The kind under which a request counts for its region's load.
+fn kind(claim: &Claim, has_written: bool) -> RequestKind {
+    match claim {
+        Claim::Region => RequestKind::DeleteRange,
+        _ if has_written => RequestKind::Put,
+        Claim::Scan(..) => RequestKind::Scan,
+        Claim::Read(..) | Claim::Write(..) => RequestKind::Get,
+    }
+}
+
+/// Where a request lies, for splits by load. Most scans end long before their range does, so a scan counts at its start.
+fn sample(claim: &Claim, tenure: &TenureState<Claiming>) -> KeyRange {
+    let ends = match claim {
+        Claim::Scan(ranges, _) => ranges.first().map(|range| (&range.start, &range.start)),
+        claim => claim.rows().first().zip(claim.rows().last()),
+    };
+    ends.map_or_else(
+        || tenure.region().range.clone(),
+        |(first, last)| KeyRange { start: first.clone(), end: successor(last) },
+    )
+}
+
+/// The store's side of one evaluation.
+struct Slice<'a> {
+    now: Instant,
+    is_background: bool,
+    is_long: bool,
+    answer: &'a AnswerSize,
+    sleeper: &'a OnceCell<Arc<Sleeper<Running>>>,
+}
+
+impl Caller for Slice<'_> {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn is_background(&self) -> bool {
+        self.is_background
+    }
+
+    fn is_long(&self) -> bool {
+        self.is_long
+    }
+
+    fn waker(&self) -> Waker {
+        Waker::new(Arc::clone(self.sleeper.get_or_init(Arc::default)) as _)
+    }
+
+    fn take_room(&self, bytes: usize) -> Result<(), RequestError> {
+        self.answer.keys.update(|keys| keys + 1);
+        self.answer.room.borrow_mut().take(bytes)
+    }
+}

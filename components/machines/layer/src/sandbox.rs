@@ -1,0 +1,171 @@
+//! One region for the unit tests of a layer: no raft, no threads, and a clock that the test moves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use engine::memory::MemDisk;
+use engine::{StateBatch, StateEngine};
+use parking_lot::Mutex;
+use types::{Instant, RegionDescriptor, RequestError, Responder, Term};
+
+use crate::batch::{Mutation, WriteBatch};
+use crate::contract::{Layer, Step};
+use crate::latches::Claim;
+use crate::turn::{Alarm, Caller, Turn, Waker};
+
+/// A layer in one tenure, on the engine in memory. A write is applied at once, so no request waits for a latch. Rows and batches are
+/// checked as a store checks them.
+pub struct Sandbox<L: Layer> {
+    layer: L,
+    region: RegionDescriptor,
+    memory: L::Memory,
+    state: Arc<dyn StateEngine>,
+    now: AtomicU64,
+    waiting: Mutex<Vec<Task<L>>>,
+}
+
+struct Task<L: Layer> {
+    request: L::Request,
+    progress: L::Progress,
+    is_background: bool,
+    due: Arc<Due>,
+    responder: Responder<Result<L::Answer, RequestError>>,
+}
+
+struct Due(AtomicU64);
+
+impl Alarm for Due {
+    fn set(self: Arc<Self>, at: Instant) {
+        self.0.fetch_min(at.0, Ordering::SeqCst);
+    }
+}
+
+struct Slice<'a> {
+    now: Instant,
+    is_background: bool,
+    is_long: bool,
+    due: &'a Arc<Due>,
+}
+
+impl Caller for Slice<'_> {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn is_background(&self) -> bool {
+        self.is_background
+    }
+
+    fn is_long(&self) -> bool {
+        self.is_long
+    }
+
+    fn waker(&self) -> Waker {
+        Waker::new(Arc::clone(self.due) as _)
+    }
+
+    fn take_room(&self, _: usize) -> Result<(), RequestError> {
+        Ok(())
+    }
+}
+
+impl<L: Layer> Sandbox<L> {
+    /// A region without data.
+    pub fn new(layer: L, region: RegionDescriptor) -> Self {
+        Self::on(layer, region, Arc::new(MemDisk::default().open_state().expect("an empty disk in memory opens")))
+    }
+
+    /// A region on the [data](Self::state) of another sandbox: its neighbour, or its next tenure.
+    pub fn on(layer: L, region: RegionDescriptor, state: Arc<dyn StateEngine>) -> Self {
+        let memory = layer.begin(&region, Term(1));
+        Self { layer, region, memory, state, now: AtomicU64::new(0), waiting: Mutex::default() }
+    }
+
+    /// The layer.
+    pub fn layer(&self) -> &L {
+        &self.layer
+    }
+
+    /// The region.
+    pub fn region(&self) -> &RegionDescriptor {
+        &self.region
+    }
+
+    /// The stored keys.
+    pub fn state(&self) -> &Arc<dyn StateEngine> {
+        &self.state
+    }
+
+    /// Serves a request until it is answered or waits, and then the requests that it has woken.
+    pub fn call(
+        &self,
+        request: L::Request,
+        is_background: bool,
+        responder: Responder<Result<L::Answer, RequestError>>,
+    ) {
+        let due = Arc::new(Due(AtomicU64::new(u64::MAX)));
+        self.serve(Task { request, progress: L::Progress::default(), is_background, due, responder });
+        self.pass(Duration::ZERO);
+    }
+
+    /// Moves the clock, and serves the waiting requests that are due or were woken.
+    pub fn pass(&self, time: Duration) {
+        let now = Instant(self.now.load(Ordering::SeqCst)) + time;
+        self.now.store(now.0, Ordering::SeqCst);
+        loop {
+            let mut waiting = self.waiting.lock();
+            let Some(at) = waiting.iter().position(|task| task.due.0.load(Ordering::SeqCst) <= now.0) else { return };
+            let task = waiting.remove(at);
+            drop(waiting);
+            task.due.0.store(u64::MAX, Ordering::SeqCst);
+            self.serve(task);
+        }
+    }
+
+    fn serve(&self, mut task: Task<L>) {
+        loop {
+            match self.evaluate(&mut task) {
+                Ok(Step::Answer(answer) | Step::Write(_, Some(answer))) => return task.responder.respond(Ok(answer)),
+                Ok(Step::Wait(until)) => {
+                    Arc::clone(&task.due).set(until);
+                    return self.waiting.lock().push(task);
+                }
+                Ok(Step::Write(_, None) | Step::Again | Step::More) => {}
+                Err(error) => return task.responder.respond(Err(error)),
+            }
+        }
+    }
+
+    /// Declares, evaluates all slices, and applies the batch.
+    fn evaluate(&self, task: &mut Task<L>) -> Result<Step<L::Answer>, RequestError> {
+        let claim = Claim::from(self.layer.declare(&self.memory, &task.request, &mut task.progress));
+        claim.check_rows(&self.region)?;
+        let (data, now) = (self.state.snapshot(), Instant(self.now.load(Ordering::SeqCst)));
+        let mut slice = Slice { now, is_background: task.is_background, is_long: false, due: &task.due };
+        loop {
+            let turn = Turn::new(&self.region, &*data, &slice);
+            match self.layer.evaluate(&self.memory, &task.request, &mut task.progress, &turn)? {
+                Step::More => slice.is_long = true,
+                Step::Write(mut batch, answer) => {
+                    claim.check_batch(&mut batch, &self.region, L::row)?;
+                    self.apply(&batch);
+                    return Ok(Step::Write(batch, answer));
+                }
+                step => return Ok(step),
+            }
+        }
+    }
+
+    fn apply(&self, batch: &WriteBatch) {
+        let mut changes = StateBatch::default();
+        for mutation in batch.mutations.iter().cloned() {
+            match mutation {
+                Mutation::Put(family, key, value) => changes.put(family, key, value),
+                Mutation::Delete(family, key) => changes.delete(family, key),
+                Mutation::DeleteRange(family, range) => changes.delete_range(family, range),
+            }
+        }
+        self.state.write(&changes).expect("the engine in memory takes every write");
+    }
+}
