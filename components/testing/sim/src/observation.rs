@@ -12,6 +12,8 @@ use region::RegionMessage;
 use store::RegionView;
 use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, StoreId, Term};
 
+use crate::check::txn::TxnEvent;
+
 /// Something that happened, and when.
 #[derive(Clone, Debug)]
 pub struct Observation {
@@ -191,6 +193,8 @@ pub enum Event {
     },
     /// The coordinator writes that the store is gone for good.
     Buried,
+    /// A step of a transaction: in this store, or with store 0 at a client.
+    Txn(TxnEvent),
     /// It did a piece of work: what its queues hold now.
     Worked {
         /// Messages and requests that wait for its regions, all together.

@@ -33,6 +33,7 @@ pub mod supports;
 #[expect(clippy::unwrap_used, reason = "tests may")]
 pub(crate) mod testing;
 pub mod timestamps;
+pub mod txn;
 pub mod watch;
 pub mod watermark;
 

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::{Durability, LogBatch, LogOp, StateBatch};
+use layer::Mutation;
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId};
 
 use crate::check::Violation;
@@ -96,6 +97,7 @@ pub struct Ledger {
     regions: BTreeMap<RegionId, RegionTruth>,
     changes: Vec<StateChange>,
     commands: Vec<CommittedCommand>,
+    writes: Vec<Vec<Mutation>>,
 }
 
 impl Ledger {
@@ -139,6 +141,11 @@ impl Ledger {
         &self.commands
     }
 
+    /// The writes among those commands that took effect, in the order of their logs.
+    pub fn committed_writes(&self) -> &[Vec<Mutation>] {
+        &self.writes
+    }
+
     /// Something happened.
     ///
     /// # Errors
@@ -146,6 +153,7 @@ impl Ledger {
     pub fn observe(&mut self, observation: &Observation) -> Result<(), Violation> {
         self.changes.clear();
         self.commands.clear();
+        self.writes.clear();
         let store = observation.store;
         let kept = match &observation.event {
             Event::LogWritten { batch, durability } => self.log_written(store, batch, *durability),
@@ -223,6 +231,7 @@ impl Ledger {
             self.regions.insert(region, truth);
             let outcome = outcome.map_err(|cause| format!("region {region}: {cause}"))?;
             born.extend(outcome.born);
+            self.writes.extend(outcome.writes);
             for ended in outcome.ended {
                 self.regions.get_mut(&ended).expect("its data was just read").has_ended = true;
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{EntryType, Family};
+use layer::Mutation;
 use prost::Message as _;
 use proto::log::{
     Admin, ChangeMembers, Command, CompactLog, CompareAndSwap, EntryBatch, Operation, admin, command, operation,
@@ -29,6 +30,8 @@ type Content = BTreeMap<(Family, Bytes), Bytes>;
 pub struct Outcome {
     /// The hashes of their commands, refused ones included.
     pub commands: Vec<u64>,
+    /// The changes of each write that took effect.
+    pub writes: Vec<Vec<Mutation>>,
     /// The regions that they made, with their data.
     pub born: Vec<Replay>,
     /// The regions that ended by them.
@@ -103,7 +106,7 @@ impl Replay {
     fn execute_all(&mut self, version: u64, commands: Vec<Command>, outcome: &mut Outcome) {
         outcome.commands.extend(commands.iter().map(command_hash));
         if version == self.descriptor.epoch.version && self.frozen.is_none() {
-            commands.into_iter().for_each(|command| self.execute(command));
+            commands.into_iter().for_each(|command| self.execute(command, outcome));
         }
     }
 
@@ -207,10 +210,11 @@ impl Replay {
         }
     }
 
-    fn execute(&mut self, command: Command) {
+    fn execute(&mut self, command: Command, outcome: &mut Outcome) {
         match command.kind {
             Some(command::Kind::Write(write)) => {
                 let changes: Option<Vec<_>> = write.operations.into_iter().map(|one| self.change(one)).collect();
+                outcome.writes.extend(changes.iter().map(|all| all.iter().filter_map(Change::mutation).collect()));
                 changes.into_iter().flatten().for_each(|change| self.make(change));
             }
             Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
@@ -285,6 +289,17 @@ enum Change {
     Set((Family, Bytes), Bytes),
     Remove((Family, Bytes)),
     RemoveRange(Family, KeyRange),
+}
+
+impl Change {
+    fn mutation(&self) -> Option<Mutation> {
+        match self {
+            Self::Set((Family::User(family), key), value) => Some(Mutation::Put(*family, key.clone(), value.clone())),
+            Self::Remove((Family::User(family), key)) => Some(Mutation::Delete(*family, key.clone())),
+            Self::RemoveRange(Family::User(family), range) => Some(Mutation::DeleteRange(*family, range.clone())),
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,104 @@
+//! The checkers of transactions.
+//!
+//! They share a `History` of the committed log that forgets no version, whatever sweeps remove. The history shares only the
+//! codecs of keys and records with `mvcc`.
+//!
+//! | checker | what must hold |
+//! |---|---|
+//! | `tenures` | each batch meets the rows that its evaluation saw, and every border is a row (T1 to T3, T7) |
+//! | `versions` | each batch keeps transactions atomic, and each answer of a store fits the history (T4, T5, T9 to T20) |
+//! | `isolation` | what clients read and are told is snapshot isolation or serializable, in the order of real time (T22 to T24) |
+//! | `waits` | without faults a cycle of waits ends soon, and no wait is invented (T16) |
+//! | `garbage` | in the end no lock and no old version is left (T19, T20) |
+//! | `kinds` | all stores that know a kind know the same one (T21) |
+//!
+//! Reading order: `events`, `history`, then the checkers: `tenures`, `versions` with `answers`, `isolation` with `purposes`.
+
+mod answers;
+mod events;
+pub mod garbage;
+mod history;
+mod isolation;
+mod kinds;
+mod purposes;
+mod tenures;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod tests;
+mod versions;
+mod waits;
+
+use layer::Mutation;
+use types::{ClusterKind, Instant};
+
+pub use events::{End, Evaluation, Level, Op, Purpose, TxnEvent, numbers_of, value_of};
+
+use crate::check::{Checker, Violation};
+use crate::ledger::Ledger;
+use crate::observation::{Event, Observation};
+
+/// The checkers of a cluster whose kind is `txn` or open.
+pub fn all() -> Vec<Box<dyn Checker>> {
+    vec![Box::new(Transactions::default())]
+}
+
+/// The history, and the checkers that ask it.
+#[derive(Default)]
+struct Transactions {
+    history: history::History,
+    kinds: kinds::Kinds,
+    tenures: tenures::Tenures,
+    answers: answers::Answers,
+    isolation: isolation::Isolation,
+    waits: waits::Waits,
+}
+
+impl Transactions {
+    /// A batch is committed.
+    fn written(&mut self, batch: &[Mutation]) -> Result<(), Violation> {
+        self.history.tick();
+        let Some(evaluation) = self.tenures.written(batch)? else { return Ok(()) };
+        versions::written(&mut self.history, &evaluation.request, batch)
+    }
+
+    fn happened(&mut self, at: Instant, event: &TxnEvent) -> Result<(), Violation> {
+        self.history.tick();
+        if let TxnEvent::Evaluated(evaluation) = event {
+            self.tenures.evaluated(evaluation);
+        }
+        self.waits.observe(at, event, &self.history)?;
+        self.answers.observe(event, &mut self.history)?;
+        self.isolation.observe(event, &mut self.history)
+    }
+}
+
+impl Checker for Transactions {
+    fn name(&self) -> &'static str {
+        "transactions"
+    }
+
+    fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
+        match &observation.event {
+            Event::Txn(TxnEvent::Collected) => garbage::check(ledger),
+            Event::Txn(event) => self.happened(observation.at, event),
+            Event::LogWritten { .. } | Event::Opened { .. } => {
+                let ident = ledger.store(observation.store).and_then(|account| account.log.durable().ident);
+                ident.map_or(Ok(()), |ident| self.kinds.seen(observation.store, ident.kind))
+            }
+            Event::StateWritten { .. } if self.kinds.decided() == Some(ClusterKind::TXN) => {
+                let changed =
+                    ledger.changes().iter().filter_map(|change| ledger.state(observation.store, change.region));
+                changed.into_iter().try_for_each(|state| tenures::check_border(&state.descriptor))?;
+                ledger.committed_writes().iter().try_for_each(|batch| self.written(batch))
+            }
+            Event::StateWritten { .. } => {
+                ledger.committed_writes().iter().try_for_each(|batch| self.kinds.written(batch))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
+        self.isolation.finish(&self.history)
+    }
+}

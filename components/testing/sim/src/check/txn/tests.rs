@@ -1,0 +1,1 @@
+//! Each checker fails for a history that breaks its rule.
