@@ -27,6 +27,8 @@
 //! # }
 //! ```
 //!
+//! A [layer](mod@layer) of your own can serve requests at the leaders, in place of the raw operations.
+//!
 //! Later versions may add variants to enums and fields to structs of options: match with `_ =>`, and fill the rest from
 //! `..Default::default()`. Data that a released version wrote opens in every later one.
 //!

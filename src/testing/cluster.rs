@@ -8,6 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use embed::layer::Layer;
+use embed::parts::node::layers::AnyLayer;
 use sim::run::Settings;
 use sim::{Profile, Report};
 use types::{Instant, StoreId};
@@ -25,13 +27,14 @@ pub struct Scenario {
     settings: Settings,
     split_keys: Vec<Bytes>,
     timeout: Duration,
+    layer: Option<AnyLayer>,
 }
 
 impl Scenario {
     /// Three stores and one region, from a seed.
     pub fn new(seed: u64) -> Self {
         let settings = Settings { stores: 3, regions: 1, ..Settings::new(seed, Profile::Calm) };
-        Self { settings, split_keys: Vec::new(), timeout: Duration::from_secs(10) }
+        Self { settings, split_keys: Vec::new(), timeout: Duration::from_secs(10), layer: None }
     }
 
     /// How many stores the cluster has, 1 to 9.
@@ -53,12 +56,25 @@ impl Scenario {
         self
     }
 
+    /// Gives the stores a [layer](mod@crate::layer), like [`Config::layer`](crate::Config::layer). `make` is called for each process,
+    /// so a crash loses the state of the layer. Programs get the host from [`Store::host`](crate::Store::host).
+    pub fn layer<L: Layer>(mut self, make: impl Fn() -> L + Send + Sync + 'static) -> Self {
+        self.layer = Some(AnyLayer::new(make));
+        self
+    }
+
     /// Plays a scenario. Behind it everything is healed, and the simulator's own checkers judge the stores.
     ///
     /// # Errors
     /// What `play` says, what it panicked with, or what was wrong with the stores.
     pub fn run(&self, play: impl FnOnce(&mut Cluster<'_, '_>) -> Result<(), String>) -> Result<Report, Box<Failure>> {
-        let residents = Residents::new(self.settings.seed, self.timeout);
+        if let Some(layer) = &self.layer
+            && let Err(error) = layer.check(&self.split_keys)
+        {
+            let (seed, what) = (self.settings.seed, error.to_string());
+            return Err(Box::new(Failure { seed, what, at: Instant::ORIGIN, trace: String::new() }));
+        }
+        let residents = Residents::new(self.settings.seed, self.timeout, self.layer.clone());
         let guests = Box::new(residents.clone());
         sim::scenario(&self.settings, self.split_keys.clone(), guests, |cluster| {
             play(&mut Cluster { cluster, residents })

@@ -7,13 +7,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use embed::{Attached, Store, Timers};
+use embed::parts::node::StaticNode;
+use embed::parts::node::layers::AnyLayer;
+use embed::{Store, Timers};
 use futures::executor::LocalPool;
 use futures::future::LocalBoxFuture;
 use observe::Registry;
 use sim::{Guests, Host};
 use types::seed::{Rng, Seed};
-use types::{Instant, StoreId};
+use types::{ClusterKind, Instant, StoreId};
 
 use super::network::WireNetwork;
 use super::node::Node;
@@ -28,6 +30,7 @@ pub(super) struct Residents(Rc<RefCell<Inner>>);
 struct Inner {
     seed: Seed,
     timeout: Duration,
+    layer: Option<AnyLayer>,
     /// Counts processes, for their streams of random numbers.
     processes: u64,
     programs: Vec<Program>,
@@ -42,8 +45,9 @@ struct Home {
 }
 
 impl Residents {
-    pub(super) fn new(seed: u64, timeout: Duration) -> Self {
-        let inner = Inner { seed: Seed(seed), timeout, processes: 0, programs: Vec::new(), homes: BTreeMap::new() };
+    pub(super) fn new(seed: u64, timeout: Duration, layer: Option<AnyLayer>) -> Self {
+        let inner =
+            Inner { seed: Seed(seed), timeout, layer, processes: 0, programs: Vec::new(), homes: BTreeMap::new() };
         Self(Rc::new(RefCell::new(inner)))
     }
 
@@ -77,22 +81,30 @@ impl Home {
 }
 
 impl Guests for Residents {
+    fn kind(&self) -> ClusterKind {
+        let layer = &self.0.borrow().layer;
+        layer.as_ref().map_or(ClusterKind::Raw, |layer| layer.kind().expect("the scenario has checked the name"))
+    }
+
     fn moved_in(&mut self, host: Host) {
         // Gone again in the same breath: there is nothing to live in.
         let Some(store) = host.store().upgrade() else { return };
         let mut inner = self.0.borrow_mut();
         inner.processes += 1;
-        let chance = Rng::new(inner.seed.hash(&[host.id().0, inner.processes]));
+        let mut chance = Rng::new(inner.seed.hash(&[host.id().0, inner.processes]));
         let (pool, timers) = (LocalPool::new(), Timers::new(host.clock()));
         let network = WireNetwork::new(host.clone());
-        let store = Store::attach(Attached {
-            store,
-            network: Arc::new(network.clone()),
-            timers: timers.clone(),
-            timeout: inner.timeout,
-            metrics: Registry::new(),
-        });
+        let mut member = StaticNode::attach(store, Arc::new(network.clone()), timers.clone(), inner.timeout);
+        if let Some(layer) = &inner.layer {
+            member.attach_layer(layer, chance.next_u64());
+        }
+        let tasks = member.take_tasks();
+        let store = Store::of_node(member, Registry::new());
         let node = Node::new(host.id(), store, timers.clone(), host.clock(), pool.spawner(), chance);
+        if let Some(tasks) = tasks {
+            // A panic of a task fails the scenario.
+            node.spawn(tasks.run(|panic| std::panic::resume_unwind(panic)));
+        }
         let home = Home { node, pool, timers, network };
         for program in &inner.programs {
             home.start(program);

@@ -2,5 +2,11 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[expect(dead_code, reason = "only the example's test runs here")]
+#[path = "../../examples/counter.rs"]
+mod counter;
+mod layers;
 mod public_api;
+#[path = "../../examples/queue.rs"]
+mod queue;
 mod testing;

@@ -17,7 +17,7 @@ use raftyard::request::{RegionRequest, RegionResponder};
 use raftyard::{
     ColumnFamily, Compression, Config, Error, ErrorCode, KeyRange, Level, LocalNetwork, LogEngineConfig, Member,
     Network, Registry, RequestError, Role, ScanOptions, Sealed, Settings, StateEngineConfig, Store, StoreConfig,
-    StoreFailure, StoreHandle, StoreId, StoreState, TcpNetwork, TcpOptions, WriteBatch, closure_logger,
+    StoreFailure, StoreHandle, StoreId, StoreState, TcpNetwork, TcpOptions, WriteBatch, closure_logger, layer,
 };
 
 /// A network that counts the requests which it carries.
@@ -91,6 +91,37 @@ fn a_program_brings_its_own_network_and_settings() {
         assert!(page.lines().any(|shown| shown == line), "{line} is not in\n{page}");
     }
     check_metrics(&page);
+}
+
+/// A network without any knowledge of layers carries their calls.
+#[test]
+fn a_programs_own_network_carries_a_layer() {
+    use crate::queue::{Command, Queues, call};
+
+    let (data, network, members) = (tempfile::tempdir().unwrap(), Arc::new(Counted::default()), [1, 2].map(StoreId));
+    let config = |id: StoreId| Config::new(id, data.path().join(id.to_string()), network.clone()).members(members);
+    let stores = members.map(|id| Store::open(config(id).layer(Queues).first_start(true)).unwrap());
+    for host in stores.iter().map(|store| store.host().unwrap()) {
+        let push = || futures::executor::block_on(call(&host, "q", Command::Push("tea".into())));
+        testkit::wait::until("a push", || push().is_ok());
+    }
+    assert!(network.calls.load(Ordering::Relaxed) >= 1);
+}
+
+/// The example `queue` names the other types of `raftyard::layer`. This compiles if the rest of the signatures have paths there too.
+#[expect(dead_code, reason = "the compiler is the test")]
+fn a_layer_needs_no_other_module<L: layer::Layer>(
+    host: &layer::Host<L>,
+    turn: &layer::Turn<'_>,
+    error: layer::ReadError,
+) {
+    let _: (Vec<layer::Led>, &Arc<dyn layer::Executor>) = (host.led(b"", 1), host.executor());
+    let _: layer::BoxFuture<'static, ()> = host.sleep(Duration::ZERO);
+    let _: Result<layer::Cursor<'_>, layer::ReadError> = turn.iter(ColumnFamily::Write, layer::IterRange::default());
+    let _: Vec<layer::Mutation> = layer::WriteBatch::marked(layer::Growth::Frees).mutations;
+    if let layer::ReadError::Engine(layer::EngineError::Record { source, .. }) = error {
+        let _: layer::DecodeError = source;
+    }
 }
 
 /// Has Prometheus' own linter look at a page, where it is installed.

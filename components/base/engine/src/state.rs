@@ -150,7 +150,7 @@ pub struct IterRange {
     /// number.
     pub max_dead: u64,
     /// Whether the range holds only keys of one length that differ in their last [`VERSION_BYTES`], and the iterator only seeks
-    /// such keys and moves forward. The engine may then skip files by a filter.
+    /// such keys and moves forward. `seek_to_first` seeks the start of the range. The engine may then skip files by a filter.
     pub is_one_row: bool,
 }
 

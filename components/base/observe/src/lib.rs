@@ -20,6 +20,8 @@ mod log_file;
 pub mod logging;
 pub mod metrics;
 pub mod registry;
+#[cfg(test)]
+mod tests;
 mod timestamp;
 
 pub use label::{ByLabel, Label};

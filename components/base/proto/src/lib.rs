@@ -14,6 +14,8 @@
 //! [`types`], in [`convert`].
 
 pub mod convert;
+#[cfg(test)]
+mod tests;
 
 macro_rules! packages {
     ($($(#[$doc:meta])* $module:ident = $package:literal;)*) => {

@@ -26,6 +26,8 @@ pub mod pauses;
 pub mod pool;
 pub mod spawn;
 pub mod system;
+#[cfg(test)]
+mod tests;
 pub mod wakes;
 
 pub use observe::{QueueMetrics, SystemMetrics};

@@ -30,7 +30,7 @@ pub enum Error {
         /// A member that knows the other disk.
         known_by: u64,
     },
-    /// The store and another member were created with different cluster ids, members or split keys. Together they would lose
+    /// The store and another member were created with different cluster ids, layers, members or split keys. Together they would lose
     /// writes.
     #[error(
         "store {store} and store {other} disagree on {difference}; in a new cluster, correct the configuration, remove the data \

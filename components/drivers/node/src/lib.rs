@@ -4,6 +4,7 @@
 //! - [`serve`] executes a request at the store that has its region.
 //! - [`members`] is static mode: a fixed set of stores that form a cluster without a coordinator.
 //! - [`route`] takes a program's operation to the leader of its region, and retries it.
+//! - [`layers`] gives a member's layer its host: the way to the leaders, and tasks.
 //! - [`StaticNode`] opens a member of a static cluster from these parts.
 //!
 //! This crate must never choose an engine, read a real clock, draw random numbers or start a thread. Its caller gives it the
@@ -14,6 +15,7 @@
 pub mod agent;
 pub mod error;
 pub mod failure;
+pub mod layers;
 pub mod members;
 pub mod route;
 pub mod serve;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use layer::{Host, Layer};
 use observe::StoreMetrics;
 use region::Inconsistency;
 use runtime::clock::Clock;
@@ -12,6 +13,8 @@ use types::{InstanceId, Peer, RegionDescriptor, RegionId};
 
 use crate::error::Error;
 use crate::failure::StoreFailure;
+use crate::layers::{AnyHost, AnyLayer, Tasks};
+use crate::members::agreement::layer_in_words;
 use crate::members::{IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox};
 use crate::route::{Reader, Routing, Timers, Writer};
 
@@ -45,6 +48,8 @@ pub struct StaticNode {
     reader: Reader,
     replica: Reader,
     writer: Writer,
+    host: Option<AnyHost>,
+    tasks: Option<Tasks>,
 }
 
 impl StaticNode {
@@ -75,11 +80,25 @@ impl StaticNode {
             logger: logger.new(o!("component" => "store")),
         };
         let election_timeout = store_config.tick * store_config.region.election_ticks;
+        let seed = store_config.region.seed.0;
         let store = Store::open(store_config, engines, around)?;
         let handle = store.handle();
         regions.extend(last_region(&handle)?);
         let ids = IdAllocator::new(handle.downgrade(), Arc::clone(&network), &regions, clock, logger.clone());
         handle.attach_split_ids(Arc::new(ids));
+        let routing = Routing {
+            store: handle.clone(),
+            network: Arc::clone(&network),
+            status: status.clone(),
+            timers,
+            timeout,
+            replica_read: false,
+        };
+        let mut node = Self::new(routing);
+        // Before the store runs: without its layer a store serves no call, and splits nothing.
+        if let Some(layer) = &config.layer {
+            node.attach_layer(layer, seed);
+        }
         let driver = drive(store)?;
 
         network.join(Member::new(
@@ -95,7 +114,7 @@ impl StaticNode {
             network.leave(&handle);
             return Err(refusal);
         }
-        Ok((Self::new(Routing { store: handle, network, status, timers, timeout, replica_read: false }), driver))
+        Ok((node, driver))
     }
 
     /// The operations of a store that is open already. The node does not join the network.
@@ -105,7 +124,29 @@ impl StaticNode {
 
     fn new(routing: Routing) -> Self {
         let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
-        Self { reader, replica, writer: Writer::new(&routing), routing }
+        Self { reader, replica, writer: Writer::new(&routing), routing, host: None, tasks: None }
+    }
+
+    /// Gives the store of an [attached](Self::attach) node its layer, once. `seed` decides the random numbers of the layer's host.
+    pub fn attach_layer(&mut self, layer: &AnyLayer, seed: u64) {
+        let (host, tasks) = layer.attach(&self.routing, seed);
+        (self.host, self.tasks) = (Some(host), Some(tasks));
+    }
+
+    /// The tasks of the member's layer, for the driver to run. `None` without a layer, and at a second call.
+    pub fn take_tasks(&mut self) -> Option<Tasks> {
+        self.tasks.take()
+    }
+
+    /// The host of the member's layer.
+    ///
+    /// # Errors
+    /// `Config`, when the member has another layer, or none.
+    pub fn host<L: Layer>(&self) -> Result<Host<L>, Error> {
+        self.host.as_ref().and_then(|host| host.downcast_ref::<Host<L>>()).cloned().ok_or_else(|| {
+            let (wanted, has) = (std::any::type_name::<L>(), layer_in_words(self.store().kind()));
+            Error::Config(format!("the store has {has}, and no host for {wanted}: give that type to Config::layer"))
+        })
     }
 
     /// The store.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::Reserve;
 use engine_rocks::{LogEngineConfig, StateEngineConfig};
+use layer::Layer;
 use node::StoreFailure;
+use node::layers::AnyLayer;
 use node::members::{MemberConfig, Network, OnFailure};
 use observe::Registry;
 use slog::Logger;
@@ -16,8 +18,8 @@ use types::{ClusterId, StoreId};
 
 use crate::settings::Settings;
 
-/// The configuration of one member of a static cluster. All members must be created with the same cluster id, members and split
-/// keys; otherwise they refuse each other with [`Error::Disagreement`](crate::Error::Disagreement).
+/// The configuration of one member of a static cluster. All members must be created with the same cluster id, layer, members and
+/// split keys; otherwise they refuse each other with [`Error::Disagreement`](crate::Error::Disagreement).
 #[derive(Clone)]
 pub struct Config {
     pub(crate) member: MemberConfig,
@@ -47,6 +49,7 @@ impl Config {
                 data_dir: data_dir.into(),
                 first_start: false,
                 joins: false,
+                layer: None,
             },
             timeout: Duration::from_secs(10),
             network,
@@ -80,6 +83,15 @@ impl Config {
     #[must_use]
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.member.split_keys = keys.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Has a [layer](crate::layer) serve all requests, for the life of the cluster. The store then refuses raw operations such as
+    /// [`put`](crate::Store::put) and [`get`](crate::Store::get), and each [split key](Self::split_keys) must be a row. Each store
+    /// that is opened with this configuration gets a clone of the layer.
+    #[must_use]
+    pub fn layer<L: Layer + Clone>(mut self, layer: L) -> Self {
+        self.member.layer = Some(AnyLayer::new(move || layer.clone()));
         self
     }
 

@@ -12,7 +12,7 @@
 //! - An operation with an unknown outcome ends with [`Error::Undetermined`] and is never repeated automatically.
 //! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14), and continue
 //!   without it. [`Store::replace`] moves its regions to a new member.
-//! - Members that were created with different cluster ids, members or split keys do not form a cluster.
+//! - Members that were created with different cluster ids, layers, members or split keys do not form a cluster.
 //!
 //! This crate must never know gRPC: how members reach each other is a [`Network`].
 //!
@@ -20,16 +20,18 @@
 //!
 //! Static mode itself is in the crate [`node`]. This crate adds RocksDB, the real clock and threads.
 //!
-//! Reading order: [`config`] with [`settings`], [`store`], [`network`].
+//! Reading order: [`config`] with [`settings`], [`store`], [`network`], [`layer`](mod@crate::layer).
 
 pub mod config;
 #[doc(hidden)]
 pub mod engines;
+pub mod layer;
 pub mod network;
 pub mod parts;
 pub mod settings;
 mod snapshot_sender;
 pub mod store;
+mod task_thread;
 mod timer_thread;
 
 /// Requests to one region as values, so that a [`Network`] can carry them to the store that leads the region.

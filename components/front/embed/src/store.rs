@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use layer::{Host, Layer};
 use node::members::{Network, OnFailure};
 use node::route::{Operation, Reader, Snapshot, Timers};
 pub use node::route::{ScanOptions, Swap, WriteBatch};
@@ -19,6 +20,7 @@ use types::{ColumnFamily, KeyRange, RegionId, StoreId};
 
 use crate::config::Config;
 use crate::engines;
+use crate::task_thread::TaskThread;
 use crate::timer_thread::TimerThread;
 
 /// One member of a static cluster. Cheap to share behind an `Arc`; dropping it stops the member as a crash would, which
@@ -51,6 +53,8 @@ use crate::timer_thread::TimerThread;
 /// # }
 /// ```
 pub struct Store {
+    /// First, so that the layer's tasks end before their store and their timers do.
+    tasks: Option<TaskThread>,
     running: Option<RunningStore>,
     node: StaticNode,
     metrics: Registry,
@@ -86,7 +90,8 @@ impl Store {
         config.member.first_regions()?;
         config.settings.check().map_err(Error::Config)?;
         let Config { member, log_engine, state_engine, mut store_config, logger, metrics, .. } = config;
-        let engines = engines::open(&member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
+        let engines =
+            engines::open_for(member.kind()?, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
 
         store_config.split.merge_quiet_after = config.merge_after.unwrap_or_default();
         store_config.region.seed = Seed(entropy_seed());
@@ -106,20 +111,39 @@ impl Store {
             timers: timer.timers(),
             timeout: config.timeout,
             metrics: Arc::new(StoreMetrics::new(&metrics, member.store)),
-            logger,
+            logger: logger.clone(),
             observer: None,
             on_failure: config.on_failure.map(on_own_thread),
         };
-        let (node, running) =
+        let (mut node, running) =
             StaticNode::open(&member, store_config, environment, |store| store.start(&ThreadSpawner))?;
-        Ok(Self { running: Some(running), node, metrics, _timer: Some(timer) })
+        let tasks = node.take_tasks();
+        // Before the next step that can fail: a dropped `Store` leaves the network.
+        let mut store = Self { tasks: None, running: Some(running), node, metrics, _timer: Some(timer) };
+        store.tasks = tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
+        Ok(store)
     }
 
     /// The facade over a store that has another driver, such as a simulator: the same operations, routing and retries,
     /// and no thread.
     pub fn attach(attached: Attached) -> Self {
         let Attached { store, network, timers, timeout, metrics } = attached;
-        Self { running: None, node: StaticNode::attach(store, network, timers, timeout), metrics, _timer: None }
+        Self::of_node(StaticNode::attach(store, network, timers, timeout), metrics)
+    }
+
+    /// The same for a node whose driver also runs the tasks of its layer.
+    #[doc(hidden)]
+    pub fn of_node(node: StaticNode, metrics: Registry) -> Self {
+        Self { tasks: None, running: None, node, metrics, _timer: None }
+    }
+
+    /// The host of the store's [layer](Config::layer): it takes calls to the leaders of their regions, and runs tasks on a thread
+    /// of the store. The host does not keep the store open; after the store's end its calls fail.
+    ///
+    /// # Errors
+    /// `Config`, when the store has another layer, or none.
+    pub fn host<L: Layer>(&self) -> Result<Host<L>, Error> {
+        self.node.host()
     }
 
     /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().get(key)`.
@@ -181,7 +205,8 @@ impl Store {
     /// see them as soon as they have applied the split. May be repeated when it fails: what was done stays done.
     ///
     /// # Errors
-    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES`, `Undetermined` when the time
+    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES` or is no row of the store's layer,
+    /// `Undetermined` when the time
     /// was over before the answer came.
     pub fn split<K: Into<Bytes>>(&self, keys: impl IntoIterator<Item = K>) -> Operation<()> {
         self.node.writer().split(keys)
@@ -214,7 +239,7 @@ impl Store {
         self.node.store().regions()
     }
 
-    /// The store behind the facade, for programs that build a layer of their own on regions.
+    /// The store behind the facade, for programs that work with regions directly.
     pub fn handle(&self) -> &StoreHandle {
         self.node.store()
     }
@@ -241,6 +266,7 @@ impl Store {
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn close(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), Error> {
+        self.tasks = None;
         let result = self.running.take().map_or(Ok(()), |running| running.stop(progress));
         self.node.leave();
         Ok(result?)

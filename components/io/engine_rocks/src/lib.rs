@@ -41,4 +41,4 @@ pub use gauges::EngineGauges;
 pub use in_use::is_locked;
 pub use log::RocksLogEngine;
 pub use open_files::raise_limit as raise_open_files_limit;
-pub use state::RocksStateEngine;
+pub use state::{Keys, RocksStateEngine};

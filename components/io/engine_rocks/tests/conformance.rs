@@ -4,10 +4,13 @@
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 
-use engine::conformance::{crash, log, random, state};
+use engine::conformance::{crash, log, random, sample, state};
+use engine::{Family, IterRange, StateEngine, StateRead};
+use engine_rocks::{Keys, RocksStateEngine};
 use tempfile::TempDir;
+use types::{ColumnFamily, KeyRange};
 
-use crate::common::{child_part, die, open_log, open_state, spawn_child};
+use crate::common::{child_part, die, logger, open_log, open_state, small_state_config, spawn_child};
 
 const LOG_CRASHES: &str = "conformance::log_engine_over_a_crash";
 const STATE_CRASHES: &str = "conformance::state_engine_over_a_crash";
@@ -42,6 +45,35 @@ fn state_engine() {
         let directory = TempDir::new().unwrap();
         let (engine, files) = state_directories(directory.path());
         (check.run)(&open_state(&engine), &files);
+    }
+}
+
+#[test]
+fn state_engine_with_the_filters_for_rows() {
+    for check in state::CHECKS.iter().chain(random::STATE_CHECKS) {
+        println!("state engine for rows: {}", check.name);
+        let directory = TempDir::new().unwrap();
+        let (engine, files) = state_directories(directory.path());
+        (check.run)(&RocksStateEngine::open_for(Keys::Rows, &engine, &small_state_config(), logger()).unwrap(), &files);
+    }
+}
+
+/// An open cluster becomes raw, and its stores start again; or a snapshot comes from a store with the other choice.
+#[test]
+fn files_with_and_without_the_filters_for_rows_mix() {
+    let (directory, write) = (TempDir::new().unwrap(), Family::User(ColumnFamily::Write));
+    let rows = ["b-123456789", "a-123456789", "d-123456789", "c-123456789"];
+    for (count, keys) in (1..).zip([Keys::Raw, Keys::Rows, Keys::Raw, Keys::Rows]) {
+        let engine = RocksStateEngine::open_for(keys, directory.path(), &small_state_config(), logger()).unwrap();
+        sample::put_all(&engine, write, &[(rows[count - 1], "value")]);
+        engine.flush().unwrap();
+        for key in &rows[..count] {
+            let first = format!("{}000000000", &key[..2]);
+            let range = KeyRange::new(first, format!("{}~", &key[..2]));
+            let mut iter = engine.iter(write, IterRange { is_one_row: true, ..IterRange::new(range) }).unwrap();
+            assert!(iter.seek_to_first().unwrap() && iter.key() == key.as_bytes(), "{key} with {keys:?}");
+        }
+        assert_eq!(sample::scan(&engine, write, KeyRange::all()).len(), count);
     }
 }
 

@@ -79,6 +79,8 @@ pub mod round;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod testing;
+#[cfg(test)]
+mod tests;
 
 pub use applier::{ApplyError, RegionApplier};
 pub use arbiter::{Arbiter, Birth, SplitsAlone};

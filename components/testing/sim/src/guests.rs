@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use runtime::clock::Clock;
 use store::WeakStoreHandle;
-use types::{Instant, StoreId};
+use types::{ClusterKind, Instant, StoreId};
 
 use crate::cell::{Life, Outgoing};
 use crate::node::Running;
@@ -77,6 +77,11 @@ impl fmt::Debug for RemoteCall {
 
 /// The guests of all stores of a cluster.
 pub trait Guests {
+    /// The kind of the cluster that they need. Guests attach their layer themselves, when they move in.
+    fn kind(&self) -> ClusterKind {
+        ClusterKind::Raw
+    }
+
     /// A store is open in a new process.
     fn moved_in(&mut self, host: Host);
 

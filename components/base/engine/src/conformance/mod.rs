@@ -16,6 +16,7 @@
 pub mod crash;
 pub mod log;
 pub mod random;
+mod rows;
 pub mod sample;
 pub mod state;
 

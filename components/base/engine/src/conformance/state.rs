@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use types::{ColumnFamily, KeyRange, Round};
 
-use super::StateCheck;
 use super::sample::{DATA, LOCK, Pair, batch, get, ingest, keys, noise, put_all, range, scan, scan_back};
+use super::{StateCheck, rows};
 use crate::{EngineError, Family, IngestFile, IterRange, StateBatch, StateEngine, StateIterator, StateRead, WriterId};
 
 /// All of them.
@@ -27,6 +27,8 @@ pub const CHECKS: &[StateCheck] = &[
     StateCheck { name: "a key-only iterator shows the keys", run: iterator_key_only },
     StateCheck { name: "an iterator sees the moment of its creation", run: iterator_is_still },
     StateCheck { name: "an iterator gives up at many dead keys, if at all, as it was told to", run: iterator_gives_up },
+    StateCheck { name: "an iterator within one row sees all of its versions", run: rows::one_row },
+    StateCheck { name: "other reads pass from row to row, also from an absent one", run: rows::across_rows },
     StateCheck { name: "a snapshot does not see later writes", run: snapshot_is_still },
     StateCheck { name: "a snapshot does not see later physical operations", run: snapshot_and_files },
     StateCheck { name: "a snapshot outlives the handle it came from", run: snapshot_outlives },

@@ -15,6 +15,7 @@ use super::file::{self, MemFileReader, MemSstWriter};
 use super::state_content::{Moment, StateContent};
 use super::tree::{Node, Tree};
 use crate::polling::refuse_on_poller;
+use crate::state::VERSION_BYTES;
 use crate::{
     EngineError, Family, FileReader, IngestFile, IterRange, Result, SstWriter, StateBatch, StateEngine, StateIterator,
     StateRead, StateStatistics, WriterId,
@@ -229,8 +230,7 @@ impl MemIterator {
 
 impl StateIterator for MemIterator {
     fn seek_to_first(&mut self) -> Result<bool> {
-        let start = self.range.range.start.clone();
-        self.place_forward(Bound::Included(&start))
+        self.seek(&[])
     }
 
     fn seek_to_last(&mut self) -> Result<bool> {
@@ -240,7 +240,14 @@ impl StateIterator for MemIterator {
 
     fn seek(&mut self, key: &[u8]) -> Result<bool> {
         let start = self.range.range.start.clone();
-        self.place_forward(Bound::Included(key.max(&start[..])))
+        let from = key.max(&start[..]);
+        let is_on_key = self.place_forward(Bound::Included(from))?;
+        if is_on_key && self.range.is_one_row {
+            // An engine with a filter would miss this key, and only at times.
+            let row = |key: &[u8]| key[..key.len().saturating_sub(VERSION_BYTES)].to_vec();
+            assert_eq!(row(from), row(self.key()), "a seek within one row names a whole key of the row");
+        }
+        Ok(is_on_key)
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {

@@ -43,6 +43,9 @@ pub struct Card {
     /// Earlier releases neither send nor read this.
     #[prost(message, optional, tag = "10")]
     pub setup: ::core::option::Option<Setup>,
+    /// The name of its layer; empty for none.
+    #[prost(string, tag = "11")]
+    pub layer: ::prost::alloc::string::String,
 }
 /// What a member was created with: docs/embedding.md, "What members agree on".
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -90,7 +93,7 @@ pub struct RegionCall {
     pub peer_id: u64,
     #[prost(message, optional, tag = "3")]
     pub epoch: ::core::option::Option<super::super::metapb::RegionEpoch>,
-    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub request: ::core::option::Option<region_call::Request>,
 }
 /// Nested message and enum types in `RegionCall`.
@@ -109,7 +112,20 @@ pub mod region_call {
         Get(super::Get),
         #[prost(message, tag = "9")]
         Scan(super::Scan),
+        #[prost(message, tag = "10")]
+        Layer(super::LayerCall),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LayerCall {
+    /// In the layer's own encoding.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub request: ::prost::bytes::Bytes,
+    /// How long the caller still waits.
+    #[prost(uint64, optional, tag = "2")]
+    pub timeout_us: ::core::option::Option<u64>,
+    #[prost(bool, tag = "3")]
+    pub is_background: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Keys {
@@ -156,7 +172,7 @@ pub struct Scan {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -178,6 +194,9 @@ pub mod answer {
         Pairs(super::Pairs),
         #[prost(message, tag = "7")]
         Failure(super::Failure),
+        /// In the layer's own encoding.
+        #[prost(bytes, tag = "8")]
+        Layer(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{ClusterId, RegionDescriptor, RegionEpoch, RegionId, StoreId};
+use types::{ClusterId, ClusterKind, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Most bytes of [`Setup::ends`]. Members send them to each other again and again.
@@ -43,6 +43,7 @@ pub struct Digest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Difference {
     Cluster([ClusterId; 2]),
+    Kind([ClusterKind; 2]),
     Members([BTreeSet<StoreId>; 2]),
     /// The first split key that differs.
     SplitKey([Bytes; 2]),
@@ -105,6 +106,7 @@ impl Difference {
         };
         let (setting, [here, there]) = match self {
             Self::Cluster(ids) => ("the cluster id (Config::cluster)", ids.map(|id| id.to_string())),
+            Self::Kind(kinds) => ("the layer (Config::layer)", kinds.map(layer_in_words)),
             Self::Members(members) => ("the first members (Config::members)", members.each_ref().map(list)),
             Self::SplitKey(keys) => ("the split keys (Config::split_keys)", keys.each_ref().map(key)),
             Self::LateSplitKey(counts) => (
@@ -113,6 +115,15 @@ impl Difference {
             ),
         };
         format!("{setting}: store {own} was created with {here}, store {other} with {there}")
+    }
+}
+
+/// A cluster's kind, as the program of a member knows it.
+pub(crate) fn layer_in_words(kind: ClusterKind) -> String {
+    match kind {
+        ClusterKind::Layer(_) => format!("the layer {kind}"),
+        ClusterKind::Raw => "no layer".to_owned(),
+        ClusterKind::Open => "an open kind".to_owned(),
     }
 }
 

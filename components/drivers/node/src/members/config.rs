@@ -8,7 +8,9 @@ use slog::{Logger, info};
 use store::{Engines, StoreError};
 use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
+use super::agreement::layer_in_words;
 use crate::error::Error;
+use crate::layers::AnyLayer;
 
 /// The place of a store in a static cluster.
 #[derive(Clone, Debug)]
@@ -27,6 +29,8 @@ pub struct MemberConfig {
     pub joins: bool,
     /// Where the engines are. Error messages name it.
     pub data_dir: PathBuf,
+    /// The layer that serves all requests; `None` for raw keys.
+    pub layer: Option<AnyLayer>,
 }
 
 impl MemberConfig {
@@ -43,7 +47,16 @@ impl MemberConfig {
         if !self.members.contains(&self.store) {
             return Err(Error::Config(format!("store {} is not among the members", self.store)));
         }
+        self.layer.iter().try_for_each(|layer| layer.check(&self.split_keys))?;
         Ok(regions)
+    }
+
+    /// The kind of the cluster (T21).
+    ///
+    /// # Errors
+    /// `Config`, when the name of the layer is not allowed.
+    pub fn kind(&self) -> Result<ClusterKind, Error> {
+        self.layer.as_ref().map_or(Ok(ClusterKind::Raw), AnyLayer::kind)
     }
 
     /// The identity of the store in `engines`, which must be this member. Bootstraps empty engines, with `instance`, if the
@@ -55,8 +68,20 @@ impl MemberConfig {
         instance: InstanceId,
         logger: &Logger,
     ) -> Result<StoreIdent, Error> {
+        let kind = self.kind()?;
         match store::bootstrapped(engines)? {
-            Some(found) if (found.cluster, found.store) == (self.cluster, self.store) => Ok(found),
+            Some(found) if (found.cluster, found.store) == (self.cluster, self.store) => {
+                if found.kind == kind {
+                    return Ok(found);
+                }
+                Err(Error::Config(format!(
+                    "{} was created with {}, and is opened with {}: a cluster keeps its layer for life; correct Config::layer, \
+                     or use another directory",
+                    self.data_dir.display(),
+                    layer_in_words(found.kind),
+                    layer_in_words(kind)
+                )))
+            }
             Some(found) => {
                 let cause = format!(
                     "{} belongs to store {} of cluster {}, not to store {} of cluster {}",
@@ -72,7 +97,7 @@ impl MemberConfig {
                 Err(Error::NotBootstrapped(self.data_dir.display().to_string()))
             }
             None => {
-                let ident = StoreIdent { cluster: self.cluster, store: self.store, instance, kind: ClusterKind::Raw };
+                let ident = StoreIdent { cluster: self.cluster, store: self.store, instance, kind };
                 // A member that joins gets its regions from the other members.
                 let regions = if self.joins { &[] } else { first_regions };
                 store::bootstrap(engines, ident, regions)?;

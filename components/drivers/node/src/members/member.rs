@@ -77,7 +77,8 @@ impl Card {
 
     /// Whether both are members of one cluster. One network may carry several.
     fn is_with(&self, other: &Self) -> bool {
-        self.ident.cluster == other.ident.cluster && (self.knows(other.ident.store) || other.knows(self.ident.store))
+        (self.ident.cluster, self.ident.kind) == (other.ident.cluster, other.ident.kind)
+            && (self.knows(other.ident.store) || other.knows(self.ident.store))
     }
 
     fn knows(&self, other: StoreId) -> bool {
@@ -203,6 +204,7 @@ impl Member {
                 _ if card.ident.cluster != own.ident.cluster => {
                     Some(Difference::Cluster([own.ident.cluster, card.ident.cluster]))
                 }
+                _ if card.ident.kind != own.ident.kind => Some(Difference::Kind([own.ident.kind, card.ident.kind])),
                 Some(setup) => self.0.setup.difference(setup),
                 None => self.0.setup.difference(&card.setup()),
             };

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14).
-//! - Members that were created with different cluster ids, members or split keys do not form a cluster ([`agreement`]).
+//! - Members that were created with different cluster ids, layers, members or split keys do not form a cluster ([`agreement`]).
 //! - A store takes messages only from disks that it remembers ([`sealed`]).
 //! - No id is given twice.
 

@@ -11,7 +11,7 @@ mod writer;
 
 pub use operation::Operation;
 pub use reader::{Reader, ScanOptions};
-pub(crate) use routing::Routing;
+pub(crate) use routing::{Routing, find};
 pub use snapshot::Snapshot;
 pub use timers::{RESOLUTION, Timers};
 pub use writer::{Swap, WriteBatch, Writer};

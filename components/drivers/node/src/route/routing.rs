@@ -61,15 +61,6 @@ impl Routing {
         self.timers.now() + self.timeout
     }
 
-    /// The wanted region, from this store's own table. In static mode every member has every region. During a split, a part of
-    /// the range may be missing for a moment.
-    fn find(&self, seek: Seek<'_>) -> Option<RegionView> {
-        match seek {
-            Seek::At(key) => self.store.region_at(key),
-            Seek::Before(end) => self.store.region_before(end).filter(|view| seek.fits(&view.descriptor.range)),
-        }
-    }
-
     /// Has a request carried out by the leader of a region. `build` makes the request for the region as it is at that
     /// try. Also returns that region, because the answer covers only this region's range.
     pub(crate) async fn request(
@@ -132,7 +123,7 @@ impl Routing {
             if let Some(refusal) = self.status.refusal() {
                 return Err(refusal);
             }
-            let view = self.find(seek);
+            let view = find(&self.store, seek);
             let region = view.as_ref().map(|view| view.descriptor.id);
             let refusal = match view.map(|view| (view.leader, view)) {
                 Some((Some(leader), view)) => {
@@ -193,6 +184,15 @@ impl Routing {
                 OnUnknown::RetryChange | OnUnknown::Report => Error::Undetermined(lost),
             })),
         }
+    }
+}
+
+/// The wanted region, from a store's own table. In static mode every member has every region. During a split, a part of the range
+/// may be missing for a moment.
+pub(crate) fn find(store: &StoreHandle, seek: Seek<'_>) -> Option<RegionView> {
+    match seek {
+        Seek::At(key) => store.region_at(key),
+        Seek::Before(end) => store.region_before(end).filter(|view| seek.fits(&view.descriptor.range)),
     }
 }
 

@@ -39,6 +39,13 @@ pub enum Request {
     Read(Query),
     /// Change the region, or the store's own data in it.
     Admin(Admin),
+    /// Have the store's layer serve a request. The response is [`Response::Layer`].
+    Layer {
+        /// The request, in the layer's encoding.
+        request: Bytes,
+        /// Whether the call is upkeep (T6).
+        is_background: bool,
+    },
 }
 
 /// A request that touches no user data.
@@ -76,6 +83,8 @@ pub enum Response {
     Split(Vec<RegionDescriptor>),
     /// The region with its new members.
     Replaced(RegionDescriptor),
+    /// The layer's answer, in its encoding.
+    Layer(Bytes),
 }
 
 impl Response {

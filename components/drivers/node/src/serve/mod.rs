@@ -32,6 +32,10 @@ pub fn serve(store: &StoreHandle, call: Call, reply: impl FnOnce(Result<Response
         }
         // In a box, so that this rare path is not compiled once for each type of `reply`.
         Request::Admin(admin) => serve_admin(store, header, admin, Box::new(reply)),
+        Request::Layer { request, is_background } => {
+            let call = layer::Call { header, deadline, is_background, request };
+            store.call_encoded(call, responder(reply, Response::Layer));
+        }
     }
 }
 

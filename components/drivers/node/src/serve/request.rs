@@ -1,5 +1,7 @@
 //! The requests of embedded stores, in the public form that travels to the store of the leader.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
 use proto::log::Command;
@@ -57,6 +59,15 @@ pub enum RegionRequest {
         /// Leave the values out.
         key_only: bool,
     },
+    /// Have the store's layer serve a request.
+    Layer {
+        /// The request, in the layer's encoding.
+        request: Bytes,
+        /// How long the caller still waits.
+        timeout: Option<Duration>,
+        /// Whether the call is upkeep.
+        is_background: bool,
+    },
 }
 
 /// What a region answers.
@@ -77,10 +88,15 @@ pub enum RegionResponse {
         /// Whether the scan has reached its end: the region holds no other pair of the range.
         exhausted: bool,
     },
+    /// The layer's answer, in its encoding.
+    Layer(Bytes),
 }
 
 /// Bytes of keys and values with which the answer to a [`RegionRequest::Scan`] ends; one pair comes at least.
 pub const MAX_SCAN_BYTES: usize = 4 << 20;
+
+/// The longest time that a store believes of another member's caller.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Gets the result of a request.
 pub type RegionResponder = Responder<Result<RegionResponse, RequestError>>;
@@ -93,7 +109,11 @@ pub(crate) fn header(view: &RegionView, leader: Peer) -> RequestHeader {
 /// Carries out a request at the store that leads the region; answers like [`StoreHandle::write`] and
 /// [`StoreHandle::query`].
 pub fn execute(store: &StoreHandle, header: RequestHeader, request: RegionRequest, responder: RegionResponder) {
-    execute_call(store, Call::new(header, request.into()), responder);
+    let deadline = match request {
+        RegionRequest::Layer { timeout: Some(timeout), .. } => Some(store.now() + timeout.min(MAX_TIMEOUT)),
+        _ => None,
+    };
+    execute_call(store, Call { deadline, ..Call::new(header, request.into()) }, responder);
 }
 
 /// The same for a call that was made from a [`RegionRequest`].
@@ -113,6 +133,7 @@ impl From<RegionRequest> for Request {
             RegionRequest::Split { keys } => Self::Admin(Admin::Split { keys }),
             RegionRequest::Replace { from, to } => Self::Admin(Admin::Replace { from, to }),
             RegionRequest::SwapReserved { expected, value } => Self::Admin(Admin::SwapReserved { expected, value }),
+            RegionRequest::Layer { request, is_background, .. } => Self::Layer { request, is_background },
         }
     }
 }
@@ -127,6 +148,7 @@ fn region_response(response: Response) -> RegionResponse {
         },
         Response::Split(regions) => RegionResponse::Split(regions),
         Response::Replaced(region) => RegionResponse::Replaced(region),
+        Response::Layer(answer) => RegionResponse::Layer(answer),
     }
 }
 

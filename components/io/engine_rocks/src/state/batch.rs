@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use engine::{Family, Result, StateBatch, StateOp};
-use rocksdb::{DB, ReadOptions, WriteBatch};
+use rocksdb::{DB, WriteBatch};
 use types::KeyRange;
 
-use super::{family, read_error};
+use super::{family, options, read_error};
 
 /// Tag, column family and lengths of a record; only a wrong guess of the batch's size.
 const OVERHEAD_BYTES: usize = 16;
@@ -75,7 +75,7 @@ fn delete_range(out: &mut WriteBatch, db: &DB, of: Family, range: &KeyRange, ear
 
 /// The last key that is not below `start`.
 fn last_key(db: &DB, of: Family, start: &[u8]) -> Result<Option<Vec<u8>>> {
-    let mut options = ReadOptions::default();
+    let mut options = options::total_order();
     options.set_iterate_lower_bound(start);
     let mut iter = db.raw_iterator_cf_opt(family(db, of), options);
     iter.seek_to_last();

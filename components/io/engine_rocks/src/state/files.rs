@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::{Family, IngestFile, Result};
 use parking_lot::Mutex;
-use rocksdb::{DB, LiveFile, Range, ReadOptions, ReadTier, properties};
+use rocksdb::{DB, LiveFile, Range, ReadTier, properties};
 use types::{ColumnFamily, KeyRange};
 
 use super::{family, options, read_error};
@@ -146,7 +146,7 @@ struct MemtableAmount {
 
 /// The crate's estimate leaves memtables out. They are small: their keys in the range are counted one by one.
 fn memtable_amount(db: &DB, of: Family, range: &KeyRange) -> Result<MemtableAmount> {
-    let mut options = ReadOptions::default();
+    let mut options = options::total_order();
     options.set_read_tier(ReadTier::Memtable);
     options.set_iterate_lower_bound(&range.start[..]);
     if let Some(end) = range.end_bound() {

@@ -3,11 +3,11 @@
 use engine::{EngineError, IterRange, Result, StateIterator};
 use rocksdb::{DBRawIterator, ErrorKind, ReadOptions};
 
-use super::read_error;
+use super::{options, read_error};
 
 /// How an iterator over the range reads.
 pub(super) fn read_options(range: &IterRange) -> ReadOptions {
-    let mut options = ReadOptions::default();
+    let mut options = if range.is_one_row { ReadOptions::default() } else { options::total_order() };
     let (start, end) = (&range.range.start, range.range.end_bound());
     if !start.is_empty() {
         options.set_iterate_lower_bound(&start[..]);

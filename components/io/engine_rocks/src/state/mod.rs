@@ -28,6 +28,7 @@ use types::{KeyRange, Round};
 
 use self::files::FileList;
 use self::iterator::{RocksIterator, read_options};
+pub use self::options::Keys;
 use self::reader::RocksFileReader;
 use self::snapshot::RocksSnapshot;
 use self::sst::RocksSstWriter;
@@ -47,7 +48,8 @@ pub struct RocksStateEngine {
     flush_options: FlushOptions,
     read_options: ReadOptions,
     persisted: ReadOptions,
-    file_options: Arc<Options>,
+    /// For each column family, the options of a file that is written to be ingested.
+    file_options: [(Family, Arc<Options>); 4],
     file_list: FileList,
     manifest: ManifestNotes,
     flushing: Mutex<()>,
@@ -56,18 +58,26 @@ pub struct RocksStateEngine {
 }
 
 impl RocksStateEngine {
+    /// [`open_for`](Self::open_for) raw keys.
+    ///
+    /// # Errors
+    /// As `open_for`.
+    pub fn open(path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
+        Self::open_for(Keys::Raw, path, config, logger)
+    }
+
     /// Opens the engine in a directory, which is made when it is missing.
     ///
     /// # Errors
     /// `Locked` when it is in use, `Record` when a newer build or another engine made it, `Corruption` when its
     /// files do not hang together.
-    pub fn open(path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
+    pub fn open_for(keys: Keys, path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
         format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
         Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.mend(&logger))?;
         let options = options::database(config, path, &logger);
         fail_point!("state-claimed");
-        let db = DB::open_cf_descriptors(&options, path, options::families(config))
+        let db = DB::open_cf_descriptors(&options, path, options::families(keys, config))
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
         Ok(Self {
@@ -77,7 +87,7 @@ impl RocksStateEngine {
             flush_options: options::flush(),
             read_options: ReadOptions::default(),
             persisted: options::persisted(),
-            file_options: Arc::new(options::file(config)),
+            file_options: Family::ALL.map(|of| (of, Arc::new(options::file(keys, of, config)))),
             file_list: FileList::default(),
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
@@ -172,8 +182,9 @@ impl StateEngine for RocksStateEngine {
         Ok(Round(u64::from_be_bytes(bytes)))
     }
 
-    fn sst_writer(&self, _: Family, path: &Path) -> Result<Box<dyn SstWriter>> {
-        Ok(Box::new(RocksSstWriter::create(Arc::clone(&self.file_options), path)?))
+    fn sst_writer(&self, of: Family, path: &Path) -> Result<Box<dyn SstWriter>> {
+        let (_, options) = self.file_options.iter().find(|(family, _)| *family == of).expect("all families are listed");
+        Ok(Box::new(RocksSstWriter::create(Arc::clone(options), path)?))
     }
 
     fn read_file(&self, file: &IngestFile) -> Result<Box<dyn FileReader>> {

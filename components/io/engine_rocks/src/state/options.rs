@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use engine::Family;
+use engine::state::VERSION_BYTES;
 use rocksdb::WriteOptions;
 use rocksdb::{
     BlockBasedIndexType, BottommostLevelCompaction, Cache, ColumnFamilyDescriptor, CompactOptions, FlushOptions,
-    IngestExternalFileOptions, Options, ReadOptions, ReadTier,
+    IngestExternalFileOptions, Options, ReadOptions, ReadTier, SliceTransform,
 };
 use slog::Logger;
+use types::ColumnFamily;
 
 use crate::config::StateEngineConfig;
 use crate::options::{self, FileSystem};
@@ -27,6 +29,22 @@ const CROWDED_NEIGHBOURS: usize = 2 * CROWDED_DELETIONS;
 /// Files in level 0 of a column family from which on few more should be added: RocksDB slows writes down at 20.
 pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 
+/// Share of a memtable that its filter takes: about ten bits for an entry of 60 bytes.
+const MEMTABLE_FILTER_SHARE: f64 = 0.02;
+
+/// Stands in each file. A reader with another name for its prefixes does not use the file's filter for seeks.
+const ROW_PREFIX_NAME: &str = "raftyard.without-last-9";
+
+/// What the keys of a state engine look like. The choice changes only speed, so an engine may be opened either way at any start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keys {
+    /// Any keys.
+    Raw,
+    /// The rows of a layer. Filters then let a seek within [one row](engine::IterRange::is_one_row) of `write` skip files and
+    /// memtables, and let a get in `lock` skip memtables.
+    Rows,
+}
+
 /// Options of the database.
 pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger) -> Options {
     let mut options = options::database(config.background_jobs, FileSystem::of(path), logger);
@@ -38,10 +56,32 @@ pub(crate) fn database(config: &StateEngineConfig, path: &Path, logger: &Logger)
 }
 
 /// The four column families, each with options of its own; they share one block cache.
-pub(crate) fn families(config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
+pub(crate) fn families(keys: Keys, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
-    let base = |of| if of == Family::Meta { options::keyed_by_region() } else { Options::default() };
-    Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(base(of), config, &cache))).into()
+    Family::ALL.map(|of| ColumnFamilyDescriptor::new(of.name(), family(base(keys, of), config, &cache))).into()
+}
+
+/// The options in which the column families differ.
+fn base(keys: Keys, of: Family) -> Options {
+    let mut options = if of == Family::Meta { options::keyed_by_region() } else { Options::default() };
+    match (keys, of) {
+        (Keys::Rows, Family::User(ColumnFamily::Write)) => {
+            let row = SliceTransform::create(ROW_PREFIX_NAME, without_version, Some(|key| key.len() > VERSION_BYTES));
+            options.set_prefix_extractor(row);
+            options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
+        }
+        // Each read of a transaction looks for a lock, and nearly always finds none.
+        (Keys::Rows, Family::User(ColumnFamily::Lock)) => {
+            options.set_memtable_whole_key_filtering(true);
+            options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
+        }
+        _ => {}
+    }
+    options
+}
+
+fn without_version(key: &[u8]) -> &[u8] {
+    &key[..key.len().saturating_sub(VERSION_BYTES)]
 }
 
 fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
@@ -60,9 +100,9 @@ fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
 }
 
 /// Options of a file that is written to be ingested: it lands in the last level more often than not.
-pub(crate) fn file(config: &StateEngineConfig) -> Options {
+pub(crate) fn file(keys: Keys, of: Family, config: &StateEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(0);
-    let mut options = family(Options::default(), config, &cache);
+    let mut options = family(base(keys, of), config, &cache);
     options.set_compression_type(options::compression_type(config.bottommost_compression));
     options.set_compression_per_level(&[]);
     options
@@ -79,6 +119,13 @@ pub(crate) fn write() -> WriteOptions {
 pub(crate) fn flush() -> FlushOptions {
     let mut options = FlushOptions::default();
     options.set_wait(true);
+    options
+}
+
+/// How an iterator reads that may leave a row. Without this, a seek in `write` skips the files that lack the row of its key.
+pub(crate) fn total_order() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_total_order_seek(true);
     options
 }
 
@@ -122,11 +169,11 @@ mod tests {
     use std::time::Duration;
 
     use engine::conformance::sample::noise;
-    use engine::{StateBatch, StateEngine, StateRead};
+    use engine::{IterRange, StateBatch, StateEngine, StateRead};
     use rocksdb::statistics::Ticker;
     use rocksdb::{CompactionDecision, DB, WaitForCompactOptions, properties};
     use slog::{Discard, Logger, o};
-    use types::{ColumnFamily, KeyRange};
+    use types::KeyRange;
 
     use super::super::{RocksStateEngine, family as handle};
     use super::*;
@@ -166,6 +213,37 @@ mod tests {
         let taken = taken.map(|bytes| engine.options.get_ticker_count(bytes));
         assert!(taken[0] > 0 && taken[1] > 0);
         assert!(taken[0] + taken[1] < 32 << 10, "a filter of 125,000 bytes, and an index: {taken:?}");
+    }
+
+    #[test]
+    fn a_seek_within_one_row_reads_no_file_without_the_row() {
+        let (directory, config) = (tempfile::tempdir().unwrap(), StateEngineConfig::default());
+        let path = directory.path().join("state");
+        let engine = RocksStateEngine::open_for(Keys::Rows, &path, &config, Logger::root(Discard, o!())).unwrap();
+        let (write, key) = (Family::User(ColumnFamily::Write), |row: u32| format!("{row:06}123456789"));
+        let file = engine::IngestFile { family: write, path: directory.path().join("file") };
+        let mut writer = engine.sst_writer(write, &file.path).unwrap();
+        (0..1000).for_each(|number| writer.put(key(3 * number).as_bytes(), b"ingested").unwrap());
+        writer.finish().unwrap();
+        engine.ingest(&[file]).unwrap();
+        let mut batch = StateBatch::default();
+        (0..1000).for_each(|number| batch.put(write, key(3 * number + 1), "flushed"));
+        engine.write(&batch).unwrap();
+        engine.flush().unwrap();
+        let blocks_read = |is_one_row| {
+            let blocks = || {
+                [Ticker::BlockCacheDataHit, Ticker::BlockCacheDataMiss].map(|of| engine.options.get_ticker_count(of))
+            };
+            let before: u64 = blocks().iter().sum();
+            for row in (0..1000).map(|number| 3 * number + 2) {
+                let range = KeyRange::new(key(row), format!("{row:06}~"));
+                let mut iter = engine.iter(write, IterRange { is_one_row, ..IterRange::new(range) }).unwrap();
+                assert!(!iter.seek(key(row).as_bytes()).unwrap());
+            }
+            blocks().iter().sum::<u64>() - before
+        };
+        let (filtered, unfiltered) = (blocks_read(true), blocks_read(false));
+        assert!(filtered < 100 && unfiltered > 1500, "{filtered} blocks with the filter, {unfiltered} without");
     }
 
     /// What is flushed during a compaction by hand must not pile up until writes stand still.

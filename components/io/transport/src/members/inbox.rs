@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::StoreIdent;
 use node::members::{Member, Sealed};
-use node::serve::request::execute;
+use node::serve::request::{RegionResponse, execute};
 use region::RegionMessage;
 use snapshot::{Received, Reception, Refusal, Transfer};
 use store::Signal;
+use types::limits::MAX_APPEND_BYTES;
 use types::{ClusterId, ClusterKind, InstanceId, RequestError, Responder, StoreId};
 
 use super::address_book::AddressBook;
@@ -37,10 +38,13 @@ impl Receiver for Inbox {
     }
 
     fn call(&self, from: StoreIdentity, question: Bytes, answer: Answer) {
+        // The kind is on the card. A member of another kind is never met, so none of its requests opens.
         let from =
-            StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance, kind: ClusterKind::Raw };
+            StoreIdent { cluster: from.cluster, store: from.store, instance: from.instance, kind: ClusterKind::Open };
         match wire::decode_question(question) {
-            Ok(MemberCall::Meet(Introduction { card, setup, address })) if card.ident == from => {
+            Ok(MemberCall::Meet(Introduction { card, setup, address }))
+                if card.ident == StoreIdent { kind: card.ident.kind, ..from } =>
+            {
                 self.book.learn(from.store, &address);
                 let (member, own) = (self.member.clone(), self.address.clone());
                 // It may write the guest's disk down.
@@ -51,7 +55,8 @@ impl Receiver for Inbox {
             }
             Ok(MemberCall::Region(header, request)) => {
                 let store = self.member.store();
-                let responder = Responder::new(move |answered| answer.give(wire::region_answer(answered)));
+                let responder =
+                    Responder::new(move |answered| answer.give(wire::region_answer(within_frame(answered))));
                 match Sealed::received(from, request).open(store).filter(|_| !self.member.is_refused()) {
                     Some(request) => execute(store, header, request, responder),
                     None => responder.respond(Err(RequestError::ServerIsBusy { reason: "the members have not met" })),
@@ -79,6 +84,16 @@ impl Receiver for Inbox {
 
     fn unreachable(&self, store: StoreId) {
         self.member.store().unreachable(store);
+    }
+}
+
+/// A frame beyond the transport's bound would end the connection of all calls. The request may have written.
+fn within_frame(answered: Result<RegionResponse, RequestError>) -> Result<RegionResponse, RequestError> {
+    match answered {
+        Ok(RegionResponse::Layer(answer)) if answer.len() > MAX_APPEND_BYTES => {
+            Err(RequestError::Undetermined { reason: "the layer's answer is too large for the network" })
+        }
+        answered => answered,
     }
 }
 

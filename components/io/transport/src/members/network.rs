@@ -267,10 +267,12 @@ impl Network for TcpNetwork {
         let Some(joined) = self.begun() else { return responder.respond(Err(NOT_REACHABLE)) };
         let (_, (header, request)) = request.unseal();
         // The leader would refuse it too, but a frame beyond the transport's bound ends the connection of all calls.
-        if let RegionRequest::Write(command) = &request
-            && let size = command.encoded_len()
-            && size > MAX_APPEND_BYTES
-        {
+        let size = match &request {
+            RegionRequest::Write(command) => command.encoded_len(),
+            RegionRequest::Layer { request, .. } => request.len(),
+            _ => 0,
+        };
+        if size > MAX_APPEND_BYTES {
             let (region, size, limit) = (header.region_id, size as u64, MAX_APPEND_BYTES as u64);
             return responder.respond(Err(RequestError::EntryTooLarge { region, size, limit }));
         }

@@ -63,6 +63,10 @@ pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Byt
             let (column_family, limit) = (family as u32, limit as u64);
             Request::Scan(wire::Scan { column_family, start, end, limit, reverse, key_only })
         }
+        RegionRequest::Layer { request, timeout, is_background } => {
+            let timeout_us = timeout.and_then(|timeout| timeout.as_micros().try_into().ok());
+            Request::Layer(wire::LayerCall { request, timeout_us, is_background })
+        }
     };
     question(QuestionKind::Region(RegionCall {
         region_id: header.region_id.0,
@@ -79,7 +83,7 @@ fn question(kind: QuestionKind) -> Bytes {
 pub(crate) fn decode_question(bytes: Bytes) -> Result<MemberCall, Unknown> {
     let question = Question::decode(bytes).map_err(|_| Unknown)?;
     match question.kind.ok_or(Unknown)? {
-        QuestionKind::Meet(card) => Ok(MemberCall::Meet(decode_card(card))),
+        QuestionKind::Meet(card) => Ok(MemberCall::Meet(decode_card(card)?)),
         QuestionKind::Region(call) => {
             let header = RequestHeader {
                 region_id: call.region_id.into(),
@@ -109,6 +113,9 @@ fn decode_request(request: Request) -> Result<RegionRequest, Unknown> {
             reverse,
             key_only,
         },
+        Request::Layer(wire::LayerCall { request, timeout_us, is_background }) => {
+            RegionRequest::Layer { request, timeout: timeout_us.map(Duration::from_micros), is_background }
+        }
     })
 }
 
@@ -133,6 +140,7 @@ pub(crate) fn region_answer(answered: Answered) -> Bytes {
             let pairs = pairs.into_iter().map(|(key, value)| wire::Pair { key, value }).collect();
             AnswerKind::Pairs(wire::Pairs { pairs, exhausted })
         }
+        Ok(RegionResponse::Layer(answer)) => AnswerKind::Layer(answer),
         Err(error) => AnswerKind::Failure(encode_error(error)),
     })
 }
@@ -143,7 +151,7 @@ fn answer(kind: AnswerKind) -> Bytes {
 
 pub(crate) fn decode_card_answer(bytes: Bytes) -> Result<Introduction, Unknown> {
     match Answer::decode(bytes).map_err(|_| Unknown)?.kind {
-        Some(AnswerKind::Card(card)) => Ok(decode_card(card)),
+        Some(AnswerKind::Card(card)) => decode_card(card),
         _ => Err(Unknown),
     }
 }
@@ -164,6 +172,7 @@ pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
             let pairs = pairs.into_iter().map(|wire::Pair { key, value }| (key, value)).collect();
             RegionResponse::Pairs { pairs, exhausted }
         }
+        AnswerKind::Layer(answer) => RegionResponse::Layer(answer),
         AnswerKind::Failure(failure) => return Ok(Err(decode_error(failure)?)),
         AnswerKind::Card(_) => return Err(Unknown),
     }))
@@ -181,6 +190,7 @@ fn encode_card(card: &Card, setup: &Setup, address: &str) -> wire::Card {
         met: card.met.iter().map(|(store, disk)| wire::Disk { store_id: store.0, instance: disk.0 }).collect(),
         has_begun: card.has_begun,
         joins: card.joins,
+        layer: if card.ident.kind == ClusterKind::Raw { String::new() } else { card.ident.kind.to_string() },
         setup: Some(wire::Setup {
             members: ids(&setup.members),
             ends: setup
@@ -194,13 +204,15 @@ fn encode_card(card: &Card, setup: &Setup, address: &str) -> wire::Card {
     }
 }
 
-fn decode_card(card: wire::Card) -> Introduction {
+fn decode_card(card: wire::Card) -> Result<Introduction, Unknown> {
+    let kind =
+        if card.layer.is_empty() { ClusterKind::Raw } else { ClusterKind::from_name(&card.layer).ok_or(Unknown)? };
     let ids = |stores: Vec<u64>| stores.into_iter().map(StoreId).collect();
     let ident = StoreIdent {
         cluster: card.cluster_id.into(),
         store: card.store_id.into(),
         instance: card.instance.into(),
-        kind: ClusterKind::Raw,
+        kind,
     };
     let met: BTreeMap<_, _> = card.met.iter().map(|disk| (disk.store_id.into(), disk.instance.into())).collect();
     let (hosts, named) = (ids(card.hosts), ids(card.named));
@@ -211,7 +223,7 @@ fn decode_card(card: wire::Card) -> Introduction {
         election_timeout: setup.election_timeout_us.map(Duration::from_micros),
     });
     let (has_begun, joins) = (card.has_begun, card.joins);
-    Introduction { card: Card { ident, hosts, named, met, has_begun, joins }, setup, address: card.address }
+    Ok(Introduction { card: Card { ident, hosts, named, met, has_begun, joins }, setup, address: card.address })
 }
 
 fn encode_error(error: RequestError) -> wire::Failure {
@@ -306,6 +318,7 @@ mod tests {
             RegionRequest::Replace { from: 1.into(), to: 4.into() },
             RegionRequest::SwapReserved { expected: None, value: key.clone() },
             RegionRequest::SwapReserved { expected: Some(Bytes::new()), value: key.clone() },
+            RegionRequest::Layer { request: key.clone(), timeout: Some(Duration::from_micros(7)), is_background: true },
             RegionRequest::Get { family, key },
             RegionRequest::Scan { family, range, limit: usize::MAX, reverse: true, key_only: false },
         ] {
@@ -326,6 +339,7 @@ mod tests {
             Ok(RegionResponse::Written(compared(Some(Bytes::new())))),
             Ok(RegionResponse::Split(vec![region(), region()])),
             Ok(RegionResponse::Replaced(region())),
+            Ok(RegionResponse::Layer(Bytes::new())),
             Ok(RegionResponse::Value(None)),
             Ok(RegionResponse::Value(Some(Bytes::new()))),
             Ok(RegionResponse::Pairs { pairs: vec![(key.clone(), Bytes::new())], exhausted: true }),
@@ -355,7 +369,7 @@ mod tests {
                 cluster: ClusterId(1),
                 store: 2.into(),
                 instance: u64::MAX.into(),
-                kind: types::ClusterKind::Raw,
+                kind: ClusterKind::TXN,
             },
             hosts: [1, 2].map(StoreId).into(),
             named: [3].map(StoreId).into(),
@@ -373,7 +387,7 @@ mod tests {
         assert_eq!(decode_card_answer(card_answer(&card, &setup, "a:1")), Ok(told.clone()));
         assert!(matches!(decode_question(meet(&card, &setup, "a:1")), Ok(MemberCall::Meet(found)) if found == told));
         let of_earlier_release = wire::Card { setup: None, ..encode_card(&card, &setup, "a:1") };
-        assert_eq!(decode_card(of_earlier_release), Introduction { setup: None, ..told });
+        assert_eq!(decode_card(of_earlier_release), Ok(Introduction { setup: None, ..told }));
     }
 
     proptest! {

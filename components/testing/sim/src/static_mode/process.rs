@@ -133,6 +133,6 @@ impl Simulation {
             members.push(store);
         }
         let (split_keys, data_dir) = (self.shape.split_keys.clone(), format!("the disk of store {store}").into());
-        MemberConfig { cluster: CLUSTER, store, members, split_keys, first_start: !joins, joins, data_dir }
+        MemberConfig { cluster: CLUSTER, store, members, split_keys, first_start: !joins, joins, data_dir, layer: None }
     }
 }

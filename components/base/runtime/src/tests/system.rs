@@ -2,7 +2,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use runtime::{Actor, Handler, Pool, SendError, System, SystemConfig, SystemMetrics, ThreadSpawner};
+use crate::{Actor, Handler, Pool, SendError, System, SystemConfig, SystemMetrics, ThreadSpawner};
 
 /// Counts its living clones.
 #[derive(Clone, Default)]
@@ -408,8 +408,8 @@ fn no_lock_is_held_while_messages_are_dropped() {
 /// A spawner that cannot start a second thread.
 struct Narrow(AtomicUsize);
 
-impl runtime::Spawner for Narrow {
-    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> std::io::Result<Box<dyn runtime::Joinable>> {
+impl crate::Spawner for Narrow {
+    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> std::io::Result<Box<dyn crate::Joinable>> {
         if self.0.fetch_add(1, Ordering::SeqCst) > 0 {
             return Err(std::io::ErrorKind::OutOfMemory.into());
         }

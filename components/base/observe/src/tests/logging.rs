@@ -3,9 +3,10 @@ use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 
-use observe::{LogConfig, LogError, LogFormat, Logging, closure_logger, parse_level, region_logger};
 use slog::{Drain, Level, debug, error, info, o, warn};
 use types::{PeerId, RegionId};
+
+use crate::{LogConfig, LogError, LogFormat, Logging, closure_logger, parse_level, region_logger};
 
 /// Collects what is written.
 #[derive(Clone, Default)]

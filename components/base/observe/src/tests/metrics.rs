@@ -3,10 +3,11 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use observe::metrics::coordinator::{StoreScore, StoreStatus};
-use observe::metrics::store::{MessageType, StoreStateLabel};
-use observe::{CoordinatorMetrics, Registry, ServerMetrics, SnapshotMetrics, StoreMetrics};
 use types::StoreId;
+
+use crate::metrics::coordinator::{StoreScore, StoreStatus};
+use crate::metrics::store::{MessageType, StoreStateLabel};
+use crate::{CoordinatorMetrics, Registry, ServerMetrics, SnapshotMetrics, StoreMetrics};
 
 fn everything() -> (Registry, Vec<StoreMetrics>) {
     let registry = Registry::new();

@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use proto::{coordinator, errorpb, kvrpcpb, metapb, pdpb, tikvpb};
+
+use crate::{coordinator, errorpb, kvrpcpb, metapb, pdpb, tikvpb};
 
 /// A varint field; `value` below 128, or two bytes of base 128 above.
 fn number(field: u32, value: u64) -> Vec<u8> {

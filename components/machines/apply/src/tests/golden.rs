@@ -2,11 +2,12 @@
 //! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge; neither changed anything
 //! else.
 
-use apply::build;
 use bytes::Bytes;
 use prost::Message;
 use proto::log::{Absorb, Admin, ChangeMembers, CompactLog, ComputeHash, EntryBatch, Freeze, Thaw, VerifyHash, admin};
 use types::{ColumnFamily, KeyRange, MemberChange, NewRegion, SplitPlan};
+
+use crate::build;
 
 fn batch(commands: Vec<proto::log::Command>, admin: Option<Admin>) -> EntryBatch {
     EntryBatch { version: 1, region_version: 2, commands, admin }

@@ -1,0 +1,6 @@
+//! Tests of the crate as a whole, by its public names.
+
+#![allow(clippy::unwrap_used)]
+
+mod logging;
+mod metrics;

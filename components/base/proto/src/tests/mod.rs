@@ -1,0 +1,5 @@
+//! Tests of the crate as a whole, by its public names.
+
+#![allow(clippy::unwrap_used)]
+
+mod wire;

@@ -1,0 +1,109 @@
+//! How a layer's calls reach the members of a static cluster.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::channel::oneshot;
+use layer::{Call, Layer, Led, Links, Reply, Wire};
+use routes::Seek;
+use store::{LayerHandle, StoreHandle, StoreState, WeakStoreHandle};
+use types::{Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
+
+use crate::members::{MemberStatus, Network, Sealed};
+use crate::route::{Routing, Timers, find};
+use crate::serve::request::{RegionRequest, RegionResponse};
+
+/// The links of one member. Regions are found in the table of the member's own store.
+pub(super) struct MemberLinks<L: Layer> {
+    store: WeakStoreHandle,
+    local: LayerHandle<L>,
+    network: Arc<dyn Network>,
+    status: MemberStatus,
+    timers: Timers,
+}
+
+impl<L: Layer> MemberLinks<L> {
+    pub(super) fn new(routing: &Routing, local: LayerHandle<L>) -> Self {
+        let Routing { store, network, status, timers, .. } = routing.clone();
+        Self { store: store.downgrade(), local, network, status, timers }
+    }
+
+    /// The member's store, or a final error.
+    fn store(&self) -> Result<StoreHandle, RequestError> {
+        if let Some(failure) = self.status.failure() {
+            return Err(RequestError::Invalid { reason: format!("the store has stopped: {failure}") });
+        }
+        let is_open = |store: &StoreHandle| !matches!(store.state(), StoreState::Failed | StoreState::Stopped);
+        let closed = || RequestError::Invalid { reason: "the store is closed: take a new host".to_owned() };
+        self.store.upgrade().filter(is_open).ok_or_else(closed)
+    }
+}
+
+impl<L: Layer> Links<L> for MemberLinks<L> {
+    fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
+        let unknown = RequestError::ServerIsBusy { reason: "no region is known to hold the key" };
+        let view = self.store().and_then(|store| find(&store, seek).ok_or(unknown));
+        Box::pin(ready(view.map(|view| ((*view.descriptor).clone(), view.leader))))
+    }
+
+    fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
+        let store = match self.store() {
+            Ok(store) => store,
+            Err(error) => return Box::pin(ready(Err(error))),
+        };
+        let region = call.header.region_id;
+        // The timers and the stores may have different clocks.
+        let timeout = call.deadline.map(|deadline| deadline.since(self.timers.now()));
+        // A send fails when the caller has stopped waiting. That caller has reported an unknown outcome.
+        let (sender, receiver) = oneshot::channel();
+        if to == store.ident().store {
+            let deadline = timeout.map(|timeout| store.now() + timeout);
+            self.local.call(Call { deadline, ..call }, Responder::new(move |answer| drop(sender.send(answer))));
+        } else {
+            let Call { header, is_background, request, .. } = call;
+            let request = RegionRequest::Layer { request: request.encode(), timeout, is_background };
+            let responder = Responder::new(move |answer: Result<RegionResponse, RequestError>| {
+                drop(sender.send(answer.and_then(decode)));
+            });
+            self.network.call(to, Sealed::new(store.ident(), (header, request)), responder);
+        }
+        let store = self.store.clone();
+        Box::pin(receiver.map(move |answer| {
+            let answer = answer.unwrap_or(Err(RequestError::Undetermined { reason: "the call was lost" }));
+            answer.map_err(|error| after_failure(&store, region, to, error))
+        }))
+    }
+
+    fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
+        self.store.upgrade().map_or_else(Vec::new, |store| store.led(from, limit))
+    }
+}
+
+/// An answer that does not decode may belong to a write that has happened.
+fn decode<A: Wire>(response: RegionResponse) -> Result<A, RequestError> {
+    let answer = match response {
+        RegionResponse::Layer(answer) => A::decode(answer).ok(),
+        _ => None,
+    };
+    answer.ok_or(RequestError::Undetermined { reason: "the answer of the leader's store does not decode" })
+}
+
+/// Adds the knowledge of the member's own peer to the error of a call to store `to`.
+fn after_failure(store: &WeakStoreHandle, region: RegionId, to: StoreId, error: RequestError) -> RequestError {
+    let may_be_gone = matches!(
+        error,
+        RequestError::ServerIsBusy { .. } | RequestError::NotLeader { .. } | RequestError::Undetermined { .. }
+    );
+    let Some(store) = store.upgrade().filter(|_| may_be_gone) else { return error };
+    // This store's peer may sleep, and not know that its leader is gone.
+    store.miss_leader(region);
+    let leader = store.region(region).and_then(|view| view.leader);
+    match error {
+        // A store that cannot be reached is "busy" too, and a host would ask that store again and again.
+        RequestError::ServerIsBusy { .. } if leader.is_none_or(|leader| leader.store_id != to) => {
+            RequestError::NotLeader { region, leader }
+        }
+        error => error,
+    }
+}
