@@ -9,7 +9,8 @@
 //! trying things out), `RAFTYARD_BENCH_DIR` (where data goes; a directory of Cargo's by default, never a file system in
 //! memory). `RAFTYARD_BENCH_BEFORE` (another build of `raftyard`, measured
 //! beside this one by `net` and `r10`). `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
-//! each store). `--list` shows the ids, `--large` adds what takes minutes by itself.
+//! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of `garbage`
+//! and the regions of `walks`.
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 

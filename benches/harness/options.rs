@@ -12,7 +12,7 @@ const SECONDS: f64 = 3.0;
 const WARM_UP_SHARE: f64 = 1.0 / 3.0;
 
 /// The options of a run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// How long a turn is measured.
     pub measured: Duration,
@@ -26,6 +26,8 @@ pub struct Options {
     pub large: bool,
     /// How many stores the model of placement has, if not the usual number.
     pub stores: Option<u64>,
+    /// The keys of `garbage` and the regions of `walks`, if not the usual numbers.
+    pub size: Option<u64>,
     /// Only name the targets.
     pub list: bool,
     wanted: Vec<String>,
@@ -53,6 +55,7 @@ impl Options {
             directory: environment("RAFTYARD_BENCH_DIR", default_directory)?,
             large: false,
             stores: (stores != 0).then_some(stores),
+            size: None,
             list: false,
             wanted: Vec::new(),
         };
@@ -62,8 +65,12 @@ impl Options {
                 "--bench" => {}
                 "--large" => options.large = true,
                 "--list" => options.list = true,
+                flag if flag.starts_with("--size=") => {
+                    let size = flag["--size=".len()..].parse().ok().filter(|size| *size >= 2);
+                    options.size = Some(size.ok_or_else(|| format!("{flag}: give a number from 2"))?);
+                }
                 flag if flag.starts_with('-') => {
-                    return Err(format!("{flag} is unknown: give ids of targets, --list or --large"));
+                    return Err(format!("{flag} is unknown: give ids of targets, --list, --large or --size=N"));
                 }
                 id => options.wanted.push(id.to_lowercase()),
             }

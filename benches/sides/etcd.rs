@@ -112,6 +112,56 @@ impl Client for EtcdClient {
     }
 }
 
+/// Writes with a transaction that checks that the key is new, as our one-key transactions check for a conflict.
+#[derive(Clone)]
+pub struct EtcdTransactions(pub EtcdClient);
+
+impl Client for EtcdTransactions {
+    async fn request(&self, key: Bytes, value: Bytes) -> bool {
+        let mut grpc = Grpc::new(self.0.channel.clone());
+        if grpc.ready().await.is_err() {
+            return false;
+        }
+        let compare = vec![Compare { key: key.clone(), version: Some(0) }];
+        let request = TxnRequest { compare, success: vec![RequestOp { put: Some(PutRequest { key, value }) }] };
+        let path = PathAndQuery::from_static("/etcdserverpb.KV/Txn");
+        let codec: ProstCodec<TxnRequest, TxnResponse> = ProstCodec::default();
+        grpc.unary(tonic::Request::new(request), path, codec).await.is_ok_and(|answer| answer.get_ref().succeeded)
+    }
+}
+
+/// `etcdserverpb.TxnRequest`, without the operations for a failed comparison.
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "1")]
+    compare: Vec<Compare>,
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+/// `etcdserverpb.Compare`. The fields that are left out say that the key's version must be equal.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Compare {
+    #[prost(bytes = "bytes", tag = "3")]
+    key: Bytes,
+    #[prost(int64, optional, tag = "4")]
+    version: Option<i64>,
+}
+
+/// `etcdserverpb.RequestOp`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    put: Option<PutRequest>,
+}
+
+/// `etcdserverpb.TxnResponse`.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct TxnResponse {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+}
+
 /// `etcdserverpb.PutRequest`: the fields that are used here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {

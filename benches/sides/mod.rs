@@ -1,5 +1,6 @@
 //! Who is measured: stores that replicate, and the same work done by hand.
 
+pub mod batched;
 pub mod children;
 pub mod cluster;
 pub mod disks;

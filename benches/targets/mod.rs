@@ -1,6 +1,7 @@
 //! What is measured, id by id.
 
 mod bytes_written;
+mod garbage;
 mod idle;
 mod latency;
 mod links;
@@ -11,8 +12,10 @@ mod regions;
 mod restart;
 mod snapshots;
 mod storm;
+mod transactions;
 mod turns;
 mod unavailability;
+mod walks;
 mod writes;
 
 use crate::harness::options::Options;
@@ -51,5 +54,9 @@ pub const ALL: &[Target] = &[
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
+    Target { id: "TXN", what: "transactions against raw requests, and against etcd", measure: transactions::measure },
+    Target { id: "SWEEPS", what: "updates with sweeps against updates without", measure: transactions::sweeps },
+    Target { id: "WALKS", what: "regions that a walk wakes", measure: walks::measure },
+    Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
     Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },
 ];
