@@ -77,14 +77,15 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         make(&mut site, count, options)?;
         let (began, worst) = (Instant::now(), site.look()?);
         println!("  at first {first:.2?}\n  after the {part} {worst:.2?}");
-        let mut largest = worst.mib;
-        while site.mib() >= LEFT_SHARE * largest && began.elapsed() < PATIENCE {
+        let swept = || site.service.metric("raftyard_txn_swept_keys_total", &runtime);
+        // A small amount of garbage may never reach a file.
+        let mut largest = worst.mib.max(1.0);
+        while (site.mib() >= LEFT_SHARE * largest || swept()? < count as f64 / 2.0) && began.elapsed() < PATIENCE {
             largest = largest.max(site.mib());
             wait::pause(Duration::from_millis(200));
         }
         let (seconds, last) = (began.elapsed().as_secs_f64(), site.look()?);
-        let swept = site.service.metric("raftyard_txn_swept_keys_total", &runtime)?;
-        println!("  {seconds:.0} s later {last:.2?}; {swept} keys were swept");
+        println!("  {seconds:.0} s later {last:.2?}; {} keys were swept", swept()?);
         let mut add = |id, what: &str, figure: f64, goal| {
             report.add(id, format!("{count} {part}: {what}"), Spread::of([figure]), goal);
         };

@@ -16,7 +16,7 @@ use crate::turn::{ReadError, Turn};
 pub trait Layer: Send + Sync + 'static {
     /// The kind of the cluster, on disk and in handshakes: see [`LayerName`](types::LayerName) for its form.
     const NAME: &'static str;
-    /// A request. It is encoded only between processes.
+    /// A request. It is encoded only on its way to another store.
     type Request: Wire;
     /// The answer to a request.
     type Answer: Wire;

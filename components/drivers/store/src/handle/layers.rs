@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use layer::{Call, Layer, Led};
+use layer::{Call, Layer, Led, Wire};
 use types::{ClusterKind, RegionDescriptor, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
@@ -53,6 +53,17 @@ impl<L: Layer> LayerHandle<L> {
         let request: Box<dyn Work> = Box::new(Typed::new(Arc::clone(&self.layer), request, responder));
         store.call_layer(L::NAME, Call { header, deadline, is_background, request }, budget);
     }
+
+    fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
+        let Call { header, deadline, is_background, request } = call;
+        match L::Request::decode(request) {
+            Ok(request) => {
+                let encode = |answer: Result<L::Answer, _>| responder.respond(answer.map(|answer| answer.encode()));
+                self.call(Call { header, deadline, is_background, request }, Responder::new(encode));
+            }
+            Err(error) => responder.respond(Err(error.into())),
+        }
+    }
 }
 
 impl StoreHandle {
@@ -67,8 +78,18 @@ impl StoreHandle {
     /// # Panics
     /// When the store has a layer already.
     pub fn attach_layer<L: Layer>(&self, layer: L) -> LayerHandle<L> {
-        self.shared.layers.attach(L::row);
-        LayerHandle { store: self.downgrade(), layer: Arc::new(layer) }
+        let handle = LayerHandle { store: self.downgrade(), layer: Arc::new(layer) };
+        let own = handle.clone();
+        self.shared.layers.attach(L::row, Box::new(move |call, responder| own.call_encoded(call, responder)));
+        handle
+    }
+
+    /// [`LayerHandle::call`] for a caller that does not know the layer's type: request and answer are in the layer's encoding.
+    pub fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
+        match self.shared.layers.encoded() {
+            Some(serve) => serve(call, responder),
+            None => responder.respond(Err(RequestError::Invalid { reason: "the store has no layer".to_owned() })),
+        }
     }
 
     /// The nearest key at or below this one that may be a border: its row, or in a raw store the key itself (T7). `None` if the key

@@ -24,12 +24,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use layer::RowOf;
 use layer::latches::Ticket;
+use layer::{Call, RowOf};
 use parking_lot::{Mutex, RwLock};
 use region::Tenure;
 use types::range::HexKey;
-use types::{ClusterKind, Instant, RegionId, RequestError, RequestHeader, planted};
+use types::{ClusterKind, Instant, RegionId, RequestError, RequestHeader, Responder, planted};
 
 use self::sleeper::Sleepers;
 use self::task::{Claiming, Running};
@@ -40,6 +40,9 @@ use crate::reads::Reads;
 use crate::regions::Regions;
 
 type TenureState = tenure::TenureState<Claiming>;
+
+/// Serves a call whose request and answer are in the layer's encoding.
+pub(crate) type ServeEncoded = Box<dyn Fn(Call<Bytes>, Responder<Result<Bytes, RequestError>>) + Send + Sync>;
 
 /// Tenures that one tick looks at, to end their waits and free their memory.
 const TENURES_PER_TICK: usize = 256;
@@ -52,6 +55,7 @@ pub(crate) struct Layers {
     router: Arc<Router>,
     reads: Arc<Reads>,
     row_of: OnceLock<RowOf>,
+    encoded: OnceLock<ServeEncoded>,
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
@@ -71,6 +75,7 @@ impl Layers {
             router: Arc::clone(router),
             reads: Arc::clone(reads),
             row_of: OnceLock::new(),
+            encoded: OnceLock::new(),
             tenures: RwLock::default(),
             cursor: Mutex::default(),
             sleepers: Sleepers::new(),
@@ -79,9 +84,14 @@ impl Layers {
         })
     }
 
-    /// Takes the rows of the store's one layer.
-    pub(crate) fn attach(&self, row_of: RowOf) {
-        assert!(self.row_of.set(row_of).is_ok(), "a store has one layer");
+    /// Takes the rows of the store's one layer, and its entrance for encoded calls.
+    pub(crate) fn attach(&self, row_of: RowOf, encoded: ServeEncoded) {
+        assert!(self.row_of.set(row_of).is_ok() && self.encoded.set(encoded).is_ok(), "a store has one layer");
+    }
+
+    /// The entrance for encoded calls, once the store has its layer.
+    pub(crate) fn encoded(&self) -> Option<&ServeEncoded> {
+        self.encoded.get()
     }
 
     /// See [`StoreHandle::border`](crate::StoreHandle::border).
