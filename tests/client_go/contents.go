@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc64"
 	"sort"
@@ -17,7 +18,7 @@ var (
 	highest = bytes.Repeat([]byte{0xff}, 8)
 )
 
-// contents is what the default column family must hold.
+// contents is what a cluster must hold.
 type contents map[string][]byte
 
 // fill puts as many pairs in one batch.
@@ -103,6 +104,15 @@ func (c contents) between(from, to []byte) pairs {
 	return found
 }
 
+// keys gives all keys in ascending order.
+func (c contents) keys() [][]byte {
+	var keys [][]byte
+	for _, pair := range c.between(nil, nil) {
+		keys = append(keys, pair.key)
+	}
+	return keys
+}
+
 type pair struct{ key, value []byte }
 
 type pairs []pair
@@ -160,6 +170,11 @@ func (m *mismatch) Error() string { return m.what }
 
 func mismatchf(format string, parts ...any) error {
 	return &mismatch{fmt.Sprintf(format, parts...)}
+}
+
+func isMismatch(err error) bool {
+	var found *mismatch
+	return errors.As(err, &found)
 }
 
 // same tells an empty value from none.

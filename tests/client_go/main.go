@@ -9,6 +9,9 @@
 // tally.go and keeper.go (what holds while a store is killed), moves.go, splits.go, operators.go and routes.go (what holds
 // while regions split and move), timestamps.go (what holds while the coordinator is killed), steady.go (a load without
 // errors, while the cluster balances itself), harness.go (how this program asks for that).
+//
+// For transactions: style.go, transactions.go and locks.go (what each request does), disturbed.go, bank.go and lists.go (what
+// holds under faults), large.go (one transaction of 100 MB).
 package main
 
 import (
@@ -26,7 +29,7 @@ import (
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps, secured or steady"
+const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, disturbed or large"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
@@ -70,6 +73,12 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 		return checkTimestamps(ctx, endpoints)
 	case "secured":
 		return checkSecured(ctx, endpoints, files)
+	case "transactions":
+		return checkTransactions(ctx, endpoints)
+	case "disturbed":
+		return checkDisturbed(ctx, endpoints)
+	case "large":
+		return checkLarge(ctx, endpoints)
 	default:
 		return fmt.Errorf("there is no mode %q: use %s", mode, modes)
 	}

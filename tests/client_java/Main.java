@@ -11,25 +11,30 @@ import org.tikv.common.TiSession;
  * failed is told on standard error, which holds the client's own log, too.
  *
  * <p>Reading order: Load (what happens to the cluster), Writer (what each thread does and knows), Failures (which exceptions
- * an application may see), Harness (how this program asks for a kill).
+ * an application may see), Harness (how this program asks for a kill). Transactions stands alone.
  */
 final class Main {
   /** Ends a run that hangs, a little before the harness would. Nothing else is judged by time. */
   private static final long DEADLINE_SECONDS = 280;
 
   public static void main(String[] arguments) throws Exception {
-    if (arguments.length != 1) {
-      System.err.println("usage: Main COORDINATOR,...");
+    if (arguments.length != 2) {
+      System.err.println("usage: Main COORDINATOR,... raw|transactions");
       System.exit(2);
     }
     String endpoints = arguments[0];
     endAfterDeadline();
     int status = 0;
-    try (TiSession session = connect(endpoints)) {
-      Load load = new Load(session);
-      load.run();
-      try (TiSession another = connect(endpoints)) {
-        load.settle(another.createRawClient());
+    try {
+      switch (arguments[1]) {
+        case "raw":
+          checkRaw(endpoints);
+          break;
+        case "transactions":
+          Transactions.check(endpoints);
+          break;
+        default:
+          throw new IllegalArgumentException("there is no mode " + arguments[1] + ": use raw or transactions");
       }
       System.out.println("ok");
     } catch (Exception | AssertionError failure) {
@@ -39,6 +44,16 @@ final class Main {
     }
     // The client leaves threads behind that would keep the process.
     System.exit(status);
+  }
+
+  private static void checkRaw(String endpoints) throws Exception {
+    try (TiSession session = connect(endpoints)) {
+      Load load = new Load(session);
+      load.run();
+      try (TiSession another = connect(endpoints)) {
+        load.settle(another.createRawClient());
+      }
+    }
   }
 
   private static TiSession connect(String endpoints) {

@@ -155,7 +155,7 @@ impl Disturber {
     }
 
     /// Under every fault, a process goes on or is killed; it has no reason to stop by itself.
-    fn assert_nobody_gave_up(&mut self) {
+    pub fn assert_nobody_gave_up(&mut self) {
         let Cluster { stores, coordinator, .. } = &mut self.cluster;
         for process in stores.iter_mut().chain([coordinator]) {
             if let Some(ended) = process.ended() {

@@ -6,6 +6,8 @@
 //! - everything that was acknowledged is there, and nothing that no client wrote,
 //! - and all stores hold the same on disk.
 //!
+//! Other rounds run [`transactions`] under the same faults.
+//!
 //! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets fall,
 //! so that a failure comes back with its seed often, not always.
 //!
@@ -22,6 +24,7 @@ mod plan;
 mod probes;
 mod proxies;
 mod timestamps;
+mod transactions;
 
 use std::env;
 use std::time::{Duration, Instant};
@@ -36,6 +39,7 @@ use timestamps::Timestamps;
 use types::ColumnFamily;
 use types::seed::Rng;
 
+use crate::client_go::program::Program;
 use crate::support::contents::Contents;
 use crate::support::counter::count;
 use crate::support::history;
@@ -56,25 +60,55 @@ const REQUESTS_AFTER: u64 = 500;
 
 #[test]
 fn behind_proxies() {
-    rounds("proxies", || Ok(Box::new(Proxies::default())));
+    rounds("proxies", proxies, round);
 }
 
 #[test]
 fn in_namespaces() {
-    // A thread of its own, which takes the namespace of the test with it when it ends.
-    let work = || rounds("namespaces", || Ok(Box::new(Namespaces::enter(STORES)?)));
-    let inside = ThreadSpawner.spawn("in-namespaces", Box::new(work)).unwrap();
+    on_own_thread(|| rounds("namespaces", || Ok(Box::new(Namespaces::enter(STORES)?)), round));
+}
+
+#[test]
+fn transactions_behind_proxies() {
+    let Some(program) = Program::build() else { return };
+    rounds("proxies", proxies, async |seed, network| transactions::round(&program, seed, network).await);
+}
+
+#[test]
+fn transactions_in_namespaces() {
+    if env::var_os("CHAOS_MINUTES").is_none() {
+        return println!("skipped: `make chaos` runs this");
+    }
+    let Some(program) = Program::build() else { return };
+    on_own_thread(move || {
+        let round = async |seed, network| transactions::round(&program, seed, network).await;
+        rounds("namespaces", || Ok(Box::new(Namespaces::enter(transactions::STORES)?)), round);
+    });
+}
+
+fn proxies() -> Result<Box<dyn Network>, String> {
+    Ok(Box::new(Proxies::default()))
+}
+
+/// Runs a test on a thread that takes the namespace of the test with it when it ends.
+fn on_own_thread(test: impl FnOnce() + Send + 'static) {
+    let inside = ThreadSpawner.spawn("in-namespaces", Box::new(test)).unwrap();
     assert!(inside.join(), "the thread of the test has panicked");
 }
 
 /// One round, or as many as begin before the time that was asked for is over, each in a fresh network.
-fn rounds(name: &str, network: impl Fn() -> Result<Box<dyn Network>, String>) {
+fn rounds(
+    name: &str,
+    network: impl Fn() -> Result<Box<dyn Network>, String>,
+    round: impl AsyncFn(u64, Box<dyn Network>),
+) {
     let only = env::var("CHAOS_NETWORK").ok();
     if only.as_deref().is_some_and(|only| only != name) {
         return;
     }
     let first = seed();
-    let share = if only.is_some() { 1 } else { 2 };
+    // Raw requests and transactions share the time, in each network.
+    let share = if only.is_some() { 2 } else { 4 };
     let length = Duration::from_secs(minutes() * 60 / share);
     let begin = Instant::now();
     for seed in first.. {

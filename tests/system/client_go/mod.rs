@@ -13,12 +13,13 @@ use crate::support;
 use crate::support::foreign;
 use crate::support::lookups::Lookups;
 use crate::support::placement::Placement;
+use crate::support::process::{DIFFERS, Process};
 use crate::support::secured::Secured;
 use crate::support::settings::seed;
 use crate::support::{Cluster, ClusterShape};
 
-/// What a store says when a comparison found that its replica is not what the others have.
-const DIFFERS: &str = "this store's replica differs from its leader's";
+/// How much the memory of a store may grow by a transaction of 100 MB, when its engines keep little.
+const LARGE_GROWTH_BYTES: u64 = 100_000_000;
 
 /// Every raw request, and then a load during which a store is killed and comes back.
 #[test]
@@ -66,6 +67,46 @@ fn regions_split_and_move_over_the_kill_of_a_store() {
         let placement = Placement::of(&cluster).await;
         placement.settled_on(&placement.ids(&cluster.stores).await).await;
         cluster.stores.iter().for_each(|store| store.assert_never_told(DIFFERS));
+    });
+}
+
+/// Every way to use transactions, as the first client of a cluster that has no kind yet.
+#[test]
+fn transactions_in_every_style() {
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        let shape = ClusterShape { split_keys: Vec::new(), ..ClusterShape::default() }
+            .setting("RAFTSTORE__PD_HEARTBEAT_INTERVAL_MS", 500);
+        let mut cluster = Cluster::start(shape).await;
+        // The program puts leaders where it needs them.
+        Placement::of(&cluster).await.pause_schedulers().await;
+        check(&program, "transactions", &mut cluster).await;
+    });
+}
+
+/// No store holds a whole transaction in its memory.
+#[test]
+fn a_transaction_of_100_mb_commits_with_bounded_memory() {
+    if std::env::var_os("CHAOS_MINUTES").is_none() {
+        return println!("skipped: `make chaos` runs this");
+    }
+    let Some(program) = Program::build() else { return };
+    support::run(async {
+        // The engines' memory has bounds of its own. Small ones leave the requests' memory to be seen.
+        let shape = (cut_evenly().transactional())
+            .setting("RAFTSTORE__ENTRY_CACHE_BYTES", 256 << 10)
+            .setting("LOG_ENGINE__MEMTABLE_BYTES", 4 << 20)
+            .setting("LOG_ENGINE__BLOCK_CACHE_BYTES", 4 << 20)
+            .setting("STATE_ENGINE__MEMTABLE_BYTES", 4 << 20)
+            .setting("STATE_ENGINE__BLOCK_CACHE_BYTES", 4 << 20);
+        let mut cluster = Cluster::start(shape).await;
+        let before: Vec<_> = cluster.stores.iter().map(Process::peak_memory).collect();
+        check(&program, "large", &mut cluster).await;
+        for (store, before) in cluster.stores.iter().zip(before) {
+            let peak = store.peak_memory();
+            println!("{}: {} MB before, {} MB at the peak", store.name, before / 1_000_000, peak / 1_000_000);
+            assert!(peak - before < LARGE_GROWTH_BYTES, "{} has grown too much", store.name);
+        }
     });
 }
 

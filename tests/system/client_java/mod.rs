@@ -10,14 +10,18 @@ use crate::support;
 use crate::support::foreign;
 use crate::support::{Cluster, ClusterShape};
 
-/// Many threads over the kill of one store, and then of another.
+/// Many threads over the kill of one store, and then of another. Then transactions, in a cluster of their own.
 #[test]
-fn raw_requests_over_the_kills_of_two_stores() {
+fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
     let Some(program) = Program::build() else { return };
     support::run(async {
         // Borders of regions all over the alphabet.
         let split_keys = ('b'..='z').step_by(2).map(String::from).collect();
         let mut cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
-        foreign::check(program.command(&cluster.endpoints()), &mut cluster).await;
+        foreign::check(program.command(&cluster.endpoints(), "raw"), &mut cluster).await;
+    });
+    support::run(async {
+        let mut cluster = Cluster::start(ClusterShape::default().transactional()).await;
+        foreign::check(program.command(&cluster.endpoints(), "transactions"), &mut cluster).await;
     });
 }

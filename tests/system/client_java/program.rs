@@ -58,11 +58,11 @@ impl Program {
         Some(program)
     }
 
-    /// What runs the program.
-    pub fn command(&self, endpoints: &[String]) -> Command {
+    /// What runs the program in a mode.
+    pub fn command(&self, endpoints: &[String], mode: &str) -> Command {
         let path = std::env::join_paths([self.classes(), self.libraries().join("*")]).unwrap();
         let mut command = Command::new("java");
-        command.arg("-cp").arg(path).args(["Main", &endpoints.join(",")]);
+        command.arg("-cp").arg(path).args(["Main", &endpoints.join(","), mode]);
         command
     }
 

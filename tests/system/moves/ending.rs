@@ -8,12 +8,10 @@ use crate::support::contents::Contents;
 use crate::support::history;
 use crate::support::ledger::{Ledger, Page};
 use crate::support::load::Load;
-use crate::support::process::Process;
+use crate::support::process::{DIFFERS, Process};
 
 /// Requests that are answered after everything has moved, before it is looked at what was seen.
 const REQUESTS_AFTER: u64 = 500;
-/// What a store says when a comparison found that its replica is not what the others have.
-const DIFFERS: &str = "this store's replica differs from its leader's";
 
 /// Clients at work. End them by [`judge`](Self::judge).
 pub struct Clients {

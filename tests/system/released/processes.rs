@@ -39,7 +39,7 @@ async fn go_on(name: &str, split_keys: &[&str], stores: usize, mut expected: Pai
     let shape = ClusterShape {
         stores,
         split_keys: split_keys.iter().copied().map(str::to_owned).collect(),
-        settings: Vec::new(),
+        ..ClusterShape::default()
     };
     let mut cluster = Cluster::resume(shape, unpack(name)).await;
     check(&cluster, &expected).await;

@@ -16,6 +16,10 @@ use super::wait::until;
 pub struct ClusterShape {
     /// How many stores begin, and how many replicas each region has.
     pub stores: usize,
+    /// How many further stores begin, so that peers can move.
+    pub spare_stores: usize,
+    /// The kind that the coordinator is told. Without one, a cluster with split keys is raw, and any other is open.
+    pub api: Option<&'static str>,
     /// Where the regions are cut at first.
     pub split_keys: Vec<String>,
     /// Settings of the stores: the environment variable's name behind its prefix, and the value.
@@ -24,11 +28,18 @@ pub struct ClusterShape {
 
 impl Default for ClusterShape {
     fn default() -> Self {
-        Self { stores: 3, split_keys: ["d", "h", "m", "r", "w"].map(String::from).to_vec(), settings: Vec::new() }
+        let split_keys = ["d", "h", "m", "r", "w"].map(String::from).to_vec();
+        Self { stores: 3, spare_stores: 0, api: None, split_keys, settings: Vec::new() }
     }
 }
 
 impl ClusterShape {
+    /// The same for transactions.
+    #[must_use]
+    pub fn transactional(self) -> Self {
+        Self { api: Some("txn"), ..self }
+    }
+
     /// The same with a setting of the stores.
     #[must_use]
     pub fn setting(mut self, name: &'static str, value: impl ToString) -> Self {
@@ -72,10 +83,11 @@ impl Cluster {
         } else {
             coordinator.flag("--split-keys", &shape.split_keys.join(","))
         };
+        let coordinator = shape.api.iter().fold(coordinator, |coordinator, api| coordinator.flag("--api", api));
         let mut coordinator = place(coordinator, None);
         coordinator.start();
         let store = |number: usize| place(shape.store(number, &coordinator, dir.path()), Some(number));
-        let mut stores: Vec<_> = (0..shape.stores).map(store).collect();
+        let mut stores: Vec<_> = (0..shape.stores + shape.spare_stores).map(store).collect();
         stores.iter_mut().for_each(Process::start);
         let made = stores.len();
         let mut cluster = Self { shape, coordinator, stores, made, dir };

@@ -45,13 +45,14 @@ pub async fn json(address: &str, path: &str) -> Result<Value, String> {
     serde_json::from_str(&body).map_err(|error| format!("{address}{path} is no JSON ({error}): {body}"))
 }
 
-/// The sum of a metric over all of its labels, or over those that follow the beginning of a label set: `name{label="x"`.
+/// The sum of a metric over all of its labels, or over those that have one label: `name{label="x"`.
 pub async fn metric(address: &str, name: &str) -> Result<f64, String> {
     let (_, body) = get(address, "/metrics").await.map_err(|error| format!("{address}/metrics: {error}"))?;
+    let (family, label) = name.split_once('{').unwrap_or((name, ""));
     let values = body.lines().filter_map(|line| {
-        let rest = line.strip_prefix(name)?;
-        let whole_name = name.contains('{') || rest.starts_with(['{', ' ']);
-        whole_name.then(|| rest.rsplit(' ').next()?.parse::<f64>().ok()).flatten()
+        let rest = line.strip_prefix(family)?;
+        let is_wanted = rest.starts_with(['{', ' ']) && rest.contains(label);
+        is_wanted.then(|| rest.rsplit(' ').next()?.parse::<f64>().ok()).flatten()
     });
     let values: Vec<f64> = values.collect();
     if values.is_empty() { Err(format!("{address} has no metric {name}")) } else { Ok(values.iter().sum()) }

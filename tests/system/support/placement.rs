@@ -86,6 +86,11 @@ impl Placement {
         let _ = self.ask("POST", "/operators", &json!({ "name": "scatter-regions", "region_ids": regions })).await;
     }
 
+    /// Asks for an operator, and does not wait for its end.
+    pub async fn wish(&self, operator: &Value) -> Result<(), String> {
+        self.ask("POST", "/operators", operator).await.map(drop)
+    }
+
     /// How many operators are under way.
     pub async fn operators(&self) -> Result<usize, String> {
         let operators = self.ask("GET", "/operators", &Value::Null).await?;

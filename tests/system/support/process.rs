@@ -19,6 +19,9 @@ use super::wait::until;
 /// Lines of a log that are shown when a test fails.
 const TAIL_LINES: usize = 40;
 
+/// What a store says when a comparison found that its replica is not what the others have.
+pub const DIFFERS: &str = "this store's replica differs from its leader's";
+
 /// The binary that these tests were built with.
 pub fn this_version() -> PathBuf {
     env!("CARGO_BIN_EXE_raftyard").into()
@@ -113,6 +116,13 @@ impl Process {
     /// The id of the process that was started last; zero before.
     pub fn id(&self) -> Arc<AtomicU32> {
         Arc::clone(&self.id)
+    }
+
+    /// The most memory that the running process has had resident, in bytes.
+    pub fn peak_memory(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id.load(Ordering::Relaxed))).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
 
     /// Gives the process a further flag.

@@ -4,6 +4,7 @@
 //! no call for (checksums), is asked by the client over our own stubs.
 
 mod keeper;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -64,7 +65,8 @@ fn every_raw_operation() {
     });
 }
 
-/// A client that cannot decode a region's borders reaches no store, and reports a commit all the same.
+/// The first client has made the cluster raw. A client that cannot decode a region's borders would reach no store, and report a
+/// commit all the same.
 #[test]
 fn a_transaction_is_refused_in_each_of_the_first_regions() {
     run(async {
@@ -85,7 +87,7 @@ fn a_transaction_is_refused_in_each_of_the_first_regions() {
             let mut transaction = transactional.begin_with_options(options).await.unwrap();
             transaction.put(key.clone(), "transactional").await.unwrap();
             let outcome = format!("{:?}", transaction.commit().await);
-            assert!(outcome.starts_with("Err") && outcome.contains("raw requests only"), "{key:?}: {outcome}");
+            assert!(outcome.starts_with("Err") && outcome.contains("--api"), "{key:?}: {outcome}");
         }
     });
 }
