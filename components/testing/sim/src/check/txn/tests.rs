@@ -1,1 +1,0 @@
-//! Each checker fails for a history that breaks its rule.
