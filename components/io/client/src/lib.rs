@@ -2,8 +2,9 @@
 //!
 //! - [`RawClient`] reads and writes keys. It finds the region of each key, asks the region's leader, and retries when
 //!   an answer allows it. Load generators, benches, tests and tools use it.
+//! - [`layer`](mod@crate::layer) carries the calls of a layer, and gives tools a client of transactions.
 //! - [`PdClient`] talks to the coordinator. Stores register, send reports and learn addresses with it, and
-//!   [`RawClient`] finds regions with it.
+//!   the other clients find regions with it. For transactions it is the oracle.
 //! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
 //! - [`admin`] asks a whole cluster over HTTP, for `raftyard ctl` and the status page.
 //! - [`testify`] asks a store what it knows about its cluster.
@@ -14,12 +15,13 @@
 //! - Each call ends by its deadline. Every cache and queue has a bound.
 //! - A region error guarantees that the request had no effect. Only then does the client send the request again.
 //!
-//! A store must never need this crate to serve reads and writes, because it must serve without a coordinator.
+//! A store must never need this crate to serve raw reads and writes, because it must serve without a coordinator.
 //!
-//! Reading order: [`pd`], then [`raw`]; [`http`] and [`survey`] are independent.
+//! Reading order: [`pd`], then [`raw`] and [`layer`](mod@crate::layer); [`http`] and [`survey`] are independent.
 
 pub mod admin;
 pub mod http;
+pub mod layer;
 pub mod pd;
 pub mod raw;
 pub mod survey;

@@ -20,10 +20,13 @@ macro_rules! answers {
 }
 
 answers!(
+    AdvanceTxnSafePointResponse,
     AllocIdResponse,
     AskBatchSplitResponse,
     BootstrapResponse,
     GetAllStoresResponse,
+    GetGcSafePointResponse,
+    GetGcStateResponse,
     GetMembersResponse,
     GetRegionResponse,
     GetStoreResponse,
@@ -33,6 +36,9 @@ answers!(
     ReportBatchSplitResponse,
     ScanRegionsResponse,
     StoreHeartbeatResponse,
+    TsoResponse,
+    UpdateGcSafePointResponse,
+    UpdateServiceGcSafePointResponse,
 );
 
 /// Gives the answer back unless its header says that the call was refused.

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use net::Security;
@@ -9,6 +10,7 @@ use proto::coordinator::coordinator_client::CoordinatorClient;
 use proto::coordinator::{ConfirmBootstrapRequest, GetLayoutRequest};
 use proto::pdpb::pd_client::PdClient as Stub;
 use proto::{metapb, pdpb};
+use routes::Seek;
 use slog::Logger;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -20,6 +22,10 @@ use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
 use crate::pd::heartbeats::RegionHeartbeats;
 use crate::pd::leader::LeaderCaller;
+use crate::pd::timestamps::IdleStreams;
+
+/// A key above all that are likely: where the search for the last region begins.
+const HIGH_KEY: [u8; 64] = [0xFF; 64];
 
 /// A region and who leads it, as the coordinator knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +55,9 @@ pub enum Layout {
 #[derive(Clone)]
 pub struct PdClient {
     caller: Arc<LeaderCaller>,
+    pub(super) idle_streams: Arc<IdleStreams>,
+    /// Whether the coordinator has said that it knows only the older calls for safe points.
+    pub(super) lacks_gc_state: Arc<AtomicBool>,
 }
 
 impl PdClient {
@@ -57,12 +66,16 @@ impl PdClient {
     /// # Errors
     /// [`PdError::Unreachable`] when no leader is found within the request timeout.
     pub async fn connect(config: PdConfig, logger: Logger) -> Result<Self, PdError> {
-        Ok(Self { caller: Arc::new(LeaderCaller::connect(config, logger).await?) })
+        Ok(Self::new(LeaderCaller::connect(config, logger).await?))
     }
 
     /// A client for a cluster that is known, whose coordinator may be away: the first call looks for the leader.
     pub fn of_cluster(config: PdConfig, cluster: ClusterId, logger: Logger) -> Self {
-        Self { caller: Arc::new(LeaderCaller::of_cluster(config, cluster.0, logger)) }
+        Self::new(LeaderCaller::of_cluster(config, cluster.0, logger))
+    }
+
+    fn new(caller: LeaderCaller) -> Self {
+        Self { caller: Arc::new(caller), idle_streams: Arc::default(), lacks_gc_state: Arc::default() }
     }
 
     /// The cluster that the coordinator is of.
@@ -205,6 +218,34 @@ impl PdClient {
         let answer =
             self.call(CALL, |mut pd, header| async move { pd.get_prev_region(by_key(header, key)).await }).await?;
         route(CALL, answer.region, answer.leader)
+    }
+
+    /// The wanted region; `None` while none is known.
+    pub async fn find_region(&self, seek: Seek<'_>) -> Result<Option<RegionRoute>, PdError> {
+        let found = match seek {
+            Seek::At(key) => self.get_region(key).await,
+            Seek::Before(end) if end.is_empty() => self.last_region().await,
+            Seek::Before(end) => self.region_before(end).await,
+        };
+        // A merge between two questions gives a region that ends too early. A scan would leave out the keys behind it.
+        Ok(found?.filter(|found| seek.fits(&found.descriptor.range)))
+    }
+
+    async fn region_before(&self, end: &Bytes) -> Result<Option<RegionRoute>, PdError> {
+        match self.get_region(end).await? {
+            Some(found) if found.descriptor.range.start == end => self.get_prev_region(end).await,
+            found => Ok(found),
+        }
+    }
+
+    async fn last_region(&self) -> Result<Option<RegionRoute>, PdError> {
+        let mut key = Bytes::from_static(&HIGH_KEY);
+        loop {
+            match self.get_region(&key).await? {
+                Some(found) if !found.descriptor.range.end.is_empty() => key = found.descriptor.range.end,
+                found => return Ok(found),
+            }
+        }
     }
 
     /// A region by its id; `None` while it is not known.

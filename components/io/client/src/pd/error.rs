@@ -1,7 +1,7 @@
 //! Why the coordinator did not do what was asked.
 
 use proto::pdpb;
-use types::ErrorCode;
+use types::{ErrorCode, RequestError};
 
 /// Why a call to the coordinator failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -86,5 +86,16 @@ impl PdError {
     /// Whether the same call may succeed later.
     pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::NoPd(_))
+    }
+}
+
+/// For a request that needs the coordinator: busy while another try may succeed, else final.
+impl From<PdError> for RequestError {
+    fn from(error: PdError) -> Self {
+        if error.is_retryable() {
+            Self::ServerIsBusy { reason: "the coordinator does not answer" }
+        } else {
+            Self::Invalid { reason: error.to_string() }
+        }
     }
 }

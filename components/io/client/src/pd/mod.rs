@@ -1,7 +1,7 @@
 //! The client of the coordinator.
 //!
 //! Reading order: [`client`] has the calls, `leader` finds the member that answers them, [`heartbeats`] keeps the
-//! stream of region heartbeats open.
+//! stream of region heartbeats open. `timestamps` and `safe_points` have the calls of transactions, and `oracle` offers them to `txn`.
 
 pub mod client;
 pub mod config;
@@ -10,7 +10,10 @@ pub mod heartbeats;
 
 mod answer;
 mod leader;
+mod oracle;
+mod safe_points;
 mod splits;
+mod timestamps;
 
 pub use client::{Layout, PdClient, RegionRoute};
 pub use config::PdConfig;

@@ -12,9 +12,9 @@ mod batch_stream;
 mod call;
 mod many;
 mod pieces;
-mod retry;
+pub(crate) mod retry;
 mod router;
-mod stores;
+pub(crate) mod stores;
 
 pub use client::{RawClient, Swap};
 pub use config::ClientConfig;

@@ -4,7 +4,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::RwLock;
 use proto::convert::UNKNOWN_OUTCOME;
 use proto::errorpb;
@@ -14,15 +13,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Status};
 use types::{Peer, RegionDescriptor};
 
-use crate::pd::{PdClient, PdError, RegionRoute};
+use crate::pd::PdClient;
 use crate::raw::call::Call;
 use crate::raw::config::ClientConfig;
 use crate::raw::error::ClientError;
 use crate::raw::retry::Failure;
 use crate::raw::stores::{SendError, Store, Stores};
-
-/// A key above all that are likely: where the search for the last region begins.
-const HIGH_KEY: [u8; 64] = [0xFF; 64];
 
 /// Longest wait for the coordinator when its last answer is still known.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,36 +78,13 @@ impl Router {
     }
 
     async fn look_up(&self, seek: Seek<'_>) -> Result<Route, Failure> {
-        let found = match seek {
-            Seek::At(key) => self.pd.get_region(key).await,
-            Seek::Before(end) if end.is_empty() => self.last_region().await,
-            Seek::Before(end) => self.region_before(end).await,
-        };
-        let found = found.map_err(|error| match error {
+        let found = self.pd.find_region(seek).await.map_err(|error| match error {
             error if error.is_retryable() => Failure::NotServed(error.to_string()),
             error => Failure::Fatal(error.into()),
         })?;
         let none = || Failure::NotServed("the coordinator knows no such region yet".to_owned());
-        // A merge between two questions gives a region that ends too early. A scan would leave out the keys behind it.
-        let found = found.filter(|found| seek.fits(&found.descriptor.range)).ok_or_else(none)?;
+        let found = found.ok_or_else(none)?;
         self.regions.write().learn(found.descriptor, found.leader).ok_or_else(none)
-    }
-
-    async fn region_before(&self, end: &Bytes) -> Result<Option<RegionRoute>, PdError> {
-        match self.pd.get_region(end).await? {
-            Some(found) if found.descriptor.range.start == end => self.pd.get_prev_region(end).await,
-            found => Ok(found),
-        }
-    }
-
-    async fn last_region(&self) -> Result<Option<RegionRoute>, PdError> {
-        let mut key = Bytes::from_static(&HIGH_KEY);
-        loop {
-            match self.pd.get_region(&key).await? {
-                Some(found) if !found.descriptor.range.end.is_empty() => key = found.descriptor.range.end,
-                found => return Ok(found),
-            }
-        }
     }
 
     /// Sends a request to the route's peer, once.

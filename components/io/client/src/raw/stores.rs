@@ -151,6 +151,7 @@ pub(crate) struct Store {
 }
 
 struct Connection {
+    channel: Channel,
     stub: TikvClient<Channel>,
     batch: Option<BatchStream>,
 }
@@ -161,8 +162,8 @@ impl Store {
         let connect = || {
             let channel = grpc::connect_lazily(address, config.connect_timeout, security)?;
             let batch = config.batch_commands.then(|| BatchStream::open(channel.clone(), config));
-            let stub = TikvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-            Some(Connection { stub, batch })
+            let stub = TikvClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES);
+            Some(Connection { channel, stub, batch })
         };
         let connections = (0..config.connections_per_store.max(1)).map(|_| connect()).collect::<Option<_>>()?;
         Some(Self { id, connections, next: AtomicUsize::new(0) })
@@ -173,6 +174,11 @@ impl Store {
         let gathers = |connection: &&Connection| connection.batch.as_ref().is_some_and(BatchStream::is_gathering);
         let next = || &self.connections[self.next.fetch_add(1, Ordering::Relaxed) % self.connections.len()];
         self.connections.iter().find(gathers).unwrap_or_else(next)
+    }
+
+    /// One of the connections, for another service.
+    pub(crate) fn channel(&self) -> Channel {
+        self.connection().channel.clone()
     }
 
     /// Sends a request on one of the connections and waits for its answer until the limit.

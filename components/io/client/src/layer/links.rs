@@ -1,0 +1,111 @@
+//! The way to the stores: regions and addresses from the coordinator, calls over the service `raftyard.txn.Layers`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use layer::{Call, Layer, Links, Reply, Wire};
+use proto::kvrpcpb::Context;
+use proto::metapb;
+use proto::txn::LayerRequest;
+use proto::txn::layers_client::LayersClient;
+use routes::Seek;
+use runtime::clock::Clock;
+use tonic::Code;
+use types::{Peer, RegionDescriptor, RequestError, StoreId};
+
+use super::wire;
+use crate::pd::PdClient;
+use crate::raw::ClientConfig;
+use crate::raw::retry::Failure;
+use crate::raw::stores::{SendError, Stores};
+
+/// Takes the calls of any layer to the stores; cheap to clone. Its futures need a tokio runtime.
+#[derive(Clone)]
+pub struct GrpcLinks {
+    pd: PdClient,
+    stores: Arc<Stores>,
+    clock: Arc<dyn Clock>,
+}
+
+impl GrpcLinks {
+    /// Links to the stores that this coordinator knows. Deadlines are moments of `clock`.
+    pub fn new(pd: PdClient, clock: Arc<dyn Clock>) -> Self {
+        let stores = Arc::new(Stores::new(pd.clone(), Arc::new(ClientConfig::default())));
+        Self { pd, stores, clock }
+    }
+
+    fn find_region(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
+        let (Seek::At(key) | Seek::Before(key)) = seek;
+        let (pd, key, is_end) = (self.pd.clone(), key.clone(), matches!(seek, Seek::Before(_)));
+        Box::pin(async move {
+            let found = pd.find_region(if is_end { Seek::Before(&key) } else { Seek::At(&key) }).await?;
+            let found = found.ok_or(RequestError::ServerIsBusy { reason: "the coordinator knows no such region yet" })?;
+            Ok((found.descriptor, found.leader))
+        })
+    }
+
+    /// Not generic, so that gRPC's code is compiled once for all layers.
+    fn send_encoded(&self, to: StoreId, layer: &'static str, call: Call<Bytes>) -> Reply<Bytes> {
+        let (stores, clock, cluster) = (Arc::clone(&self.stores), Arc::clone(&self.clock), self.pd.cluster_id());
+        Box::pin(async move {
+            let Call { header, deadline, is_background, request } = call;
+            // The caller tries another peer then.
+            let not_sent = RequestError::NotLeader { region: header.region_id, leader: None };
+            let store = stores.get(to).await.map_err(|failure| match failure {
+                Failure::Fatal(error) => RequestError::Invalid { reason: error.to_string() },
+                _ => not_sent.clone(),
+            })?;
+            // Zero would mean "no deadline".
+            let left_ms = deadline.map(|deadline| deadline.since(clock.now()).as_millis().max(1));
+            let peer = metapb::Peer { id: header.peer_id.map_or(0, |peer| peer.0), store_id: to.0, ..Default::default() };
+            let context = Context {
+                cluster_id: cluster.0,
+                region_id: header.region_id.0,
+                region_epoch: Some(header.epoch.into()),
+                peer: header.peer_id.map(|_| peer),
+                term: header.term.map_or(0, |term| term.0),
+                max_execution_duration_ms: left_ms.map_or(0, |left_ms| u64::try_from(left_ms).unwrap_or(u64::MAX)),
+                ..Context::default()
+            };
+            let request = LayerRequest { context: Some(context), layer: layer.to_owned(), request, is_background };
+            // The store bounds its answers.
+            let mut stub = LayersClient::new(store.channel()).max_decoding_message_size(usize::MAX);
+            let (status, error) = match stub.call(request).await.map_err(SendError::from) {
+                Ok(response) => return wire::outcome(header.region_id, response.into_inner()),
+                Err(SendError::Refused(status)) => return Err(refused(to, &status)),
+                Err(SendError::NotSent(status)) => (status, not_sent),
+                Err(SendError::Broken(status)) => {
+                    (status, RequestError::Undetermined { reason: "the connection to the store broke" })
+                }
+            };
+            if status.code() == Code::Unavailable {
+                stores.forget(&store);
+            }
+            Err(error)
+        })
+    }
+}
+
+fn refused(store: StoreId, status: &tonic::Status) -> RequestError {
+    let reason = match status.code() {
+        Code::Unimplemented => format!("store {store} is of a release that serves raw requests only: use a raw client"),
+        _ => format!("store {store}: {}", status.message()),
+    };
+    RequestError::Invalid { reason }
+}
+
+impl<L: Layer> Links<L> for GrpcLinks {
+    fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
+        self.find_region(seek)
+    }
+
+    fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
+        let Call { header, deadline, is_background, request } = call;
+        let answer = self.send_encoded(to, L::NAME, Call { header, deadline, is_background, request: request.encode() });
+        Box::pin(async move {
+            // The request was served, so a plain refusal would be a false promise.
+            let unreadable = |_| RequestError::Undetermined { reason: "the store's answer does not decode" };
+            L::Answer::decode(answer.await?).map_err(unreadable)
+        })
+    }
+}

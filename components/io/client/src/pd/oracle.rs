@@ -1,0 +1,32 @@
+//! The coordinator as the oracle of transactions.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::Reply;
+use txn::Oracle;
+use types::{SafePoints, Timestamp};
+
+use crate::pd::client::PdClient;
+
+impl Oracle for PdClient {
+    fn timestamps(&self, count: u32) -> Reply<Timestamp> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::timestamps(&pd, count).await?) })
+    }
+
+    fn safe_points(&self) -> Reply<SafePoints> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::safe_points(&pd).await?) })
+    }
+
+    fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(pd.advance_safe_points(to).await?) })
+    }
+
+    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(pd.set_barrier(&name, at, ttl).await?) })
+    }
+}

@@ -1,0 +1,121 @@
+//! Safe points and barriers.
+//!
+//! pd-server v8.5 keeps only the GC safe point, and a safe point for each service. There the txn safe point is reported as equal to the
+//! GC safe point. A collector learns how far it may go by moving the service `gc_worker`: the answer is the oldest of all services.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::pdpb;
+use types::{SafePoints, Timestamp};
+
+use crate::pd::client::PdClient;
+use crate::pd::error::PdError;
+
+/// The service that stands for the collector. pd-server lets it live for ever.
+const COLLECTOR: &[u8] = b"gc_worker";
+
+impl PdClient {
+    /// The safe points of the cluster.
+    pub async fn safe_points(&self) -> Result<SafePoints, PdError> {
+        if !self.lacks_gc_state() {
+            match self.get_gc_state().await {
+                Err(error) if error.is_unimplemented() => self.lacks_gc_state.store(true, Ordering::Relaxed),
+                answer => return answer,
+            }
+        }
+        let answer = self
+            .call("GetGCSafePoint", |mut pd, header| async move {
+                pd.get_gc_safe_point(pdpb::GetGcSafePointRequest { header: Some(header) }).await
+            })
+            .await?;
+        let gc = Timestamp(answer.safe_point);
+        Ok(SafePoints { gc, txn: gc })
+    }
+
+    /// Raises each safe point that is below `to`, and gives the present ones. Barriers limit `txn`, and `txn` limits `gc`.
+    pub async fn advance_safe_points(&self, to: SafePoints) -> Result<SafePoints, PdError> {
+        // First: coordinators refuse a target behind the present point.
+        let mut points = self.safe_points().await?;
+        let txn = to.txn.max(to.gc);
+        if txn > points.txn {
+            points.txn = points.txn.max(self.advance_txn(txn).await?);
+        }
+        let gc = to.gc.min(points.txn);
+        if gc > points.gc {
+            points.gc = self.advance_gc(gc).await?;
+        }
+        Ok(SafePoints { txn: points.txn.max(points.gc), ..points })
+    }
+
+    /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point where it is.
+    pub async fn set_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), PdError> {
+        let ttl_seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX).max(1);
+        let oldest = self.update_service(name, at, ttl_seconds).await?;
+        // pd-server drops a wish behind the oldest service.
+        if oldest > at {
+            self.update_service(name, oldest, ttl_seconds).await?;
+        }
+        Ok(())
+    }
+
+    fn lacks_gc_state(&self) -> bool {
+        self.lacks_gc_state.load(Ordering::Relaxed)
+    }
+
+    async fn get_gc_state(&self) -> Result<SafePoints, PdError> {
+        const CALL: &str = "GetGCState";
+        let answer = self
+            .call(CALL, |mut pd, header| async move {
+                let request =
+                    pdpb::GetGcStateRequest { header: Some(header), exclude_gc_barriers: true, ..Default::default() };
+                pd.get_gc_state(request).await
+            })
+            .await?;
+        let state = answer.gc_state.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no state".into() })?;
+        let gc = Timestamp(state.gc_safe_point);
+        Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)) })
+    }
+
+    async fn advance_txn(&self, to: Timestamp) -> Result<Timestamp, PdError> {
+        if self.lacks_gc_state() {
+            return self.update_service(&Bytes::from_static(COLLECTOR), to, i64::MAX).await;
+        }
+        let answer = self
+            .call("AdvanceTxnSafePoint", |mut pd, header| async move {
+                let request =
+                    pdpb::AdvanceTxnSafePointRequest { header: Some(header), keyspace_scope: None, target: to.get() };
+                pd.advance_txn_safe_point(request).await
+            })
+            .await?;
+        Ok(Timestamp(answer.new_txn_safe_point))
+    }
+
+    /// Every coordinator knows this call, and answers a target behind the present point with that point.
+    async fn advance_gc(&self, to: Timestamp) -> Result<Timestamp, PdError> {
+        let answer = self
+            .call("UpdateGCSafePoint", |mut pd, header| async move {
+                let request = pdpb::UpdateGcSafePointRequest { header: Some(header), safe_point: to.get() };
+                pd.update_gc_safe_point(request).await
+            })
+            .await?;
+        Ok(Timestamp(answer.new_safe_point))
+    }
+
+    /// Moves a service's safe point, and gives the oldest one of all services.
+    async fn update_service(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<Timestamp, PdError> {
+        let answer = self
+            .call("UpdateServiceGCSafePoint", |mut pd, header| async move {
+                let request = pdpb::UpdateServiceGcSafePointRequest {
+                    header: Some(header),
+                    service_id: name.clone(),
+                    ttl: ttl_seconds,
+                    safe_point: at.get(),
+                };
+                pd.update_service_gc_safe_point(request).await
+            })
+            .await?;
+        Ok(Timestamp(answer.min_safe_point))
+    }
+}
