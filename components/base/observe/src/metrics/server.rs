@@ -34,6 +34,38 @@ labels! {
         RawGetKeyTtl = "raw_get_key_ttl",
         /// RawChecksum.
         RawChecksum = "raw_checksum",
+        /// KvGet.
+        KvGet = "kv_get",
+        /// KvBatchGet.
+        KvBatchGet = "kv_batch_get",
+        /// KvScan.
+        KvScan = "kv_scan",
+        /// KvPrewrite.
+        KvPrewrite = "kv_prewrite",
+        /// KvCommit.
+        KvCommit = "kv_commit",
+        /// KvBatchRollback.
+        KvBatchRollback = "kv_batch_rollback",
+        /// KvCleanup.
+        KvCleanup = "kv_cleanup",
+        /// KvTxnHeartBeat.
+        KvTxnHeartBeat = "kv_txn_heart_beat",
+        /// KvCheckTxnStatus.
+        KvCheckTxnStatus = "kv_check_txn_status",
+        /// KvCheckSecondaryLocks.
+        KvCheckSecondaryLocks = "kv_check_secondary_locks",
+        /// KvResolveLock.
+        KvResolveLock = "kv_resolve_lock",
+        /// KvScanLock.
+        KvScanLock = "kv_scan_lock",
+        /// KvPessimisticLock.
+        KvPessimisticLock = "kv_pessimistic_lock",
+        /// KvPessimisticRollback.
+        KvPessimisticRollback = "kv_pessimistic_rollback",
+        /// KvDeleteRange.
+        KvDeleteRange = "kv_delete_range",
+        /// UnsafeDestroyRange.
+        UnsafeDestroyRange = "unsafe_destroy_range",
         /// Anything else.
         Other = "other",
     }

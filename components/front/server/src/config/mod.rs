@@ -7,12 +7,14 @@
 mod coordinator;
 mod derived;
 mod error;
+mod gc;
 mod known;
 mod load;
 mod log;
 pub(crate) mod paths;
 mod raftstore;
 mod server;
+mod storage;
 mod text;
 mod tikv;
 mod value;
@@ -25,10 +27,12 @@ use store::StoreConfig;
 
 pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
+pub use self::gc::{GcConfig, Walks};
 pub use self::load::Loaded;
 pub use self::log::LogConfig;
 pub use self::raftstore::RaftstoreConfig;
 pub use self::server::ServerConfig;
+pub use self::storage::{Api, StorageConfig};
 use crate::security::SecurityConfig;
 
 /// What environment variables that set configuration keys begin with: `RAFTYARD__<SECTION>__<KEY>`, in capitals, with
@@ -45,6 +49,10 @@ pub struct Config {
     pub log: LogConfig,
     /// The coordinator's own settings; a store does not read them.
     pub coordinator: CoordinatorConfig,
+    /// What a store holds.
+    pub storage: StorageConfig,
+    /// The collection of old versions.
+    pub gc: GcConfig,
     /// Raft and the pollers.
     pub raftstore: RaftstoreConfig,
     /// The log engine.
@@ -86,6 +94,7 @@ impl Config {
         ConfigError::all([
             self.server.validate(),
             self.coordinator.validate(),
+            self.gc.validate(),
             self.log.validate(),
             self.security.validate(),
             self.raftstore.validate(),
@@ -154,6 +163,18 @@ mod tests {
     }
 
     #[test]
+    fn the_settings_of_transactions_stand_beside_those_of_tikv() {
+        let file = "[storage]\napi = 'txn'\napi-version = 1\n[gc]\nlife-time = '2h'\nbatch-keys = 512";
+        let Loaded { config, ignored, .. } = load(file, &[("RAFTYARD__GC__WALKS", "OFF")]).unwrap();
+        assert_eq!((config.storage.api, config.gc.life_time_ms, config.gc.walks), (Api::Txn, 7_200_000, Walks::Off));
+        assert_eq!(Vec::from_iter(ignored), ["gc.batch-keys"]);
+        for (text, way_out) in [("[gc]\nlife-tim = '2h'", "\"gc.life-time\""), ("[storage]\napi = 'v2'", "\"txn\"")] {
+            let error = load(text, &[]).unwrap_err().to_string();
+            assert!(error.contains(way_out), "{error}");
+        }
+    }
+
+    #[test]
     fn wrong_values_are_named() {
         for (text, named) in [
             ("[raftstore]\ntick-ms = 0", "raftstore.tick-ms"),
@@ -169,6 +190,8 @@ mod tests {
             ("[security]\nca-path = 'ca.pem'\nkey-path = 'key.pem'", "security.cert-path"),
             ("[security]\ncert-allowed-cn = ['a']", "security.cert-allowed-cn"),
             ("[raftstore]\nregion-split-size = 1_000_000\nregion-max-size = 1_000_000", "raftstore.region-max-size"),
+            ("[gc]\nlife-time = '999ms'", "gc.life-time"),
+            ("[gc]\nlife-time = '9000h'", "gc.life-time"),
             ("[raftstore]\nmax-unwritten-bytes = 0", "raftstore.max-unwritten-bytes"),
             ("[raftstore]\nregion-max-keys = 100", "raftstore.region-max-keys"),
             ("[raftstore]\nbatch-split-limit = 1000", "raftstore.batch-split-limit"),

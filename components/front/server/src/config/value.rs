@@ -17,7 +17,7 @@ enum Unit {
 impl Unit {
     fn of(key: &str) -> Self {
         const SIZES: [&str; 5] = ["-bytes", "-size", "-check-diff", "-byte-threshold", "-bytes-per-sec"];
-        if key.ends_with("-ms") {
+        if key.ends_with("-ms") || key.ends_with("-time") {
             Self::Milliseconds
         } else if SIZES.iter().any(|end| key.ends_with(end)) {
             Self::Bytes

@@ -33,7 +33,7 @@ use super::header::WrongCluster;
 use super::outgoing::Reservations;
 use super::plan::RawRequest;
 use super::service::HealthFeedbacks;
-use super::unsupported;
+use super::transactions::messages;
 
 /// Most answers in one message.
 const MAX_ANSWERS_PER_MESSAGE: usize = 256;
@@ -47,8 +47,8 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// Most requests that are begun before the stream collects answers.
 const MAX_BEGUN_AT_ONCE: usize = 1024;
 
-/// The answer to a request, and its reservation if it is large.
-type Answer = (u64, Option<Reply>, Option<Arc<Reservation>>);
+/// The answer to a request, and its reservation if it is large. `None` ends a request whose client must hear nothing (T13).
+type Answer = Option<(u64, Option<Reply>, Option<Arc<Reservation>>)>;
 
 /// Answers that the store's threads have given, until the stream takes them.
 #[derive(Default)]
@@ -125,10 +125,6 @@ impl<S> BatchStream<S> {
             self.unserved(id, None);
             return Ok(());
         };
-        if let Some(reply) = unsupported::refuse(&command) {
-            self.unserved(id, Some(reply));
-            return Ok(());
-        }
         macro_rules! evaluate {
             ($request:ident, $reply:ident) => {
                 self.evaluate(id, $request, |response| Some(Reply::$reply(response)))
@@ -153,7 +149,17 @@ impl<S> BatchStream<S> {
                 self.delayed.push(Box::pin(async move { (id, Some(delayed(request).await)) }));
                 Ok(())
             }
-            other => unreachable!("`unsupported` knows every other command, not {other:?}"),
+            Command::Gc(_) => {
+                self.unserved(id, Some(Reply::Gc(messages::no_gc())));
+                Ok(())
+            }
+            other => {
+                let (request, inbox) = (messages::request(other), Arc::clone(&self.inbox));
+                let request = request.expect("all other commands belong to transactions");
+                self.evaluator.transact(request, None, move |answer, reservation| {
+                    inbox.put(answer.ok().map(|answer| (id, messages::reply(answer), reservation)));
+                })
+            }
         }
     }
 
@@ -164,7 +170,8 @@ impl<S> BatchStream<S> {
         wrap: fn(C::Response) -> Option<Reply>,
     ) -> Result<(), WrongCluster> {
         let inbox = Arc::clone(&self.inbox);
-        self.evaluator.evaluate(request, None, wrap, move |reply, reservation| inbox.put((id, reply, reservation)))
+        self.evaluator
+            .evaluate(request, None, wrap, move |reply, reservation| inbox.put(Some((id, reply, reservation))))
     }
 
     fn unserved(&self, id: u64, reply: Option<Reply>) {
@@ -173,7 +180,7 @@ impl<S> BatchStream<S> {
     }
 
     fn answer(&self, id: u64, reply: Option<Reply>) {
-        self.inbox.put((id, reply, None));
+        self.inbox.put(Some((id, reply, None)));
     }
 
     /// How many answers are ready.
@@ -185,14 +192,15 @@ impl<S> BatchStream<S> {
     fn collect(&mut self, cx: &mut Context<'_>) -> BatchCommandsResponse {
         let (mut message, mut bytes) = (BatchCommandsResponse::default(), 0);
         while message.request_ids.len() < MAX_ANSWERS_PER_MESSAGE && bytes < FULL_MESSAGE_BYTES {
-            let Some((id, reply, reservation)) = self.next_answer(cx) else { break };
+            let Some(answer) = self.next_answer(cx) else { break };
+            self.in_flight -= 1;
+            let Some((id, reply, reservation)) = answer else { continue };
             self.reservations.add(reservation);
             let response = Response { cmd: reply };
             bytes += response.encoded_len();
             message.request_ids.push(id);
             message.responses.push(response);
         }
-        self.in_flight -= message.request_ids.len();
         message
     }
 
@@ -201,7 +209,7 @@ impl<S> BatchStream<S> {
         if !self.delayed.is_empty()
             && let Poll::Ready(Some((id, reply))) = self.delayed.poll_next_unpin(cx)
         {
-            return Some((id, reply, None));
+            return Some(Some((id, reply, None)));
         }
         if self.answers.len() == 0 {
             self.answers = std::mem::take(&mut *self.inbox.answers.lock()).into_iter();

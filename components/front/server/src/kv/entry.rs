@@ -30,6 +30,17 @@ impl EntryKey {
         if reverse { keys.max().cloned().map(Self::End) } else { keys.min().cloned().map(Self::Start) }
     }
 
+    /// The same for a request of a transaction, as an encoded key.
+    pub(super) fn of_layer(request: &mvcc::Request) -> Option<Self> {
+        let (key, reverse) = match request {
+            mvcc::Request::Scan(scan) => (&scan.start_key, scan.reverse),
+            mvcc::Request::ScanLock(scan) => (&scan.start_key, false),
+            _ => return None,
+        };
+        let row = (!key.is_empty()).then(|| mvcc::key::encode(key));
+        row.map(if reverse { Self::End } else { Self::Start })
+    }
+
     /// Checks the key against the region that has served the read.
     ///
     /// # Errors

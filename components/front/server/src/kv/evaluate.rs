@@ -1,15 +1,16 @@
-//! Admits raw requests and hands them to the store, for single calls and for streams alike.
+//! Admits requests, and hands the raw ones to the store, for single calls and for streams alike.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node::agent::Purpose;
 use node::serve::{Call, Request, Response, serve};
 use observe::ServerMetrics;
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
 use proto::kvrpcpb::Context;
 use store::{MemoryBudget, StoreHandle, StoreState};
-use types::{ClusterId, RegionId, RequestError, RequestHeader, StoreId};
+use types::{ClusterId, ClusterKind, RegionId, RequestError, RequestHeader, Responder, StoreId};
 
 use super::KvConfig;
 use super::admission::{Admission, Ticket};
@@ -17,6 +18,8 @@ use super::answers::{Answers, Reservation};
 use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
 use super::plan::{Plan, RawRequest, RawResponse, Target};
+use super::transactions::Transactions;
+use crate::moves::KindCheck;
 
 /// Carries requests out.
 pub(super) struct Evaluator {
@@ -25,12 +28,21 @@ pub(super) struct Evaluator {
     store_id: StoreId,
     pub(super) config: KvConfig,
     pub(super) metrics: Arc<ServerMetrics>,
-    admission: Arc<Admission>,
+    pub(super) admission: Arc<Admission>,
     pub(super) answers: Arc<Answers>,
+    pub(super) kind: KindCheck,
+    /// `None` in a store that was raw at its start.
+    pub(super) transactions: Option<Transactions>,
 }
 
 impl Evaluator {
-    pub(super) fn new(store: StoreHandle, config: KvConfig, metrics: Arc<ServerMetrics>) -> Self {
+    pub(super) fn new(
+        store: StoreHandle,
+        kind: KindCheck,
+        transactions: Option<Transactions>,
+        config: KvConfig,
+        metrics: Arc<ServerMetrics>,
+    ) -> Self {
         let ident = store.ident();
         Self {
             store,
@@ -40,6 +52,8 @@ impl Evaluator {
             metrics,
             admission: Arc::new(Admission::new(&config)),
             answers: Answers::new(config.max_answer_bytes),
+            kind,
+            transactions,
         }
     }
 
@@ -56,7 +70,42 @@ impl Evaluator {
         deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         self.check_cluster(request.context())?;
-        let left = client_timeout(request.context()).into_iter().chain(left).min();
+        let deadline = self.deadline(request.context(), left);
+        if self.store.kind() == ClusterKind::Raw {
+            self.start(request, deadline, wrap, deliver);
+            return Ok(());
+        }
+        let (evaluator, bytes) = (Arc::clone(self), request.write_bytes());
+        let go_on = Responder::new(move |checked| match checked {
+            Ok(true) => evaluator.start(request, deadline, wrap, deliver),
+            Ok(false) => deliver(wrap(InFlight::new(&evaluator, C::KIND).served(C::Response::default())), None),
+            Err(error) => deliver(wrap(InFlight::new(&evaluator, C::KIND).refuse(&error)), None),
+        });
+        self.check_kind(C::PURPOSE, bytes, go_on);
+        Ok(())
+    }
+
+    /// Checks the cluster's kind for a raw request, which counts against the store's bounds while it waits for the coordinator.
+    fn check_kind(&self, purpose: Purpose, bytes: usize, responder: Responder<Result<bool, RequestError>>) {
+        let ticket = match self.admission.admit(bytes) {
+            Ok(ticket) => ticket,
+            Err(error) => return responder.respond(Err(error)),
+        };
+        let checked = Responder::new(move |checked| {
+            // First: the request takes another ticket when it starts.
+            drop(ticket);
+            responder.respond(checked);
+        });
+        self.kind.check(purpose, checked);
+    }
+
+    fn start<C: RawRequest, T: 'static>(
+        self: &Arc<Self>,
+        request: C,
+        deadline: Option<types::Instant>,
+        wrap: fn(C::Response) -> T,
+        deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
+    ) {
         let replica_read = request.context().is_some_and(|context| context.replica_read);
         let mut in_flight = InFlight::new(self, C::KIND);
         let (header, Plan { request, answer }) = match self.prepare(request) {
@@ -64,12 +113,8 @@ impl Evaluator {
                 in_flight.ticket = Some(ticket);
                 (header, plan)
             }
-            Err(error) => {
-                deliver(wrap(in_flight.refuse(&error)), None);
-                return Ok(());
-            }
+            Err(error) => return deliver(wrap(in_flight.refuse(&error)), None),
         };
-        let deadline = left.map(|left| self.store.now() + left);
         let query = if let Request::Read(query) = &request { Some(query) } else { None };
         let (is_read, entry) = (query.is_some(), query.and_then(EntryKey::of));
         let reservation = is_read.then(|| self.answers.reserve());
@@ -90,7 +135,11 @@ impl Evaluator {
             };
             deliver(wrap(response), reservation);
         });
-        Ok(())
+    }
+
+    /// When the client stops waiting, by the store's clock. The client says so in the context, by gRPC (`left`), or not at all.
+    pub(super) fn deadline(&self, context: Option<&Context>, left: Option<Duration>) -> Option<types::Instant> {
+        client_timeout(context).into_iter().chain(left).min().map(|left| self.store.now() + left)
     }
 
     /// # Errors
@@ -119,7 +168,7 @@ impl Evaluator {
     }
 
     /// A store that stops or has failed is not busy, which some clients take for final: others lead its regions soon.
-    fn send_away(&self, region: RegionId, error: RequestError) -> RequestError {
+    pub(super) fn send_away(&self, region: RegionId, error: RequestError) -> RequestError {
         let takes_requests = matches!(self.store.state(), StoreState::Starting | StoreState::Serving);
         match error {
             RequestError::ServerIsBusy { .. } if !takes_requests => not_here(region),
@@ -159,15 +208,15 @@ fn not_here(region: RegionId) -> RequestError {
 
 /// A request that is not answered yet: its ticket and its metrics. It ends before the
 /// answer leaves, so that a client that reads the metrics after its answer finds the request there.
-struct InFlight {
-    evaluator: Arc<Evaluator>,
+pub(super) struct InFlight {
+    pub(super) evaluator: Arc<Evaluator>,
     kind: RequestType,
     since: Instant,
-    ticket: Option<Ticket>,
+    pub(super) ticket: Option<Ticket>,
 }
 
 impl InFlight {
-    fn new(evaluator: &Arc<Evaluator>, kind: RequestType) -> Self {
+    pub(super) fn new(evaluator: &Arc<Evaluator>, kind: RequestType) -> Self {
         evaluator.metrics.in_flight[kind].inc();
         Self { evaluator: Arc::clone(evaluator), kind, since: Instant::now(), ticket: None }
     }
@@ -179,13 +228,17 @@ impl InFlight {
 
     /// The answer of a request that was not.
     fn refuse<R: RawResponse>(self, error: &RequestError) -> R {
+        self.fail(error);
+        R::refused(Refusal::from(error))
+    }
+
+    /// Ends a request that was not served.
+    pub(super) fn fail(self, error: &RequestError) {
         let metrics = &self.evaluator.metrics;
-        let refusal = Refusal::from(error);
-        match refusal {
-            Refusal::Region(_) => metrics.region_errors[error.into()].inc(),
-            Refusal::Text(_) => metrics.failures[self.kind].inc(),
+        match error {
+            RequestError::Invalid { .. } | RequestError::Undetermined { .. } => metrics.failures[self.kind].inc(),
+            _ => metrics.region_errors[error.into()].inc(),
         }
-        R::refused(refusal)
     }
 }
 

@@ -1,10 +1,12 @@
-//! The service as a gRPC server takes it, with what happens to requests before their messages are read and to answers behind that.
+//! The services as a gRPC server takes them, with what happens to requests before their messages are read and to answers behind that.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, FutureExt};
+use proto::tikvpb::tikv_server::TikvServer;
+use proto::txn::layers_server::LayersServer;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -16,19 +18,25 @@ use super::forward::{self, Forwarder};
 use super::intake::Intake;
 use super::outgoing::Outgoing;
 use super::service::TikvService;
-use proto::tikvpb::tikv_server::TikvServer;
+use super::transactions::LayersService;
 
 /// `tikvpb.Tikv`, ready to be added to a gRPC server.
+pub type TikvGrpc = Guarded<TikvServer<TikvService>>;
+
+/// `raftyard.txn.Layers`, ready to be added to a gRPC server.
+pub type LayersGrpc = Guarded<LayersServer<LayersService>>;
+
+/// A service whose messages count against the store's bounds on memory.
 #[derive(Clone)]
-pub struct TikvGrpc {
-    service: TikvServer<TikvService>,
+pub struct Guarded<S> {
+    service: S,
     intake: Arc<Intake>,
     answers: Arc<Answers>,
     forwarder: Option<Arc<Forwarder>>,
 }
 
-impl TikvGrpc {
-    pub(super) fn new(service: TikvServer<TikvService>, intake: Arc<Intake>, answers: Arc<Answers>) -> Self {
+impl<S> Guarded<S> {
+    pub(super) fn new(service: S, intake: Arc<Intake>, answers: Arc<Answers>) -> Self {
         Self { service, intake, answers, forwarder: None }
     }
 
@@ -38,11 +46,14 @@ impl TikvGrpc {
     }
 }
 
-impl NamedService for TikvGrpc {
-    const NAME: &'static str = <TikvServer<TikvService> as NamedService>::NAME;
+impl<S: NamedService> NamedService for Guarded<S> {
+    const NAME: &'static str = S::NAME;
 }
 
-impl Service<http::Request<Body>> for TikvGrpc {
+impl<S> Service<http::Request<Body>> for Guarded<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible, Future: Send + 'static>,
+{
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
+use tonic::{Response, Status};
 
 use super::answers::{Answers, GivenUp, Reservation, Sending};
 
@@ -18,6 +18,13 @@ use super::answers::{Answers, GivenUp, Reservation, Sending};
 pub(super) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 
 impl Reservations {
+    /// Those of a single answer.
+    pub(super) fn of(reservation: Option<Arc<Reservation>>) -> Self {
+        let reservations = Self::default();
+        reservations.add(reservation);
+        reservations
+    }
+
     /// Adds the reservation of an answer that is about to be encoded, if it has one.
     pub(super) fn add(&self, reservation: Option<Arc<Reservation>>) {
         self.0.lock().extend(reservation.filter(|reservation| reservation.is_taken()));
@@ -26,6 +33,13 @@ impl Reservations {
     fn take(&self) -> Vec<Arc<Reservation>> {
         std::mem::take(&mut *self.0.lock())
     }
+}
+
+/// An answer whose encoded form keeps these reservations.
+pub(super) fn with_reservations<R>(response: R, reservations: Reservations) -> Response<R> {
+    let mut response = Response::new(response);
+    response.extensions_mut().insert(reservations);
+    response
 }
 
 /// The body of an answer.

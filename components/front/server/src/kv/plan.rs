@@ -1,5 +1,6 @@
 //! How a raw request of the protocol becomes a request to a region.
 
+use node::agent::Purpose;
 use node::serve::{Request, Response};
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
@@ -14,6 +15,8 @@ pub(super) trait RawRequest: Send + 'static {
     type Response: RawResponse;
     /// What it counts as.
     const KIND: RequestType;
+    /// What it means for the kind of the cluster (T21).
+    const PURPOSE: Purpose = Purpose::RawRead;
 
     /// What it says of its region.
     fn context(&self) -> Option<&Context>;
@@ -31,7 +34,7 @@ pub(super) trait RawRequest: Send + 'static {
 }
 
 /// The answer to a raw request.
-pub(super) trait RawResponse: Send + 'static {
+pub(super) trait RawResponse: Default + Send + 'static {
     /// The answer of a request that was not served.
     fn refused(refusal: Refusal) -> Self;
 }

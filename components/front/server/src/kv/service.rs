@@ -3,11 +3,13 @@
 use std::convert::identity;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use observe::ServerMetrics;
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use proto::txn::layers_server::LayersServer;
 use store::StoreHandle;
 use tokio::sync::oneshot;
 use tonic::codegen::BoxStream;
@@ -15,12 +17,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::batch::BatchStream;
 use super::evaluate::Evaluator;
-use super::grpc::TikvGrpc;
+use super::grpc::{Guarded, LayersGrpc, TikvGrpc};
 use super::header::WrongCluster;
 use super::intake::Intake;
-use super::outgoing::Reservations;
+use super::outgoing::{Reservations, with_reservations};
 use super::plan::RawRequest;
-use super::unsupported::UNSUPPORTED;
+use super::transactions::{LayersService, Transactions, destroy_range, messages};
 use super::{KvConfig, deadline, split};
 use crate::moves::Splits;
 
@@ -29,22 +31,36 @@ pub struct TikvService {
     evaluator: Arc<Evaluator>,
     splits: Splits,
     health: HealthFeedbacks,
+    intake: Arc<Intake>,
 }
 
 impl TikvService {
-    /// The service of a store, whose regions are split by `splits`.
-    pub fn new(store: StoreHandle, splits: Splits, config: KvConfig, metrics: Arc<ServerMetrics>) -> Self {
-        let evaluator = Arc::new(Evaluator::new(store, config, metrics));
+    /// The service of a store, whose regions are split by `splits`. Only a raw store may lack `transactions`.
+    pub fn new(
+        store: StoreHandle,
+        splits: Splits,
+        transactions: Option<Transactions>,
+        config: KvConfig,
+        metrics: Arc<ServerMetrics>,
+    ) -> Self {
+        let evaluator = Arc::new(Evaluator::new(store, splits.kind_check().clone(), transactions, config, metrics));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
-        Self { evaluator, splits, health }
+        Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
     }
 
     /// The service as a gRPC server takes it. Messages up to [`KvConfig::max_message_bytes`] are taken; the requests in
     /// them are checked against smaller bounds.
     pub fn into_server(self) -> TikvGrpc {
         let (limit, answers) = (self.evaluator.config.max_message_bytes, Arc::clone(&self.evaluator.answers));
-        let service = TikvServer::new(self).max_decoding_message_size(limit);
-        TikvGrpc::new(service, Intake::new(limit), answers)
+        let intake = Arc::clone(&self.intake);
+        Guarded::new(TikvServer::new(self).max_decoding_message_size(limit), intake, answers)
+    }
+
+    /// The service for other stores and for our tools. Both services share all bounds.
+    pub fn layers_server(&self) -> LayersGrpc {
+        let service = LayersServer::new(LayersService::new(Arc::clone(&self.evaluator)));
+        let service = service.max_decoding_message_size(self.evaluator.config.max_message_bytes);
+        Guarded::new(service, Arc::clone(&self.intake), Arc::clone(&self.evaluator.answers))
     }
 
     /// A stream of answers to the requests of `inbound`.
@@ -62,17 +78,25 @@ impl TikvService {
         let answered = receiver.await;
         let (response, reservation) =
             answered.expect("the store answers every request, with `undetermined` if need be");
-        let reservations = Reservations::default();
-        reservations.add(reservation);
-        Ok(with_reservations(response, reservations))
+        Ok(with_reservations(response, Reservations::of(reservation)))
     }
-}
 
-/// An answer whose encoded form keeps these reservations.
-fn with_reservations<R>(response: R, reservations: Reservations) -> Response<R> {
-    let mut response = Response::new(response);
-    response.extensions_mut().insert(reservations);
-    response
+    /// Not generic, so that it is compiled once for all requests of transactions.
+    async fn transact(
+        &self,
+        request: mvcc::Request,
+        left: Option<Duration>,
+    ) -> Result<(mvcc::Answer, Reservations), Status> {
+        let (sender, receiver) = oneshot::channel();
+        self.evaluator.transact(request, left, move |answer, reservation| {
+            // The call may have been cancelled: then the answer is dropped.
+            let _ = sender.send((answer, reservation));
+        })?;
+        let answered = receiver.await;
+        let (answer, reservation) = answered.expect("the store answers every request, with `undetermined` if need be");
+        let answer = answer.map_err(|unknown| Status::unavailable(unknown.to_string()))?;
+        Ok((answer, Reservations::of(reservation)))
+    }
 }
 
 impl From<WrongCluster> for Status {
@@ -101,8 +125,8 @@ impl HealthFeedbacks {
 
 macro_rules! tikv {
     (
-        served { $($served:ident($request:ident) -> $response:ident;)* }
-        unserved { $($unserved:ident($other:ident) -> $nothing:ident;)* }
+        raw { $($served:ident($request:ident) -> $response:ident;)* }
+        transactional { $($method:ident($command:ident) -> $answer:ident;)* }
     ) => {
         #[tonic::async_trait]
         impl Tikv for TikvService {
@@ -113,10 +137,35 @@ macro_rules! tikv {
             )*
 
             $(
-                async fn $unserved(&self, _: Request<$other>) -> Result<Response<$nothing>, Status> {
-                    Err(Status::unimplemented(UNSUPPORTED))
+                async fn $method(&self, request: Request<$command>) -> Result<Response<$answer>, Status> {
+                    let left = deadline::left(request.extensions())?;
+                    let (answer, reservations) = self.transact(request.into_inner().into(), left).await?;
+                    let response = <$command as mvcc::Command>::response(answer);
+                    Ok(with_reservations(response.expect("an answer is of its request's kind"), reservations))
                 }
             )*
+
+            async fn kv_gc(&self, _: Request<GcRequest>) -> Result<Response<GcResponse>, Status> {
+                Ok(Response::new(messages::no_gc()))
+            }
+
+            async fn unsafe_destroy_range(
+                &self,
+                request: Request<UnsafeDestroyRangeRequest>,
+            ) -> Result<Response<UnsafeDestroyRangeResponse>, Status> {
+                deadline::left(request.extensions())?;
+                let request = request.into_inner();
+                self.evaluator.check_cluster(request.context.as_ref())?;
+                Ok(Response::new(destroy_range(&self.evaluator, request).await))
+            }
+
+            /// Zero sends stale reads to the leader (T12).
+            async fn get_store_safe_ts(
+                &self,
+                _: Request<StoreSafeTsRequest>,
+            ) -> Result<Response<StoreSafeTsResponse>, Status> {
+                Ok(Response::new(StoreSafeTsResponse { safe_ts: 0 }))
+            }
 
             async fn split_region(
                 &self,
@@ -148,7 +197,7 @@ macro_rules! tikv {
 }
 
 tikv! {
-    served {
+    raw {
         raw_get(RawGetRequest) -> RawGetResponse;
         raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse;
         raw_put(RawPutRequest) -> RawPutResponse;
@@ -163,7 +212,7 @@ tikv! {
         raw_checksum(RawChecksumRequest) -> RawChecksumResponse;
         raw_coprocessor(RawCoprocessorRequest) -> RawCoprocessorResponse;
     }
-    unserved {
+    transactional {
         kv_get(GetRequest) -> GetResponse;
         kv_scan(ScanRequest) -> ScanResponse;
         kv_prewrite(PrewriteRequest) -> PrewriteResponse;
@@ -178,9 +227,6 @@ tikv! {
         kv_batch_rollback(BatchRollbackRequest) -> BatchRollbackResponse;
         kv_scan_lock(ScanLockRequest) -> ScanLockResponse;
         kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse;
-        kv_gc(GcRequest) -> GcResponse;
         kv_delete_range(DeleteRangeRequest) -> DeleteRangeResponse;
-        unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse;
-        get_store_safe_ts(StoreSafeTsRequest) -> StoreSafeTsResponse;
     }
 }

@@ -1,6 +1,6 @@
 //! `SplitRegion`: clients cut regions where they know that load will come.
 
-use coordinator::borders::encode;
+use mvcc::key::encode;
 use proto::convert::Refusal;
 use proto::kvrpcpb::{KeyError, SplitRegionRequest, SplitRegionResponse};
 use proto::metapb;

@@ -1,6 +1,7 @@
 //! Raw requests that write: one command each, atomic within its region.
 
 use bytes::Bytes;
+use node::agent::Purpose;
 use node::serve::Response;
 use observe::metrics::server::RequestType;
 use proto::kvrpcpb::{
@@ -28,6 +29,7 @@ fn total(parts: impl Iterator<Item = usize>) -> usize {
 impl RawRequest for RawPutRequest {
     type Response = RawPutResponse;
     const KIND: RequestType = RequestType::RawPut;
+    const PURPOSE: Purpose = Purpose::RawWrite;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()
@@ -47,6 +49,7 @@ impl RawRequest for RawPutRequest {
 impl RawRequest for RawBatchPutRequest {
     type Response = RawBatchPutResponse;
     const KIND: RequestType = RequestType::RawBatchPut;
+    const PURPOSE: Purpose = Purpose::RawWrite;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()
@@ -68,6 +71,7 @@ impl RawRequest for RawBatchPutRequest {
 impl RawRequest for RawDeleteRequest {
     type Response = RawDeleteResponse;
     const KIND: RequestType = RequestType::RawDelete;
+    const PURPOSE: Purpose = Purpose::RawDelete;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()
@@ -86,6 +90,7 @@ impl RawRequest for RawDeleteRequest {
 impl RawRequest for RawBatchDeleteRequest {
     type Response = RawBatchDeleteResponse;
     const KIND: RequestType = RequestType::RawBatchDelete;
+    const PURPOSE: Purpose = Purpose::RawDelete;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()
@@ -105,6 +110,7 @@ impl RawRequest for RawBatchDeleteRequest {
 impl RawRequest for RawDeleteRangeRequest {
     type Response = RawDeleteRangeResponse;
     const KIND: RequestType = RequestType::RawDeleteRange;
+    const PURPOSE: Purpose = Purpose::RawDeleteRange;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()
@@ -132,6 +138,7 @@ impl RawRequest for RawDeleteRangeRequest {
 impl RawRequest for RawCasRequest {
     type Response = RawCasResponse;
     const KIND: RequestType = RequestType::RawCompareAndSwap;
+    const PURPOSE: Purpose = Purpose::RawWrite;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()

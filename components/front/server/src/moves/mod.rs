@@ -4,8 +4,10 @@
 //! late does no harm.
 
 mod ask;
+mod kind;
 mod split;
 
 pub use ask::{ask, inspect};
+pub use kind::KindCheck;
 pub use node::agent::SplitRequests;
 pub use split::Splits;

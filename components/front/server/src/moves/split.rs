@@ -1,25 +1,38 @@
 //! Splitting a region at given keys.
 
 use bytes::Bytes;
-use node::agent::{RequestedSplit, SplitRequests};
+use node::agent::{Kinds, Purpose, RequestedSplit, SplitRequests};
 use slog::Logger;
 use store::StoreHandle;
 use types::{RegionDescriptor, RequestError};
 
 use super::ask::ask;
+use super::kind::KindCheck;
 
 /// Splits the store's regions; cheap to clone.
 #[derive(Clone)]
 pub struct Splits {
     store: StoreHandle,
     requests: SplitRequests,
+    kind: KindCheck,
     logger: Logger,
 }
 
 impl Splits {
     /// Splits regions of `store`, which has a source of ids. `requests` holds the regions while their splits are under way.
     pub fn new(store: StoreHandle, requests: SplitRequests, logger: Logger) -> Self {
-        Self { store, requests, logger }
+        Self { kind: KindCheck::new(store.clone(), None), store, requests, logger }
+    }
+
+    /// The same for a store of a cluster that may be open: it asks the coordinator by `kinds`.
+    #[must_use]
+    pub fn with_kinds(self, kinds: Kinds) -> Self {
+        Self { kind: KindCheck::new(self.store.clone(), Some(kinds)), ..self }
+    }
+
+    /// The check that each split passes first.
+    pub(crate) fn kind_check(&self) -> &KindCheck {
+        &self.kind
     }
 
     /// Splits a region that this store leads at keys, in any order. `region` is what its range and epoch are
@@ -27,12 +40,13 @@ impl Splits {
     /// begins at the only key.
     ///
     /// # Errors
-    /// The store's. With very many keys, a part of them may have been split at before it.
+    /// The store's, or that the keys do not fit the cluster's kind. With very many keys, a part of them may have been split at before it.
     pub async fn split(
         &self,
         region: &RegionDescriptor,
         keys: Vec<Bytes>,
     ) -> Result<Vec<RegionDescriptor>, RequestError> {
+        ask(|responder| self.kind.check(Purpose::of_split(&keys), responder)).await?;
         let mut split = RequestedSplit::new(region, keys, &self.requests)?;
         loop {
             let (region, epoch, keys) = split.next_command();

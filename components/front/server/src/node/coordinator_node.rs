@@ -145,7 +145,7 @@ async fn start(
     let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());
     runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), &logger);
     starting.wait_for("the coordinator opens its data");
-    let engines = engines::open(&settings.data_dir, config, &logger)?;
+    let engines = engines::open(types::ClusterKind::Raw, &settings.data_dir, config, &logger)?;
     claim(&settings.data_dir, NodeRole::Coordinator, store::bootstrapped(&engines)?.is_some())?;
     fail_point!("role-claimed");
     if from.is_some() {

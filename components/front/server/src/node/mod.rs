@@ -3,7 +3,7 @@
 //! A node owns its tokio runtime, so that ending it ends every connection and task at once: a node that was killed must
 //! not answer any more. Starting and stopping block; call them on a thread of your own, not inside a runtime.
 //!
-//! Reading order: [`check`], [`store_node`], `join` with [`intent`], `agent` with `calls`, `address_cache`, [`coordinator_node`], `survey` with [`recovery`], then the
+//! Reading order: [`check`], [`store_node`], `join` with [`intent`], `agent` with `calls`, `address_cache`, `transactions`, [`coordinator_node`], `survey` with [`recovery`], then the
 //! helpers.
 
 mod address_cache;
@@ -26,6 +26,7 @@ mod serving;
 pub mod store_node;
 mod survey;
 mod ticker;
+mod transactions;
 
 use ::runtime::clock::{SystemWallClock, WallClock};
 

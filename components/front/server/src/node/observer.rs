@@ -25,10 +25,10 @@ impl NodeObserver {
         (Self { inbox, failure, logger }, failed)
     }
 
-    /// Runs the agent's task. A panic there is a failure of the store, which would otherwise serve on without reports and splits.
-    pub(super) async fn supervise(self: Arc<Self>, agent: impl Future<Output = ()>) {
-        if AssertUnwindSafe(agent).catch_unwind().await.is_err() {
-            let cause = "the agent has failed, with the message that stands above".to_owned();
+    /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without that work.
+    pub(super) async fn supervise(self: Arc<Self>, name: &'static str, task: impl Future<Output = ()>) {
+        if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+            let cause = format!("{name} has failed, with the message that stands above");
             self.store_failed(&StoreError::Panic { region: RegionId(0), cause });
         }
     }
@@ -68,7 +68,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_of_the_agent_fails_the_store() {
         let (observer, failed) = NodeObserver::new(Inbox::new(|| {}), observe::discard_logger());
-        Arc::new(observer).supervise(async { panic!("a bug") }).await;
+        Arc::new(observer).supervise("the agent", async { panic!("a bug") }).await;
         assert!(failed.borrow().as_ref().is_some_and(|failure| failure.contains("RY-STORE-005")));
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use transport::{
     AddressResolver, Collaborators, LocalStore, StoreIdentity, Transport, TransportConfig, TransportMetrics,
 };
-use types::StoreId;
+use types::{ClusterKind, StoreId};
 
 use super::address_cache::{AddressCache, refresh_addresses};
 use super::agent::drive;
@@ -31,6 +31,7 @@ use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
 use super::survey::SurveyService;
+use super::transactions::Attachment;
 use super::{check, engines, unix_seconds};
 use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
@@ -141,7 +142,8 @@ async fn start(
     let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard);
     runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), logger);
     starting.wait_for("the store opens its data");
-    let engines = engines::open(&server.data_dir, config, logger)?;
+    let api = config.storage.api.kind();
+    let engines = engines::open(api.unwrap_or(ClusterKind::Open), &server.data_dir, config, logger)?;
     let made = store::bootstrapped(&engines)?;
     claim(&server.data_dir, NodeRole::Store, made.is_some())?;
     fail_point!("role-claimed");
@@ -209,6 +211,11 @@ async fn start(
     let agent_config = agent_config(&config.raftstore, &store_config, started);
     let store = Store::open(store_config, engines.clone(), around)?;
     let handle = store.handle();
+    // Before the store works: without its layer, it splits no region.
+    let transactions = (handle.kind() != ClusterKind::Raw).then(|| {
+        let (clock, observer) = (Arc::clone(&clock), Arc::clone(&observer));
+        Attachment { runtime, clock, observer, registry, logger: &logger }.attach(&handle, &pd, config.gc)
+    });
     local.set(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
@@ -224,14 +231,15 @@ async fn start(
         logger: logger.clone(),
     };
     let agent = Agent::new(clock.now(), agent_config, around, unregistered);
-    let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone());
+    let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
 
-    let kv = TikvService::new(handle.clone(), splits.clone(), kv_config(server), metrics);
+    let kv = TikvService::new(handle.clone(), splits.clone(), transactions, kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let addresses = Arc::clone(&addresses);
         move |address| addresses.is_store(address)
     });
     let router = grpc::server()
+        .add_service(kv.layers_server())
         .add_service(kv.into_server().forwarding(forwarder))
         .add_service(health::service(handle.clone()))
         .add_service(survey.into_server())
@@ -248,7 +256,7 @@ async fn start(
     runtime.spawn(readiness.clone().watch());
     status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
-    runtime.spawn(observer.supervise(drive(agent, news, pd, clock)));
+    runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok(Started { running, address: main.advertised, status_address: side.advertised, failed, logger })
 }

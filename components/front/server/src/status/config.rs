@@ -20,7 +20,9 @@ pub fn shown(config: &Config) -> Value {
     }
     shown["coprocessor"] = coprocessor;
     // The name of engines that share one RocksDB among all regions, as ours do.
-    shown["storage"] = json!({ "engine": "raft-kv" });
+    shown["storage"]["engine"] = json!("raft-kv");
+    // The tests of client-go choose the layout of their keys by it.
+    shown["storage"]["api-version"] = json!(1);
     shown
 }
 
@@ -49,7 +51,7 @@ mod tests {
             "region-max-keys": 3_840_000,
         });
         assert_eq!(seen["coprocessor"], expected);
-        assert_eq!(seen["storage"]["engine"], "raft-kv");
+        assert_eq!(seen["storage"], json!({ "engine": "raft-kv", "api-version": 1, "api": "auto" }));
         assert_eq!(seen["server"]["addr"], "127.0.0.1:20160");
         (config.raftstore.region_max_size, config.raftstore.region_max_keys) = (0, 0);
         assert_eq!(shown(&config)["coprocessor"], json!({ "enable-region-bucket": false }));

@@ -39,7 +39,8 @@ impl GrpcLinks {
         let (pd, key, is_end) = (self.pd.clone(), key.clone(), matches!(seek, Seek::Before(_)));
         Box::pin(async move {
             let found = pd.find_region(if is_end { Seek::Before(&key) } else { Seek::At(&key) }).await?;
-            let found = found.ok_or(RequestError::ServerIsBusy { reason: "the coordinator knows no such region yet" })?;
+            let found =
+                found.ok_or(RequestError::ServerIsBusy { reason: "the coordinator knows no such region yet" })?;
             Ok((found.descriptor, found.leader))
         })
     }
@@ -57,7 +58,8 @@ impl GrpcLinks {
             })?;
             // Zero would mean "no deadline".
             let left_ms = deadline.map(|deadline| deadline.since(clock.now()).as_millis().max(1));
-            let peer = metapb::Peer { id: header.peer_id.map_or(0, |peer| peer.0), store_id: to.0, ..Default::default() };
+            let peer =
+                metapb::Peer { id: header.peer_id.map_or(0, |peer| peer.0), store_id: to.0, ..Default::default() };
             let context = Context {
                 cluster_id: cluster.0,
                 region_id: header.region_id.0,
@@ -101,7 +103,8 @@ impl<L: Layer> Links<L> for GrpcLinks {
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
         let Call { header, deadline, is_background, request } = call;
-        let answer = self.send_encoded(to, L::NAME, Call { header, deadline, is_background, request: request.encode() });
+        let answer =
+            self.send_encoded(to, L::NAME, Call { header, deadline, is_background, request: request.encode() });
         Box::pin(async move {
             // The request was served, so a plain refusal would be a false promise.
             let unreadable = |_| RequestError::Undetermined { reason: "the store's answer does not decode" };

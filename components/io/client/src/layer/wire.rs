@@ -46,21 +46,24 @@ fn region_error(region: RegionId, error: errorpb::Error) -> RequestError {
             let current: Result<_, _> = error.current_regions.into_iter().map(RegionDescriptor::try_from).collect();
             RequestError::EpochNotMatch { region, current: current.unwrap_or_default() }
         }
-        errorpb::Error { key_not_in_region: Some(error), .. } => {
-            RequestError::KeyNotInRegion { key: error.key, region, range: KeyRange::new(error.start_key, error.end_key) }
-        }
-        errorpb::Error { store_not_match: Some(error), .. } => {
-            RequestError::StoreNotMatch { requested: error.request_store_id.into(), actual: error.actual_store_id.into() }
-        }
+        errorpb::Error { key_not_in_region: Some(error), .. } => RequestError::KeyNotInRegion {
+            key: error.key,
+            region,
+            range: KeyRange::new(error.start_key, error.end_key),
+        },
+        errorpb::Error { store_not_match: Some(error), .. } => RequestError::StoreNotMatch {
+            requested: error.request_store_id.into(),
+            actual: error.actual_store_id.into(),
+        },
         errorpb::Error { mismatch_peer_id: Some(error), .. } => {
             RequestError::MismatchPeerId { requested: error.request_peer_id.into(), actual: error.store_peer_id.into() }
         }
         errorpb::Error { disk_full: Some(error), .. } => {
             RequestError::DiskFull { region, stores: error.store_id.into_iter().map(Into::into).collect() }
         }
-        errorpb::Error { server_is_busy: Some(_), .. } => {
-            RequestError::ServerIsBusy { reason: "the region's leader has too much to do, or waits for the coordinator" }
-        }
+        errorpb::Error { server_is_busy: Some(_), .. } => RequestError::ServerIsBusy {
+            reason: "the region's leader has too much to do, or waits for the coordinator",
+        },
         errorpb::Error { stale_command: Some(_), .. } => RequestError::StaleCommand { region },
         // Also for an error of a later release: the caller looks the region up again.
         _ => RequestError::RegionNotFound { region },

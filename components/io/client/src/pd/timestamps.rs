@@ -71,7 +71,8 @@ impl PdClient {
             })
             .await?;
         last(&answer, count).ok_or_else(|| {
-            let problem = format!("{count} timestamps were asked for, {} up to {:?} came", answer.count, answer.timestamp);
+            let problem =
+                format!("{count} timestamps were asked for, {} up to {:?} came", answer.count, answer.timestamp);
             PdError::Answer { call: CALL, problem }
         })
     }
@@ -99,7 +100,9 @@ mod tests {
             last(&TsoResponse { header: None, count, timestamp }, 3)
         };
         assert_eq!(of_three(3, 1000, 7, 0), Some(Timestamp::from_parts(1000, 7)));
-        for wrong in [(2, 1000, 7, 0), (3, -1, 7, 0), (3, 1000, 1 << 18, 0), (3, 1 << 46, 7, 0), (3, 0, 2, 0), (3, 9, 8, 2)] {
+        for wrong in
+            [(2, 1000, 7, 0), (3, -1, 7, 0), (3, 1000, 1 << 18, 0), (3, 1 << 46, 7, 0), (3, 0, 2, 0), (3, 9, 8, 2)]
+        {
             assert_eq!(of_three(wrong.0, wrong.1, wrong.2, wrong.3), None, "{wrong:?}");
         }
         assert_eq!(last(&TsoResponse { count: 3, ..TsoResponse::default() }, 3), None);

@@ -106,7 +106,7 @@ impl Test {
         let config = KvConfig { max_unsent_answers: bound, ..KvConfig::default() };
         let store = stepper.handle();
         let splits = Splits::new(store.clone(), SplitRequests::default(), observe::discard_logger());
-        let service = TikvService::new(store, splits, config, Arc::clone(&metrics));
+        let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics));
         let stream = Some(service.open_stream(messages));
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }

@@ -42,7 +42,9 @@ impl Script {
 #[test]
 fn reads_are_those_of_the_snapshot_or_own_writes() {
     one_version().run(20, Level::Snapshot, &[get("a", Some(10)), put("a", 20), get("a", Some(20))], End::Failed).fine();
-    one_version().run(20, Level::Snapshot, &[get("a", None)], End::Failed).violates("isolation", "reads nothing in key");
+    one_version()
+        .run(20, Level::Snapshot, &[get("a", None)], End::Failed)
+        .violates("isolation", "reads nothing in key");
     one_version().begin(20, Level::Snapshot, &[put("a", 20), get("a", Some(10))]).violates("isolation", "has written");
 }
 
@@ -57,7 +59,8 @@ fn an_update_is_not_lost() {
     let lock = |value: Option<u64>| Op::GetForUpdate { key: "a".into(), value: value.map(text) };
     overwritten(&[lock(Some(10)), put("a", 12)]).fine();
     overwritten(&[lock(None), put("a", 12)]).violates("isolation", "has locked nothing");
-    overwritten(&[lock(Some(10)), Op::Insert { key: "a".into(), value: text(12) }]).violates("isolation", "inserts key");
+    overwritten(&[lock(Some(10)), Op::Insert { key: "a".into(), value: text(12) }])
+        .violates("isolation", "inserts key");
 }
 
 #[test]

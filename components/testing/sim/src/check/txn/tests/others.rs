@@ -15,7 +15,8 @@ impl Script {
     }
 
     fn garbage(&self) -> Option<String> {
-        let pairs = self.stored.iter().map(|((family, key), value)| ((Family::User(*family), key.clone()), value.clone()));
+        let pairs =
+            self.stored.iter().map(|((family, key), value)| ((Family::User(*family), key.clone()), value.clone()));
         garbage::left_in(&pairs.collect())
     }
 }
@@ -43,7 +44,12 @@ fn a_cycle_ends_soon_without_faults() {
 
 #[test]
 fn a_reported_wait_has_existed() {
-    let edge = |txn, wait_for_txn, key: &'static str| WaitForEntry { txn, wait_for_txn, key: key.into(), ..Default::default() };
+    let edge = |txn, wait_for_txn, key: &'static str| WaitForEntry {
+        txn,
+        wait_for_txn,
+        key: key.into(),
+        ..Default::default()
+    };
     let report = |script: &mut Script, wait_chain| {
         let deadlock = Some(Deadlock { wait_chain, ..Deadlock::default() }.into());
         let errors = vec![KeyError { deadlock, ..KeyError::default() }];
@@ -87,5 +93,7 @@ fn all_stores_have_one_kind() {
     kinds.written(&put).violates("kinds", "before a store has a kind");
     kinds.seen(StoreId(1), ClusterKind::TXN).and(kinds.seen(StoreId(2), ClusterKind::Open)).fine();
     kinds.written(&put).fine();
-    kinds.seen(StoreId(2), ClusterKind::Raw).violates("kinds", "store 2 has the kind raw, and store 1 had the kind txn");
+    kinds
+        .seen(StoreId(2), ClusterKind::Raw)
+        .violates("kinds", "store 2 has the kind raw, and store 1 had the kind txn");
 }

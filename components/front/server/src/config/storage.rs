@@ -1,0 +1,51 @@
+//! The section `[storage]`.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use types::ClusterKind;
+
+/// What a store holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+pub struct StorageConfig {
+    /// The kind of the cluster (T21). A store does not start in a cluster of another kind.
+    pub api: Api,
+}
+
+/// The choice of a cluster's kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Api {
+    /// The kind that the coordinator names; raw under pd-server.
+    #[default]
+    Auto,
+    /// Raw keys.
+    Raw,
+    /// Transactions.
+    Txn,
+}
+
+impl Api {
+    /// The chosen kind, if there is a choice.
+    pub const fn kind(self) -> Option<ClusterKind> {
+        match self {
+            Self::Auto => None,
+            Self::Raw => Some(ClusterKind::Raw),
+            Self::Txn => Some(ClusterKind::TXN),
+        }
+    }
+}
+
+impl FromStr for Api {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "auto" => Ok(Self::Auto),
+            "raw" => Ok(Self::Raw),
+            "txn" => Ok(Self::Txn),
+            _ => Err(format!("{text:?} is no kind of cluster: write raw, txn or auto")),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! A store's layer of transactions, with its client, its gate and its tasks.
+
+use std::sync::{Arc, OnceLock};
+
+use layer::{Call, Executor, Host, Links};
+use mvcc::{Answer, Chores, Mvcc, Request};
+use observe::metrics::txn::TxnMetrics;
+use parking_lot::Mutex;
+use slog::Logger;
+use store::{LayerHandle, MemoryBudget, StoreHandle};
+use txn::{Gate, GcConfig, GcStatus, Oracle, Refusal, Tasks};
+use types::{Instant, RequestError, Responder, StoreId};
+
+use super::links::StoreLinks;
+
+/// What a store's transactions need from their process.
+pub struct Surroundings {
+    /// Runs the tasks. Its clock must be the store's.
+    pub executor: Arc<dyn Executor>,
+    /// The way to the other stores.
+    pub links: Arc<dyn Links<Mvcc>>,
+    /// The source of timestamps and safe points.
+    pub oracle: Arc<dyn Oracle>,
+    /// The layer's metrics.
+    pub metrics: TxnMetrics,
+}
+
+/// The transactions of one store; cheap to clone.
+#[derive(Clone)]
+pub struct Transactions(Arc<Parts>);
+
+struct Parts {
+    store: StoreId,
+    layer: LayerHandle<Mvcc>,
+    client: txn::Client,
+    gate: Gate,
+    /// What the tasks take when they start.
+    unstarted: Mutex<Option<(Mvcc, Chores)>>,
+    tasks: OnceLock<(GcConfig, Tasks)>,
+}
+
+/// A call with all that the layer needs for it.
+pub(super) struct Submission {
+    /// Its deadline is set.
+    pub(super) call: Call<Request>,
+    pub(super) budget: Option<Arc<dyn MemoryBudget>>,
+    pub(super) responder: Responder<Result<Answer, RequestError>>,
+}
+
+impl Transactions {
+    /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
+    pub fn attach(store: &StoreHandle, around: Surroundings) -> Self {
+        let (mvcc, chores) = Mvcc::new(around.metrics);
+        let layer = store.attach_layer(mvcc.clone());
+        let links = StoreLinks { store: store.clone(), layer: layer.clone(), others: around.links };
+        let client = txn::Client::new(Host::new(around.executor, Arc::new(links)), around.oracle);
+        Self(Arc::new(Parts {
+            store: store.ident().store,
+            layer,
+            gate: Gate::new(&client),
+            client,
+            unstarted: Mutex::new(Some((mvcc, chores))),
+            tasks: OnceLock::new(),
+        }))
+    }
+
+    /// Starts the store's tasks: chores, safe points, walks and sweeps. Call it when the cluster's kind is txn. A second call does nothing.
+    pub fn start(&self, config: GcConfig, logger: &Logger) {
+        let Parts { store, client, unstarted, tasks, .. } = &*self.0;
+        let Some((mvcc, chores)) = unstarted.lock().take() else { return };
+        tasks.get_or_init(|| (config.clone(), txn::start(client, *store, mvcc, chores, config, logger)));
+    }
+
+    /// How old versions are collected; `None` before the tasks have started.
+    pub fn gc_config(&self) -> Option<GcConfig> {
+        self.0.tasks.get().map(|(config, _)| config.clone())
+    }
+
+    /// How far the collection has come; `None` before the tasks have started.
+    pub fn gc_status(&self) -> Option<GcStatus> {
+        self.0.tasks.get().map(|(_, tasks)| tasks.gc_status())
+    }
+
+    /// The store's own client.
+    pub(super) fn client(&self) -> &txn::Client {
+        &self.0.client
+    }
+
+    /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).
+    pub(super) fn submit(&self, submission: Submission) {
+        if self.0.gate.admits(&submission.call.request) {
+            let Submission { call, budget, responder } = submission;
+            self.0.layer.call_within(call, budget, responder);
+        } else {
+            self.0.client.host().spawn(Arc::clone(&self.0).submit_later(submission));
+        }
+    }
+}
+
+impl Parts {
+    async fn submit_later(self: Arc<Self>, Submission { call, budget, responder }: Submission) {
+        match self.gate.admit(&call.request, call.deadline.unwrap_or(Instant::ORIGIN)).await {
+            Ok(()) => self.layer.call_within(call, budget, responder),
+            Err(Refusal::Oracle(error)) => responder.respond(Err(error)),
+            Err(future) => responder.respond(Err(RequestError::Invalid { reason: future.to_string() })),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The transactional messages of TiKV's protocol, in one table: their forms on a stream, their labels, and their fields for errors.
+
+use bytes::Bytes;
+use mvcc::{Answer, Request};
+use observe::metrics::server::RequestType;
+use proto::convert::Refusal;
+use proto::kvrpcpb::{self, Context, GcResponse, KeyError, Mutation};
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
+use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
+
+macro_rules! messages {
+    ($($layer:ident, $stream:ident, $label:ident, $response:ident { $field:ident: $form:expr };)*) => {
+        /// The request in a command of a stream; `None` if the layer serves no such command.
+        pub(in crate::kv) fn request(command: Command) -> Option<Request> {
+            match command {
+                $(Command::$stream(request) => Some(Request::$layer(request)),)*
+                _ => None,
+            }
+        }
+
+        /// An answer as a stream carries it; `None` if TiKV's protocol has no such answer.
+        pub(in crate::kv) fn reply(answer: Answer) -> Option<Reply> {
+            match answer {
+                $(Answer::$layer(response) => Some(Reply::$stream(response)),)*
+                _ => None,
+            }
+        }
+
+        /// What a request counts as, and what it says of its region.
+        pub(super) fn describe(request: &Request) -> (RequestType, Option<&Context>) {
+            match request {
+                $(Request::$layer(request) => (RequestType::$label, request.context.as_ref()),)*
+                _ => (RequestType::Other, None),
+            }
+        }
+
+        /// The answer of a request that was not served; `None` if TiKV's protocol has no such request.
+        pub(super) fn refused(label: RequestType, refusal: Refusal) -> Option<Answer> {
+            let (region_error, text) = match refusal {
+                Refusal::Region(error) => (Some(error), None),
+                Refusal::Text(text) => (None, Some(text)),
+            };
+            match label {
+                $(RequestType::$label => {
+                    let mut response = kvrpcpb::$response::default();
+                    (response.region_error, response.$field) = (region_error, text.map($form).unwrap_or_default());
+                    Some(Answer::$layer(response))
+                })*
+                _ => None,
+            }
+        }
+    };
+}
+
+messages! {
+    Get, Get, KvGet, GetResponse { error: one };
+    BatchGet, BatchGet, KvBatchGet, BatchGetResponse { error: one };
+    Scan, Scan, KvScan, ScanResponse { error: one };
+    Prewrite, Prewrite, KvPrewrite, PrewriteResponse { errors: list };
+    Commit, Commit, KvCommit, CommitResponse { error: one };
+    BatchRollback, BatchRollback, KvBatchRollback, BatchRollbackResponse { error: one };
+    Cleanup, Cleanup, KvCleanup, CleanupResponse { error: one };
+    HeartBeat, TxnHeartBeat, KvTxnHeartBeat, TxnHeartBeatResponse { error: one };
+    CheckTxnStatus, CheckTxnStatus, KvCheckTxnStatus, CheckTxnStatusResponse { error: one };
+    CheckSecondaryLocks, CheckSecondaryLocks, KvCheckSecondaryLocks, CheckSecondaryLocksResponse { error: one };
+    ResolveLock, ResolveLock, KvResolveLock, ResolveLockResponse { error: one };
+    ScanLock, ScanLock, KvScanLock, ScanLockResponse { error: one };
+    PessimisticLock, PessimisticLock, KvPessimisticLock, PessimisticLockResponse { errors: list };
+    PessimisticRollback, PessimisticRollback, KvPessimisticRollback, PessimisticRollbackResponse { errors: list };
+    DeleteRange, DeleteRange, KvDeleteRange, DeleteRangeResponse { error: std::convert::identity };
+}
+
+/// A text as the error that every client takes as final.
+fn one(abort: String) -> Option<Box<KeyError>> {
+    Some(Box::new(KeyError { abort, ..KeyError::default() }))
+}
+
+fn list(abort: String) -> Vec<KeyError> {
+    vec![KeyError { abort, ..KeyError::default() }]
+}
+
+/// The answer to `KvGC`.
+pub(in crate::kv) fn no_gc() -> GcResponse {
+    let text = "KvGC is not served: advance the GC safe point at the coordinator, and the stores delete old versions";
+    GcResponse { region_error: None, error: one(text.to_owned()) }
+}
+
+/// How many bytes of keys and values a request wants to write.
+pub(super) fn write_bytes(request: &Request) -> usize {
+    let pairs = |mutations: &[Mutation]| mutations.iter().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
+    let keys = |keys: &[Bytes]| keys.iter().map(Bytes::len).sum::<usize>();
+    match request {
+        Request::Prewrite(request) => pairs(&request.mutations) + keys(&request.secondaries),
+        Request::PessimisticLock(request) => pairs(&request.mutations),
+        Request::Commit(request) => keys(&request.keys),
+        Request::BatchRollback(request) => keys(&request.keys),
+        Request::PessimisticRollback(request) => keys(&request.keys),
+        Request::ResolveLock(request) => keys(&request.keys),
+        _ => 0,
+    }
+}
+
+/// Whether the answer may hold values or many locks, and so needs a reservation.
+pub(super) fn may_answer_much(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Get(_)
+            | Request::BatchGet(_)
+            | Request::Scan(_)
+            | Request::ScanLock(_)
+            | Request::CheckSecondaryLocks(_)
+            | Request::PessimisticLock(_)
+    )
+}

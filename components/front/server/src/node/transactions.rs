@@ -1,0 +1,105 @@
+//! Gives a store its layer of transactions, and starts the layer's tasks when the cluster's kind is txn.
+//!
+//! The tasks end with the node's runtime, after the store has stopped: a stopping store still serves requests that wait for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::PdClient;
+use client::layer::{GrpcLinks, TokioExecutor};
+use layer::{BoxFuture, Executor};
+use observe::Registry;
+use observe::metrics::txn::TxnMetrics;
+use runtime::clock::Clock;
+use slog::{Logger, info};
+use store::StoreHandle;
+use tokio::time::sleep;
+use types::{ClusterKind, Instant};
+
+use super::observer::NodeObserver;
+use super::runtime::NodeRuntime;
+use crate::config::{GcConfig, Walks};
+use crate::kv::{Surroundings, Transactions};
+
+/// How often an open store looks at its kind. The cluster's first transaction may wait so long.
+const KIND_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The pause between two questions to a silent coordinator.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The parts of a node that the layer's tasks use.
+pub(super) struct Attachment<'a> {
+    pub(super) runtime: &'a NodeRuntime,
+    /// The store's clock.
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) observer: Arc<NodeObserver>,
+    pub(super) registry: &'a Registry,
+    pub(super) logger: &'a Logger,
+}
+
+impl Attachment<'_> {
+    pub(super) fn attach(self, store: &StoreHandle, pd: &PdClient, config: GcConfig) -> Transactions {
+        let tokio = TokioExecutor::new(self.runtime.handle().clone(), Arc::clone(&self.clock));
+        let executor = Arc::new(Supervised { tokio, observer: self.observer });
+        let around = Surroundings {
+            executor: executor.clone(),
+            links: Arc::new(GrpcLinks::new(pd.clone(), self.clock)),
+            oracle: Arc::new(pd.clone()),
+            metrics: TxnMetrics::new(self.registry, store.ident().store),
+        };
+        let transactions = Transactions::attach(store, around);
+        executor.spawn(Box::pin(start(transactions.clone(), store.clone(), pd.clone(), config, self.logger.clone())));
+        transactions
+    }
+}
+
+async fn start(transactions: Transactions, store: StoreHandle, pd: PdClient, config: GcConfig, logger: Logger) {
+    while store.kind() == ClusterKind::Open {
+        sleep(KIND_INTERVAL).await;
+    }
+    if store.kind() != ClusterKind::TXN {
+        return;
+    }
+    let walks = match config.walks {
+        Walks::Auto => is_our_coordinator(&pd).await,
+        Walks::On => true,
+        Walks::Off => false,
+    };
+    let life_time = config.life_time();
+    transactions.start(txn::GcConfig { life_time, walks }, &logger);
+    info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
+}
+
+/// Waits for the coordinator without a limit, because the tasks can do little without it.
+async fn is_our_coordinator(pd: &PdClient) -> bool {
+    loop {
+        match pd.is_coordinator().await {
+            Ok(is_ours) => return is_ours,
+            Err(_) => sleep(RETRY_PAUSE).await,
+        }
+    }
+}
+
+/// An executor whose tasks fail the store when they panic.
+struct Supervised {
+    tokio: TokioExecutor,
+    observer: Arc<NodeObserver>,
+}
+
+impl Executor for Supervised {
+    fn now(&self) -> Instant {
+        self.tokio.now()
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        self.tokio.sleep_until(at)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.tokio.spawn(Box::pin(Arc::clone(&self.observer).supervise("a task of transactions", task)));
+    }
+
+    fn seed(&self) -> u64 {
+        self.tokio.seed()
+    }
+}
