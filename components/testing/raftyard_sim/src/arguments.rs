@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use sim::planted::{HUNTS, Hunt};
-use sim::{Profile, Topic};
+use sim::{Api, Profile, Topic};
 
 /// Runs whole clusters on one thread each, from seeds, under faults, and checks what they do.
 #[derive(Clone, Debug, Parser)]
@@ -23,6 +23,9 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "everything", value_parser = parse_profiles)]
     pub(crate) profile: Profiles,
 
+    /// Which clients there are, in turn: raw, txn, or open for both in a race. By default raw, and all three with `--profile all`.
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) api: Vec<Api>,
     /// What the runs are about: something that chance alone brings too seldom.
     #[arg(long, value_name = "TOPIC")]
     pub(crate) about: Option<Topic>,

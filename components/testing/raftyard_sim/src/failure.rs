@@ -7,12 +7,12 @@ use sim::{Failure, Settings};
 
 /// Writes the trace, and gives the line that says what failed and how to see it again.
 pub(crate) fn report(failure: &Failure, traces: Option<&Path>) -> String {
-    let Settings { seed, profile, steps, stores, regions, planted, topic, .. } = failure.settings;
-    let shape = format!("--steps {steps} --stores {stores} --regions {regions}");
+    let Settings { seed, profile, api, steps, stores, regions, planted, topic, .. } = failure.settings;
+    let shape = format!("--api {api} --steps {steps} --stores {stores} --regions {regions}");
     let about = topic.map(|topic| format!(" --about {topic}")).unwrap_or_default();
     let planted: String = planted.iter().map(|bug| format!(" --planted {bug}")).collect();
     let directory = traces.map_or_else(std::env::temp_dir, PathBuf::from);
-    let path = directory.join(format!("raftyard-sim-{profile}-{seed}.trace"));
+    let path = directory.join(format!("raftyard-sim-{profile}-{api}-{seed}.trace"));
     let written = std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(&path, &failure.trace));
     let trace = match written {
         Ok(()) => path.display().to_string(),
@@ -21,7 +21,7 @@ pub(crate) fn report(failure: &Failure, traces: Option<&Path>) -> String {
     let what = failure.what.replace('\n', " ");
     let commit = commit();
     format!(
-        "FAILED seed {seed}, profile {profile}, {steps} steps, {stores} stores, {regions} regions, commit {commit}, \
+        "FAILED seed {seed}, profile {profile}, api {api}, {steps} steps, {stores} stores, {regions} regions, commit {commit}, \
          at {}: {what}; replay: make sim SEED={seed} PROFILE={profile} ARGS='{shape}{about}{planted}'; trace: {trace}",
         failure.at
     )

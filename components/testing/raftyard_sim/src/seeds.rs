@@ -3,16 +3,16 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sim::{Profile, Settings};
+use sim::{Api, Profile, Settings};
 
 use crate::arguments::Arguments;
 
-/// Hands out runs: seed after seed, each under every profile that is asked for.
+/// Hands out runs: seed after seed, each under every profile and api that is asked for.
 #[derive(Debug)]
 pub(crate) struct Seeds {
     next: AtomicU64,
     seeds: Range<u64>,
-    profiles: Vec<Profile>,
+    variants: Vec<(Profile, Api)>,
     model: Settings,
 }
 
@@ -24,7 +24,13 @@ impl Seeds {
             None if endless => arguments.seed..u64::MAX,
             None => arguments.seed..arguments.seed.saturating_add(1),
         };
-        let profiles = arguments.profile.0.clone();
+        let profiles = &arguments.profile.0;
+        let apis = match &arguments.api[..] {
+            [] if *profiles == Profile::ALL => &Api::ALL[..],
+            [] => &[Api::Raw],
+            apis => apis,
+        };
+        let variants = profiles.iter().flat_map(|profile| apis.iter().map(|api| (*profile, *api))).collect();
         let model = Settings {
             steps: arguments.steps,
             stores: arguments.stores as usize,
@@ -34,16 +40,16 @@ impl Seeds {
             topic: arguments.about,
             ..Settings::new(0, profiles[0])
         };
-        Self { next: AtomicU64::new(0), seeds, profiles, model }
+        Self { next: AtomicU64::new(0), seeds, variants, model }
     }
 
     /// The next run; nothing when all are handed out.
     pub(crate) fn next(&self) -> Option<Settings> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let profiles = self.profiles.len() as u64;
-        let seed = self.seeds.start.checked_add(number / profiles).filter(|seed| *seed < self.seeds.end)?;
-        let profile = self.profiles[(number % profiles) as usize];
-        Some(Settings { seed, profile, ..self.model })
+        let variants = self.variants.len() as u64;
+        let seed = self.seeds.start.checked_add(number / variants).filter(|seed| *seed < self.seeds.end)?;
+        let (profile, api) = self.variants[(number % variants) as usize];
+        Some(Settings { seed, profile, api, ..self.model })
     }
 }
 
@@ -59,6 +65,16 @@ mod tests {
         let seeds = Seeds::new(&arguments);
         let runs: Vec<_> = std::iter::from_fn(|| seeds.next()).map(|run| (run.seed, run.profile)).collect();
         assert_eq!(runs, [(4, Profile::Calm), (4, Profile::Disk), (5, Profile::Calm), (5, Profile::Disk)]);
+    }
+
+    #[test]
+    fn all_profiles_run_with_every_api_unless_one_is_named() {
+        let apis = |more: &[&str]| {
+            let seeds = Seeds::new(&Arguments::parse_from([&["raftyard-sim", "--profile", "all"], more].concat()));
+            std::iter::from_fn(|| seeds.next()).map(|run| run.api).collect::<Vec<_>>()
+        };
+        assert_eq!(apis(&[]), Api::ALL.repeat(Profile::ALL.len()));
+        assert_eq!(apis(&["--api", "txn"]), [Api::Txn; Profile::ALL.len()]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub(crate) struct Summary {
     pub(crate) failures: u64,
     steps: u64,
     operations: u64,
+    transactions: u64,
     /// Registers of which nobody knows whether they were legal.
     undecided: u64,
     simulated: Duration,
@@ -33,6 +34,7 @@ impl Summary {
         self.passed += 1;
         self.steps += report.steps;
         self.operations += report.operations;
+        self.transactions += report.transactions;
         self.undecided += report.undecided_registers;
         self.simulated += report.simulated;
         self.merges += report.merges;
@@ -47,12 +49,13 @@ impl fmt::Display for Summary {
         let simulated = self.simulated.as_secs_f64();
         write!(
             f,
-            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} merges, {} moves of schedulers, {} events in {real:.1} s: {:.0} simulated seconds, \
+            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} transactions, {} merges, {} moves of schedulers, {} events in {real:.1} s: {:.0} simulated seconds, \
              {:.0} operations and {:.0} events per second",
             self.passed + self.failures,
             self.failures,
             simulated / 3600.0,
             self.operations,
+            self.transactions,
             self.merges,
             self.scheduled,
             self.steps,

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use sim::{Profile, Settings, run};
+use sim::{Api, Profile, Settings, run};
 
 const STEPS: u64 = 30_000;
 
@@ -12,14 +12,15 @@ fn settings(seed: u64, profile: Profile) -> Settings {
 }
 
 /// The trace of a run by the binary.
-fn trace_of_binary(seed: u64, profile: Profile) -> u64 {
-    let settings = settings(seed, profile);
+fn trace_of_binary(settings: &Settings) -> u64 {
+    let Settings { seed, profile, api, .. } = settings;
     // Cargo builds examples before tests, in the directory beside theirs.
     let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples").join("raftyard-sim");
     assert!(program.exists(), "{} is missing: `make test` builds it", program.display());
     let output = Command::new(program)
         .args(["--seed", &seed.to_string(), "--profile", profile.name(), "--steps", &settings.steps.to_string()])
         .args(["--stores", &settings.stores.to_string(), "--regions", &settings.regions.to_string()])
+        .args(["--api", &api.to_string()])
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -31,7 +32,11 @@ fn the_same_thrice(profile: Profile) {
     let runs = [1, 2].map(|seed| {
         let first = run(&settings(seed, profile)).unwrap();
         assert_eq!(run(&settings(seed, profile)).unwrap(), first, "{profile} {seed} in one process");
-        assert_eq!(trace_of_binary(seed, profile), first.hash, "{profile} {seed} in another build's process");
+        assert_eq!(
+            trace_of_binary(&settings(seed, profile)),
+            first.hash,
+            "{profile} {seed} in another build's process"
+        );
         first
     });
     assert_ne!(runs[0].hash, runs[1].hash, "{profile}: two seeds, one trace");
@@ -76,4 +81,13 @@ fn static_mode() {
 #[test]
 fn balance() {
     the_same_thrice(Profile::Balance);
+}
+
+#[test]
+fn transactions() {
+    for (profile, api) in [(Profile::Everything, Api::Txn), (Profile::Network, Api::Open), (Profile::Static, Api::Txn)]
+    {
+        let settings = Settings { api, ..settings(1, profile) };
+        assert_eq!(trace_of_binary(&settings), run(&settings).unwrap().hash, "{profile} {api}");
+    }
 }

@@ -74,6 +74,10 @@ impl Simulation {
             logger: observe::discard_logger(),
         };
         let agent = Agent::new(cell.now(), config, around, unregistered);
+        if let Some(transactions) = &mut self.transactions {
+            let layer = transactions.layer(&running.life);
+            running.server = Some(layer.serve(&running.stepper.handle(), &running.life, Some(agent.kinds())));
+        }
         running.agent =
             Some(AgentDriver { agent, turn: Turn::default(), wakes_at: None, jobs: VecDeque::new(), stream: 0 });
         self.step_agent(at, Input::Wake)

@@ -24,6 +24,7 @@ use crate::guests::RemoteCall;
 use crate::observation::Event;
 use crate::recorder::Recorder;
 use crate::trace::Kind;
+use crate::txn::Envelope;
 
 /// Something that a process gives away.
 pub(crate) enum Outgoing {
@@ -41,6 +42,8 @@ pub(crate) enum Outgoing {
     Shipment(Box<Shipment>),
     /// An output of the store's agent.
     Agent(Output),
+    /// A message of transactions.
+    Txn(Box<Envelope>),
 }
 
 /// How a disk behaves in time.
@@ -291,6 +294,13 @@ impl Life {
     pub(crate) fn note(&self, kind: Kind, numbers: &[u64]) {
         if let Some(_inner) = self.alive() {
             self.cell.recorder.note(self.cell.number, kind, numbers);
+        }
+    }
+
+    /// Adds a text to the last note. Only a run that says everything pays for it.
+    pub(crate) fn explain(&self, text: impl FnOnce() -> String) {
+        if self.is_alive() {
+            self.cell.recorder.explain(text);
         }
     }
 

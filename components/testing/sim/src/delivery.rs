@@ -92,9 +92,13 @@ impl Simulation {
     pub(crate) fn arrive(&mut self, packet: Packet) -> Result<(), Wrong> {
         let (at, now) = (packet.to.0, self.now);
         if packet.to == self.clients_endpoint() {
-            if let Cargo::Reply { id, reply } = packet.cargo {
-                self.recorder.note(0, REPLIED, &[id.0]);
-                self.answer_client(id, *reply);
+            match packet.cargo {
+                Cargo::Reply { id, reply } => {
+                    self.recorder.note(0, REPLIED, &[id.0]);
+                    self.answer_client(id, *reply);
+                }
+                Cargo::Txn(message) => self.receive(packet.from, packet.to, *message)?,
+                _ => {}
             }
             return Ok(());
         }
@@ -141,6 +145,7 @@ impl Simulation {
             Cargo::FromCoordinator(what) => self.hear_coordinator(at, *what),
             Cargo::RemoteCall(remote_call) => self.run(at, true, |running, _| remote_call.run(&Host::of(running))),
             Cargo::Piece(piece) => self.take_piece(packet.from.0, at, *piece),
+            Cargo::Txn(message) => self.receive(packet.from, packet.to, *message),
             Cargo::Reply { .. } => Ok(()),
         }
     }

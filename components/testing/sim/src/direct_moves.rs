@@ -2,12 +2,14 @@
 //!
 //! They are faults, and pass the agent by: no operator would ask for most of them. They may be late, lost or repeated.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use coordinator::{Change, Coordinator, IdBatch, Reply};
 use store::StoreHandle;
 use types::{
-    MemberChange, MemberChangeKind, NewRegion, NewRegionIds, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId,
-    Responder, SplitPlan, StoreId,
+    ClusterKind, ColumnFamily, MemberChange, MemberChangeKind, NewRegion, NewRegionIds, Peer, PeerId, RegionDescriptor,
+    RegionEpoch, RegionId, Responder, SplitPlan, StoreId,
 };
 
 use crate::cell::Life;
@@ -110,19 +112,18 @@ impl ReadyMove {
     }
 }
 
-/// Keys of a region at which it can be split, in order.
+/// Keys of a region at which it can be split, in order. With a layer these are its rows (T7).
 pub(crate) fn keys_in(handle: &StoreHandle, region: &RegionDescriptor) -> Vec<Bytes> {
-    let family = engine::Family::User(types::ColumnFamily::Default);
-    let state = &handle.engines().state;
-    let mut keys = Vec::new();
-    let Ok(mut iter) = state.iter(family, engine::IterRange::new(region.range.clone())) else { return keys };
-    let mut valid = iter.seek_to_first();
-    while let Ok(true) = valid {
-        let key = iter.key();
-        if key != &region.range.start[..] {
-            keys.push(Bytes::copy_from_slice(key));
+    let families =
+        if handle.kind() == ClusterKind::Raw { &[ColumnFamily::Default][..] } else { &ColumnFamily::ALL[..] };
+    let (state, mut keys) = (&handle.engines().state, BTreeSet::new());
+    for family in families {
+        let Ok(mut iter) = state.iter((*family).into(), engine::IterRange::new(region.range.clone())) else { continue };
+        let mut valid = iter.seek_to_first();
+        while let Ok(true) = valid {
+            keys.extend(handle.border(&Bytes::copy_from_slice(iter.key())));
+            valid = iter.next();
         }
-        valid = iter.next();
     }
-    keys
+    keys.into_iter().filter(|key| *key != region.range.start).collect()
 }

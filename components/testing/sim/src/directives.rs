@@ -16,6 +16,7 @@ use crate::cell::Life;
 use crate::chance::Dice;
 use crate::faults::Fault;
 use crate::rules::{RULE_IDS, draw_rule};
+use crate::shape::Shape;
 use crate::simulation::{Happening, Simulation, Wrong};
 
 /// No directive is drawn while so many wait.
@@ -115,9 +116,9 @@ impl Directives {
         Some(self.dice.micros(interval / 4, interval * 2))
     }
 
-    fn draw(&mut self, machines: usize, stores: usize, borders: &[bytes::Bytes]) -> Directive {
+    fn draw(&mut self, shape: &Shape, stores: usize) -> Directive {
         let dice = &mut self.dice;
-        let (scheduler, store) = (*dice.pick(&Scheduler::ALL), StoreId(dice.within(1, machines as u64)));
+        let (scheduler, store) = (*dice.pick(&Scheduler::ALL), StoreId(dice.within(1, shape.machines as u64)));
         let evicted = self.evicted.iter().nth(dice.place(self.evicted.len().max(1)));
         let paused = self.paused.keys().nth(dice.place(self.paused.len().max(1)));
         match dice.below(12) {
@@ -127,7 +128,7 @@ impl Directives {
             4 | 5 => Directive::Evict(store),
             6 => Directive::Unevict(evicted.copied().unwrap_or(store)),
             7 => Directive::RemoveRule((*dice.pick(&RULE_IDS)).to_owned()),
-            _ => Directive::SetRule(draw_rule(stores, borders, dice)),
+            _ => Directive::SetRule(draw_rule(stores, shape, dice)),
         }
     }
 
@@ -212,7 +213,7 @@ impl Simulation {
             return;
         }
         let stores = self.homes().len();
-        let directive = self.directives.draw(self.shape.machines, stores, &self.shape.split_keys);
+        let directive = self.directives.draw(&self.shape, stores);
         self.directives.order(directive);
         if self.directives.dice.one_in(12) {
             let after = self.directives.dice.millis(0, 300);
@@ -279,7 +280,8 @@ mod tests {
     #[test]
     fn a_directive_that_is_lost_or_comes_back_is_seen() {
         let (mut directives, store) = (Directives::none(), StoreId(1));
-        let rule = draw_rule(3, &[], &mut Dice::fork(1, "rule", 0));
+        let dice = &mut Dice::fork(1, "rule", 0);
+        let rule = draw_rule(3, &Shape::draw(3, 1, dice), dice);
         let kept = || Kept {
             paused: [Scheduler::Fill].into(),
             evicted: [store].into(),

@@ -16,7 +16,7 @@
 //! people tell it), `delivery` and `wire` (the network), `serving` (the calls
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
-//! `balance` for the checkers of the schedulers, `static_mode` for members without a coordinator, and [`cluster`] for
+//! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `static_mode` for members without a coordinator, and [`cluster`] for
 //! tests of programs that embed a store.
 
 mod absence;
@@ -67,9 +67,11 @@ mod static_mode;
 mod stores;
 mod streams;
 mod trace;
+mod txn;
 mod wire;
 pub mod workload;
 
+pub use self::txn::Api;
 pub use cluster::{Cluster, scenario};
 pub use guests::{Guests, Host};
 pub use observation::{DiskContent, Event, Observation};

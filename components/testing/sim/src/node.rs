@@ -23,6 +23,7 @@ use crate::coordinator_node::{CoordinatorObserver, WatchedJournal};
 use crate::serving::StalledReads;
 use crate::session::Session;
 use crate::streams::Streams;
+use crate::txn::Server;
 
 /// The store that holds the coordinator's region. Its id is of a space of its own in production; here it must be told
 /// from the others in a trace.
@@ -73,6 +74,8 @@ pub(crate) struct Running {
     /// Connections from other stores: which life of them opened the newest, and of which disk.
     pub(crate) accepted: BTreeMap<usize, (u64, InstanceId)>,
     pub(crate) coordinator: Option<Coordinator>,
+    /// Only in a store of a cluster that does not begin raw.
+    pub(crate) server: Option<Server>,
     pub(crate) upkeeps: u64,
     /// When the guests are woken next, by the process's own clock.
     pub(crate) guests_at: Option<Instant>,
@@ -249,6 +252,7 @@ impl Running {
             stepper,
             metrics,
             coordinator: None,
+            server: None,
             upkeeps: 0,
             guests_at: None,
         }

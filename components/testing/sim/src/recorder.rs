@@ -66,6 +66,11 @@ impl Recorder {
         inner.trace.tell(at, node, Kind { name, numbers: "" }, text);
     }
 
+    /// See [`Trace::explain`].
+    pub(crate) fn explain(&self, text: impl FnOnce() -> String) {
+        self.0.lock().trace.explain(text);
+    }
+
     pub(crate) fn digest(&self) -> u64 {
         self.0.lock().trace.digest()
     }

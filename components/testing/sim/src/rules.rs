@@ -9,6 +9,7 @@ use placement::{LabelConstraint, LabelOp, Rule};
 use types::{KeyRange, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
+use crate::shape::{Shape, border};
 
 /// The ids of all rules. They are few, so that a rule often replaces another one.
 pub(crate) const RULE_IDS: [&str; 3] = ["first", "second", "third"];
@@ -22,13 +23,14 @@ pub(crate) fn labels(store: StoreId) -> Vec<(&'static str, &'static str)> {
 }
 
 /// A rule for a cluster of so many stores. The coordinator refuses some: they overlap, or too few stores fit.
-pub(crate) fn draw_rule(stores: usize, borders: &[Bytes], dice: &mut Dice) -> Rule {
-    let mut border = || match dice.below(8) {
+pub(crate) fn draw_rule(stores: usize, shape: &Shape, dice: &mut Dice) -> Rule {
+    let borders = &shape.split_keys;
+    let mut draw_border = || match dice.below(8) {
         0 => Bytes::new(),
         1..=3 if !borders.is_empty() => dice.pick(borders).clone(),
-        _ => Bytes::from(format!("key{:04}", dice.below(10_000))),
+        _ => border(shape.kind, format!("key{:04}", dice.below(10_000)).into()),
     };
-    let (mut start, mut end) = (border(), border());
+    let (mut start, mut end) = (draw_border(), draw_border());
     if !end.is_empty() && start > end {
         std::mem::swap(&mut start, &mut end);
     }

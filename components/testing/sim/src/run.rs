@@ -23,6 +23,7 @@ use crate::races::Topic;
 use crate::settle::SETTLE_BOUND;
 use crate::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
+use crate::txn::{Api, Transactions};
 use crate::workload::Workload;
 
 /// How long every region may take to serve after everything is healed. Generous against what it needs: a pause that
@@ -51,6 +52,8 @@ pub struct Settings {
     pub seed: u64,
     /// Which faults there are.
     pub profile: Profile,
+    /// Which clients there are.
+    pub api: Api,
     /// How many events the disturbance lasts.
     pub steps: u64,
     /// How many stores there are.
@@ -66,9 +69,19 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// An ordinary run of a seed: three stores, twenty regions.
+    /// An ordinary run of a seed: raw clients, three stores, twenty regions.
     pub fn new(seed: u64, profile: Profile) -> Self {
-        Self { seed, profile, steps: 20_000, stores: 3, regions: 20, verbose: false, planted: None, topic: None }
+        Self {
+            seed,
+            profile,
+            api: Api::Raw,
+            steps: 20_000,
+            stores: 3,
+            regions: 20,
+            verbose: false,
+            planted: None,
+            topic: None,
+        }
     }
 }
 
@@ -91,6 +104,8 @@ pub struct Report {
     pub burials: u64,
     /// How many operations of clients were answered.
     pub operations: u64,
+    /// How many transactions with writes were acknowledged.
+    pub transactions: u64,
     /// How many attempts of clients were refused because disks were full.
     pub full_disks: u64,
     /// Of how many registers nobody knows whether they were legal, since the search for an order met its bound.
@@ -122,13 +137,20 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 
 /// The cluster of a seed, in which nothing runs yet.
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
-    if settings.profile == Profile::Balance {
-        return crate::balance::prepare(settings);
+    let is_balance = settings.profile == Profile::Balance;
+    let mut simulation = if is_balance { crate::balance::prepare(settings) } else { prepare_cluster(settings) };
+    if settings.api != Api::Raw {
+        simulation.add_transactions(settings);
     }
+    simulation
+}
+
+fn prepare_cluster(settings: &Settings) -> Simulation {
     let (seed, is_static) = (settings.seed, settings.profile == Profile::Static);
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
-    let mut shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
+    let shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
+    let mut shape = shape.with_kind(settings.api.kind(settings.profile));
     shape.preempts_apply = settings.profile == Profile::Clock;
     shape.store.split = draw_splits(&mut Dice::fork(seed, "splitting", 0));
     if is_idle {
@@ -180,6 +202,7 @@ pub(crate) fn caught(
                 slow_stores: simulation.scheduling.slow_stores.len() as u64,
                 burials: simulation.nodes.iter().filter(|node| node.has_left).count() as u64,
                 operations: simulation.workload.as_ref().map_or(0, |workload| workload.tally().served()),
+                transactions: simulation.transactions.as_ref().map_or(0, Transactions::commits),
                 full_disks: simulation.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),
                 undecided_registers: simulation.judged.map_or(0, |judged| judged.tally.undecided_registers),
             });
@@ -206,19 +229,24 @@ impl Simulation {
             None => self.found()?,
         }
         self.ask_clients(|workload, now, wishes| workload.start(now, wishes));
+        self.start_transactions();
         if settings.topic == Some(Topic::SlowDisk) {
             self.plan_slow_disk();
         }
         self.disturb(settings.steps)?;
         self.moves.are_over = true;
         self.heal();
+        // First, because raw clients may still win the race for an open cluster.
+        self.rest_transactions()?;
         self.rest_clients()?;
         self.start_again()?;
         self.settle()?;
         self.play_scene()?;
+        self.serve_transactions()?;
         self.check_sleep(settings.profile)?;
         self.serve_clients()?;
         self.read_back()?;
+        self.read_transactions_back()?;
         self.check_reports()?;
         self.come_to_rest_settled()?;
         self.check_rest()?;

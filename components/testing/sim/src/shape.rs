@@ -9,7 +9,7 @@ use engine::memory::MemOptions;
 use node::agent::AgentConfig;
 use placement::PlacementConfig;
 use store::{SplitConfig, StoreConfig};
-use types::{ClusterId, PeerRole, RegionDescriptor, StoreId};
+use types::{ClusterId, ClusterKind, PeerRole, RegionDescriptor, StoreId};
 
 use crate::chance::Dice;
 use crate::workload::WorkloadConfig;
@@ -31,6 +31,8 @@ pub(crate) struct Shape {
     pub(crate) replicas: usize,
     /// Start keys of the regions that have a single voter, all other members being learners.
     lone: BTreeSet<Bytes>,
+    /// The kind with which the cluster begins.
+    pub(crate) kind: ClusterKind,
     pub(crate) split_keys: Vec<Bytes>,
     pub(crate) store: StoreConfig,
     pub(crate) disk: MemOptions,
@@ -86,6 +88,7 @@ impl Shape {
             regions,
             replicas,
             lone,
+            kind: ClusterKind::Raw,
             split_keys,
             store,
             disk,
@@ -103,6 +106,12 @@ impl Shape {
         }
     }
 
+    /// The same cluster of another kind. Its borders were plain keys.
+    pub(crate) fn with_kind(self, kind: ClusterKind) -> Self {
+        let split_keys = self.split_keys.into_iter().map(|key| border(kind, key)).collect();
+        Self { kind, split_keys, lone: self.lone.into_iter().map(|key| border(kind, key)).collect(), ..self }
+    }
+
     /// The same cluster with as many spare stores as it can lose.
     pub(crate) fn with_spares(mut self) -> Self {
         self.machines = self.stores + (self.replicas.saturating_sub(1) / 2).min(MOST_SPARES);
@@ -115,6 +124,7 @@ impl Shape {
 
     pub(crate) fn coordinator_config(&self) -> CoordinatorConfig {
         CoordinatorConfig {
+            kind: self.kind,
             replicas: self.replicas,
             split_keys: self.split_keys.clone(),
             expected_stores: self.stores,
@@ -151,6 +161,11 @@ impl Shape {
 /// Keys that cut the space of simulated keys, `key0000` to `key9999`, into so many parts.
 pub fn split_keys(regions: usize) -> Vec<Bytes> {
     (1..regions).map(|at| Bytes::from(format!("key{:04}", at * 10_000 / regions))).collect()
+}
+
+/// The border for a plain key, in a cluster that begins with this kind (T7).
+pub(crate) fn border(kind: ClusterKind, key: Bytes) -> Bytes {
+    if matches!(kind, ClusterKind::Open | ClusterKind::TXN) { mvcc::key::encode(&key) } else { key }
 }
 
 /// How busy clients are.

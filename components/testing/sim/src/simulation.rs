@@ -32,6 +32,7 @@ use crate::scheduling::Scheduling;
 use crate::shape::Shape;
 use crate::static_mode::StaticCluster;
 use crate::streams::StreamId;
+use crate::txn::Transactions;
 use crate::wire::{Cargo, Endpoint, Fate, Network, Packet};
 use crate::workload::{self, Workload};
 
@@ -50,6 +51,8 @@ pub(crate) enum Due {
     WriteRounds,
     /// A guest wants to go on.
     Guests,
+    /// A timer of the tasks of transactions, by the process's own clock.
+    Tasks(Instant),
     /// The agent's inbox has news.
     AgentNews,
     /// The agent's deadline, by the process's own clock.
@@ -117,6 +120,8 @@ pub(crate) enum Happening {
         due: Due,
     },
     Arrive(Box<Packet>),
+    /// A packet that was held back leaves.
+    Leave(Box<Packet>),
     /// The operator starts a node.
     Start(usize),
     Fault,
@@ -139,6 +144,8 @@ pub(crate) enum Happening {
         heals: u32,
     },
     WakeClient(ClientId),
+    /// A timer of the transactional clients.
+    WakeClients,
     /// How far are a region and the snapshot that waits for its children?
     LookAtHeld(Box<HeldSnapshot>),
     /// What has become of the peer of a machine that is off?
@@ -170,6 +177,8 @@ pub(crate) struct Simulation {
     pub(crate) guests: Box<dyn Guests>,
     /// Only in the profile `static`.
     pub(crate) static_cluster: Option<StaticCluster>,
+    /// Only in a cluster that does not begin raw.
+    pub(crate) transactions: Option<Transactions>,
     pub(crate) dice: Dice,
     pub(crate) faults: crate::faults::Faults,
     pub(crate) moves: Moves,
@@ -277,6 +286,7 @@ impl Simulation {
             judged: None,
             guests,
             static_cluster: None,
+            transactions: None,
             dice: Dice::fork(seed, "schedule", 0),
             faults,
             moves: Moves::none(),
@@ -340,6 +350,7 @@ impl Simulation {
         match what {
             Happening::Node { node, life, due } => self.node_due(node, life, due, at)?,
             Happening::Arrive(packet) => self.arrive(*packet)?,
+            Happening::Leave(packet) => self.send(Duration::ZERO, *packet),
             Happening::Start(node) => self.start(node)?,
             Happening::Fault => self.strike()?,
             Happening::Move => self.move_on()?,
@@ -360,7 +371,9 @@ impl Simulation {
             Happening::WakeClient(client) => {
                 self.ask_clients(|workload, now, wishes| workload.on_wake(now, client, wishes));
             }
+            Happening::WakeClients => {}
         }
+        self.run_clients()?;
         self.look()?;
         self.check_health()
     }
@@ -374,6 +387,9 @@ impl Simulation {
             self.stirs += u64::from(matches!(observation.event, Event::Sent { .. }));
             let watch = if observation.store == HOME { &mut self.home_watch } else { &mut self.stores_watch };
             watch.observe(&observation).map_err(|violation| violation.to_string())?;
+            if let Some(transactions) = self.transactions.as_mut().filter(|_| observation.store != HOME) {
+                transactions.observe(&observation, watch.ledger())?;
+            }
         }
         let violation = self.workload.as_ref().and_then(Workload::violation);
         violation.map_or(Ok(()), |violation| Err(violation.to_string()))
@@ -399,6 +415,9 @@ impl Simulation {
         self.look()?;
         self.stores_watch.finish().map_err(|violation| violation.to_string())?;
         self.home_watch.finish().map_err(|violation| violation.to_string())?;
+        if let Some(transactions) = &mut self.transactions {
+            transactions.finish(self.stores_watch.ledger())?;
+        }
         let judged = self.workload.as_ref().map(Workload::check).transpose();
         self.judged = judged.map_err(|violation| violation.to_string())?;
         Ok(())
@@ -444,6 +463,7 @@ impl Simulation {
                 running.writer.is_planned = false;
             }),
             Due::Guests => self.run(at, true, |running, _| running.guests_at = None),
+            Due::Tasks(moment) => self.wake_tasks(at, moment),
             Due::AgentNews => self.agent_news(at),
             Due::AgentDeadline(deadline) => self.agent_deadline(at, deadline),
             Due::AgentJob => self.agent_job(at),
@@ -502,6 +522,7 @@ impl Simulation {
         node.cell.begin_event(draw_cpu(&mut self.dice), sync_takes_time);
         work(running, &mut self.dice);
         let wakes = self.run_guests(at);
+        self.run_tasks(at);
         self.take_up(at)?;
         if let Some((after, life)) = wakes {
             self.plan_by_own_clock(after, at, life, Due::Guests);
@@ -563,6 +584,7 @@ impl Simulation {
                 }
                 Outgoing::Shipment(shipment) => self.ship(at, *shipment, after),
                 Outgoing::Agent(output) => self.agent_output(at, output, after),
+                Outgoing::Txn(envelope) => self.post(Endpoint(at), after, *envelope),
             }
         }
         self.wake_pollers(at);

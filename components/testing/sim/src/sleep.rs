@@ -23,7 +23,8 @@ const TAKE_OVER_TIMEOUTS: u32 = 8;
 impl Simulation {
     /// Runs on a settled cluster without clients, and leaves the cluster settled.
     pub(crate) fn check_sleep(&mut self, profile: Profile) -> Result<(), Wrong> {
-        if !self.shape.store.region.sleep {
+        // Without leases each read of a walk needs a quorum, and so wakes its region.
+        if !self.shape.store.region.sleep || self.is_transactional() && !self.shape.store.region.lease_reads {
             return Ok(());
         }
         // Every region must be able to lose a store.

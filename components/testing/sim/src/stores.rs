@@ -236,7 +236,7 @@ impl Simulation {
         let node = &mut self.nodes[at];
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
-        drop(running.agent);
+        drop((running.server, running.agent));
         let stopped = running.stepper.stop();
         drop(running.coordinator);
         let (store, crashed) = (node.store, node.cell.take_crash().is_some());

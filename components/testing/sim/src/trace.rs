@@ -70,6 +70,13 @@ impl Trace {
         self.take(at, node, kind, &[], Some(text.into()));
     }
 
+    /// Says more about the last note, if the trace is aloud. The text is not kept, and does not count for the digest.
+    pub(crate) fn explain(&self, text: impl FnOnce() -> String) {
+        if self.aloud {
+            println!("{:>24}{}", "", text());
+        }
+    }
+
     fn take(&mut self, at: Instant, node: u64, kind: Kind, numbers: &[u64], text: Option<Box<str>>) {
         assert!(numbers.len() <= NUMBERS, "a note has at most {NUMBERS} numbers");
         let mut bytes = [0; 8 * (NUMBERS + 2)];

@@ -12,6 +12,7 @@ use crate::chance::Dice;
 use crate::coordinator_node::{FromCoordinator, ToCoordinator};
 use crate::guests::RemoteCall;
 use crate::streams::Piece;
+use crate::txn::Message;
 
 /// One end of a wire: a node by its index, or after the last node all clients together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +46,8 @@ pub(crate) enum Cargo {
     RemoteCall(RemoteCall),
     /// A part of a snapshot, or what is said of it.
     Piece(Box<Piece>),
+    /// A call of transactions, a question to the oracle, or an answer.
+    Txn(Box<Message>),
 }
 
 impl Cargo {
@@ -211,7 +214,7 @@ impl Network {
     /// Delivers to the wrong store, now and then, what is meant for another.
     fn lead_astray(&mut self, packet: Packet) -> Packet {
         let stores = self.endpoints - 2;
-        let between_stores = packet.from.0 < stores && packet.to.0 < stores;
+        let between_stores = packet.from.0 < stores && packet.to.0 < stores && !matches!(packet.cargo, Cargo::Txn(_));
         if between_stores && self.dice.chance(self.weather.strays) {
             return Packet { to: Endpoint(self.dice.place(stores)), ..packet };
         }

@@ -1,16 +1,20 @@
 //! A few seeds of every profile.
 
 use placement::Scheduler;
-use sim::{Profile, Report, Settings, Topic, run};
+use sim::{Api, Profile, Report, Settings, Topic, run};
 
 /// Most seeds that are tried until something has happened.
 const MOST_SEEDS: u64 = 60;
 
 fn passes(seed: u64, profile: Profile) -> Report {
-    run(&Settings { regions: 6, steps: 10_000, ..Settings::new(seed, profile) }).unwrap_or_else(|failure| {
+    passes_with(Api::Raw, seed, profile)
+}
+
+fn passes_with(api: Api, seed: u64, profile: Profile) -> Report {
+    run(&Settings { api, regions: 6, steps: 10_000, ..Settings::new(seed, profile) }).unwrap_or_else(|failure| {
         let tail: Vec<&str> = failure.trace.lines().rev().take(40).collect();
         let tail: Vec<&str> = tail.into_iter().rev().collect();
-        panic!("{}\nseed {seed} {profile}: {}", tail.join("\n"), failure.what);
+        panic!("{}\nseed {seed} {profile} {api}: {}", tail.join("\n"), failure.what);
     })
 }
 
@@ -104,4 +108,25 @@ fn members_without_a_coordinator() {
 #[test]
 fn stores_that_join_a_balanced_cluster() {
     runs(Profile::Balance);
+}
+
+/// The end of each run has about twenty commits, so the others were made during the faults.
+#[test]
+fn transactions_in_every_profile() {
+    for profile in Profile::ALL {
+        let commits: u64 = (0..3).map(|seed| passes_with(Api::Txn, seed, profile).transactions).sum();
+        assert!(commits > 70, "in {profile} only {commits} transactions were committed");
+    }
+}
+
+#[test]
+fn either_client_wins_an_open_cluster() {
+    let (mut raw, mut transactional) = (false, false);
+    let both = (0..MOST_SEEDS).any(|seed| {
+        let report = passes_with(Api::Open, seed, Profile::Everything);
+        assert_ne!(report.operations > 0, report.transactions > 0, "seed {seed}: {report:?}");
+        (raw, transactional) = (raw || report.operations > 0, transactional || report.transactions > 0);
+        raw && transactional
+    });
+    assert!(both, "raw has won: {raw}; txn has won: {transactional}");
 }

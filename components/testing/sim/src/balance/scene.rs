@@ -64,7 +64,8 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let (seed, dice) = (settings.seed, &mut Dice::fork(settings.seed, "shape", 0));
     let stores = settings.stores.max(dice.within(4, 5) as usize);
     let regions = settings.regions.max(dice.within(24, 48) as usize);
-    let mut shape = Shape::with_split_keys(stores, split_keys(regions), false, dice);
+    let mut shape =
+        Shape::with_split_keys(stores, split_keys(regions), false, dice).with_kind(settings.api.kind(settings.profile));
     (shape.machines, shape.replicas) = (stores + dice.within(1, 3) as usize, 3);
     // Few ticks and sleeping regions make a simulated minute cheap.
     (shape.store.tick, shape.store.region.sleep, shape.old_store) = (Duration::from_millis(100), true, None);

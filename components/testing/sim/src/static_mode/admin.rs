@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use node::StaticNode;
 use node::route::Operation;
 use types::StoreId;
 
 use crate::node::Loss;
+use crate::shape::border;
 use crate::simulation::{Happening, Simulation, Wrong};
 
 /// The time between two steps of the administrator.
@@ -126,8 +128,14 @@ impl Simulation {
             return;
         }
         match self.cluster().dice.below(PAUSES_ONE_IN) {
-            0 => self.ask_clients(|workload, _, _| workload.stop()),
-            1 => self.ask_clients(|workload, now, wishes| workload.start(now, wishes)),
+            0 => {
+                self.ask_clients(|workload, _, _| workload.stop());
+                self.let_transactions_run(false);
+            }
+            1 => {
+                self.ask_clients(|workload, now, wishes| workload.start(now, wishes));
+                self.let_transactions_run(true);
+            }
             _ => {}
         }
     }
@@ -140,6 +148,7 @@ impl Simulation {
         }
         let dice = &mut self.cluster().dice;
         let keys: Vec<String> = (0..dice.within(1, 3)).map(|_| format!("key{:04}", dice.below(10_000))).collect();
+        let keys: Vec<Bytes> = keys.into_iter().map(|key| border(self.shape.kind, key.into())).collect();
         self.at_any_member(None, |node| node.writer().split(keys)).map(drop)
     }
 

@@ -20,6 +20,7 @@ use crate::guests::{Guests, Host};
 use crate::node::{Process, Running};
 use crate::shape::CLUSTER;
 use crate::simulation::{Simulation, Wrong};
+use crate::txn::Unattached;
 
 /// A member that runs.
 #[derive(Clone)]
@@ -87,7 +88,9 @@ impl Drop for Executors {
 impl Simulation {
     /// Opens a member on its engines, which may be empty.
     pub(crate) fn open_member(&mut self, at: usize, life: Life, engines: Engines) -> Result<(), Wrong> {
-        let (config, mut store_config) = (self.member_config(at), self.shape.store.clone());
+        let layer = self.transactions.as_mut().map(|transactions| transactions.layer(&life));
+        let config = MemberConfig { layer: layer.as_ref().map(Unattached::layer), ..self.member_config(at) };
+        let mut store_config = self.shape.store.clone();
         let (processes, timeout) = (self.cluster().processes.clone(), self.cluster().timeout);
         let machine = &mut self.nodes[at];
         store_config.region.seed = Seed(machine.dice.number());
@@ -112,7 +115,8 @@ impl Simulation {
             Err(Error::Engine(error)) => return self.refused(at, &error.into()),
             Err(error) => return Err(format!("members: store {} does not open: {error}", config.store)),
         };
-        let running = Running::new(&life, stepper, metrics, &mut machine.dice);
+        let server = layer.map(|layer| layer.serve(&stepper.handle(), &life, None));
+        let running = Running { server, ..Running::new(&life, stepper, metrics, &mut machine.dice) };
         processes.0.lock().insert(config.store, MemberProcess { node: Arc::new(node), network });
         self.guests.moved_in(Host::of(&running));
         machine.process = Process::Running(Box::new(running));

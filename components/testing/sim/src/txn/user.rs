@@ -1,0 +1,74 @@
+//! The program in one client's process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::Host;
+use parking_lot::Mutex;
+use types::Instant;
+
+use super::mix::{Job, Mix};
+use super::port::Port;
+use crate::chance::Dice;
+use crate::check::txn::value_of;
+
+/// A client's connection and its chance.
+pub(super) struct User {
+    pub(super) port: Arc<Port>,
+    pub(super) client: txn::Client,
+    dice: Mutex<Dice>,
+}
+
+impl User {
+    pub(super) fn new(port: Arc<Port>, dice: Dice) -> Arc<Self> {
+        let host = Host::new(Arc::clone(&port.executor), port.clone());
+        let client = txn::Client::new(host, port.clone()).with_timeout(port.shared.mix.timeout);
+        Arc::new(Self { port, client, dice: Mutex::new(dice) })
+    }
+
+    pub(super) fn mix(&self) -> &Mix {
+        &self.port.shared.mix
+    }
+
+    /// The deadline of an operation that begins now.
+    pub(super) fn deadline(&self) -> Instant {
+        self.client.host().now() + self.mix().timeout
+    }
+
+    pub(super) fn one_in(&self, of: u64) -> bool {
+        self.dice.lock().one_in(of)
+    }
+
+    pub(super) fn within(&self, low: u64, high: u64) -> u64 {
+        self.dice.lock().within(low, high)
+    }
+
+    pub(super) fn pick<T: Copy>(&self, of: &[T]) -> T {
+        *self.dice.lock().pick(of)
+    }
+
+    /// `count` different numbers below `bound`, in any order.
+    pub(super) fn choose(&self, count: u64, bound: u64) -> Vec<u64> {
+        let (mut left, mut dice): (Vec<u64>, _) = ((0..bound).collect(), self.dice.lock());
+        (0..count).map(|_| left.swap_remove(dice.place(left.len()))).collect()
+    }
+
+    /// Sleeps for any time up to `longest`.
+    pub(super) async fn rest(&self, longest: Duration) {
+        self.client.host().sleep(Duration::from_micros(self.within(0, longest.as_micros() as u64))).await;
+    }
+
+    /// A job's next number, from 1 on. It is unique among all clients.
+    pub(super) fn number(&self, job: Job) -> u64 {
+        let mut state = self.port.shared.state.lock();
+        let number = state.numbers.entry(job).or_default();
+        *number += 1;
+        *number
+    }
+
+    /// A value with these numbers. Some values are too long for a lock, and some too long for the record of a 1PC.
+    pub(super) fn value(&self, numbers: &[u64]) -> Bytes {
+        value_of(numbers, if self.one_in(self.mix().long_values_one_in) { self.pick(&[300, 1100]) } else { 0 })
+    }
+}
