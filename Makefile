@@ -38,9 +38,10 @@ help: ## show this list
 	@echo 'usage: make TARGET [ARGS="…"]'
 	@sed -nE 's/^([a-z-]+):[^#]*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
 
-run: ARGS ?= --load 100000
-run: setup ## build and start a playground: three stores, a load of 100,000 keys, a prompt; ARGS replaces the load
-	@$(PROGRAM); exec "$$program" playground $(ARGS)
+run: LOAD := --load 100000
+run: ARGS ?= $(LOAD)
+run: setup ## build and start a playground: three stores, a load of 100,000 keys, a prompt; ARGS other than --api replace the load
+	@$(PROGRAM); exec "$$program" playground $(ARGS) $(if $(ARGS),$(if $(filter-out --api --api=% raw txn,$(ARGS)),,$(LOAD)))
 
 dashboards: ARGS ?= --load 10000 --traffic 300
 dashboards: export WANTED := prometheus

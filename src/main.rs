@@ -3,6 +3,7 @@
 mod cli;
 mod commands;
 mod ctl;
+mod key_client;
 mod playground;
 mod stdout;
 mod waiting;

@@ -225,6 +225,25 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardReplicasDiffer"}', value: 1}]}
       - {eval_time: 26h, expr: *firing, exp_samples: []}
+  - name: RaftyardSafePointStandsStill
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{cluster="a", kind="safe-point-still"}', values: 0x29 1x59 0x150}
+      # The verdict counts where there is one: this cluster has a long life time.
+      - {series: 'raftyard_txn_safe_point_age_seconds{cluster="a", store="1"}', values: 200000x240}
+      - {series: 'raftyard_txn_safe_point_age_seconds{cluster="under-pd", store="1"}', values: 84600+60x89 600x150}
+    promql_expr_test:
+      - {eval_time: 55m, expr: *firing, exp_samples: []}
+      - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSafePointStandsStill"}', value: 2}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStaleLocks
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="stale-locks"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStaleLocks"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardOperatorsTimeOut
     interval: 1m
     input_series:

@@ -128,7 +128,7 @@ groups:
           runbook: docs/operations.md#requests-are-refused
 
       - alert: RaftyardRequestsSlow
-        expr: cluster_type:raftyard_request_seconds:p99_5m{type=~"raw_(get|put)"} > 1
+        expr: cluster_type:raftyard_request_seconds:p99_5m{type=~"raw_(get|put)|kv_(get|prewrite|commit)"} > 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -193,6 +193,24 @@ groups:
         annotations:
           summary: "Run `raftyard ctl consistency-check`, and replace the replica that it names on store {{ $labels.store }}."
           runbook: docs/operations.md#replicas-differ
+
+      - alert: RaftyardSafePointStandsStill
+        # Under pd-server there is no verdict, and applications may collect by their own times: a day is too long for all of them.
+        expr: >-
+          (sum by (cluster) (raftyard_health_problems{kind="safe-point-still"})
+          or (min by (cluster) (raftyard_txn_safe_point_age_seconds) > bool 86400)) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove what holds the GC safe point: old versions fill the disks."
+          runbook: docs/operations.md#old-versions-stay
+      - alert: RaftyardStaleLocks
+        expr: sum by (cluster) (raftyard_health_problems{kind="stale-locks"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Stop the program that advances the GC safe point without resolving locks; `raftyard ctl locks` lists the keys."
+          runbook: docs/operations.md#locks-outlive-the-collection
 
       - alert: RaftyardOperatorsTimeOut
         expr: increase(raftyard_pd_operator_total{event="timed_out"}[1h]) > 5

@@ -8,6 +8,7 @@ use server::node::{CoordinatorNode, RecoverFrom};
 use slog::{error, info};
 use types::ErrorCode;
 
+use super::api::Api;
 use super::process::{NodeEnd, run_node};
 use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, logging};
@@ -20,6 +21,9 @@ const COORDINATOR_FAILED: ErrorCode = ErrorCode("RY-CLI-004");
 pub struct CoordinatorArgs {
     #[command(flatten)]
     process: ProcessArgs,
+    /// The kind of a fresh cluster, for its whole life. Without the flag the first client decides; --split-keys alone means raw.
+    #[arg(long, value_enum, value_name = "KIND")]
+    api: Option<Api>,
     /// Replicas of each region of a fresh cluster.
     #[arg(long, value_name = "N")]
     replicas: Option<u32>,
@@ -52,6 +56,7 @@ impl CoordinatorArgs {
             advertise_status_addr: &mut coordinator.advertise_status_addr,
             data_dir: &mut coordinator.data_dir,
         });
+        set(&mut coordinator.api, &self.api.map(|api| api.kind().to_string()));
         set(&mut coordinator.replicas, &self.replicas);
         set(&mut coordinator.initial_stores, &self.initial_stores);
         if self.initial_regions.is_some() {
@@ -111,13 +116,15 @@ mod tests {
 
     #[test]
     fn flags_go_to_the_coordinators_section() {
-        let flags = ["c", "--addr", "a:1", "--replicas", "1", "--initial-stores", "2", "--split-keys", "g,p"];
+        let flags =
+            ["c", "--addr", "a:1", "--replicas", "1", "--initial-stores", "2", "--split-keys", "g,p", "--api", "txn"];
         let Flags { args } = Flags::try_parse_from(flags).unwrap();
         let config =
             args.process.resolve(NodeRole::Coordinator, [], |config| args.apply(config)).unwrap().unwrap().config;
         let coordinator = &config.coordinator;
         assert_eq!((coordinator.addr.as_str(), coordinator.replicas, coordinator.initial_stores), ("a:1", 1, 2));
         assert_eq!(coordinator.split_keys, ["g", "p"]);
+        assert_eq!(coordinator.api, "txn");
         assert_eq!(config.server.addr, Config::default().server.addr, "the store's address is left alone");
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Reading order: [`process_args`], [`server`], [`coordinator`], [`process`], then the helpers. [`manual`] stands by itself.
 
+pub mod api;
 pub mod coordinator;
 pub mod failure;
 pub mod logging;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use observe::Registry;
-use server::config::Config;
+use server::config::{self, Config};
 use server::node::StoreNode;
 use server::node::role::NodeRole;
 use slog::{Logger, error, info};
 use store::StopProgress;
 use types::ErrorCode;
 
+use super::api::Api;
 use super::process::{NodeEnd, run_node};
 use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, logging};
@@ -29,6 +30,9 @@ pub struct ServerArgs {
     /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart.
     #[arg(long, value_name = "KEY=VALUE,…", value_delimiter = ',', value_parser = label)]
     labels: Option<Vec<(String, String)>>,
+    /// The kind of the cluster (storage.api). Needed for transactions under TiKV's pd-server; a cluster of the other kind refuses the store.
+    #[arg(long, value_enum, value_name = "KIND")]
+    api: Option<Api>,
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
@@ -51,6 +55,11 @@ impl ServerArgs {
         set(&mut server.pd_endpoints, &self.pd_endpoints);
         let labels = self.labels.as_ref().map(|labels| labels.iter().cloned().collect::<BTreeMap<_, _>>());
         set(&mut server.labels, &labels);
+        let api = self.api.map(|api| match api {
+            Api::Raw => config::Api::Raw,
+            Api::Txn => config::Api::Txn,
+        });
+        set(&mut config.storage.api, &api);
     }
 }
 
@@ -135,6 +144,12 @@ mod tests {
         assert_eq!(labels, ["disk=ssd", "zone=z1"], "the flag replaces the file's labels");
         assert_eq!(config.server.data_dir, PathBuf::from("/d"));
         assert!(Flags::try_parse_from(["server", "--labels", "zone"]).is_err());
+    }
+
+    #[test]
+    fn the_flag_chooses_the_kind() {
+        let api = |flags| resolve("[storage]\napi = 'raw'", &[], flags).unwrap().storage.api;
+        assert_eq!((api(&[]), api(&["--api", "txn"])), (config::Api::Raw, config::Api::Txn));
     }
 
     #[test]

@@ -17,6 +17,9 @@ const LIST_LIMIT: usize = 256;
 /// Regions that `region top` shows unless it is told otherwise.
 const TOP_LIMIT: usize = 10;
 
+/// Most locks that one list shows.
+const MAX_LOCKS: i64 = 10_000;
+
 /// The schedulers, and the word for all of them.
 const SCHEDULERS: [&str; 6] = ["load", "fill", "leaders", "slow", "evict", "all"];
 
@@ -98,6 +101,8 @@ pub enum CtlCommand {
     Health,
     /// Show problems, stores and the busiest regions, and refresh them on a terminal. `q` quits.
     Top,
+    /// Show the locks of transactions that have run for a while, and the transactions that wait for them.
+    Locks(LocksArgs),
     /// Show stores, remove a store, or cancel a removal.
     Store(StoreArgs),
     /// Show regions.
@@ -166,6 +171,38 @@ impl CtlCommand {
             _ => false,
         }
     }
+
+    /// Whether the kind of the cluster must be known first, mostly because the command takes or shows borders.
+    pub fn needs_kind(&self) -> bool {
+        match self {
+            Self::Operator(args) => matches!(args.command, Some(OperatorCommand::Add(NewOperator::Split { .. }))),
+            Self::ConsistencyCheck { regions } => regions.is_empty(),
+            Self::Compact { from, to, .. } => from.is_some() || to.is_some(),
+            Self::Locks(_) | Self::Region(_) | Self::Rule(_) | Self::Split { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+/// `raftyard ctl locks`.
+#[derive(Clone, Debug, Args)]
+pub struct LocksArgs {
+    /// Only the locks of transactions that began at least so long ago, such as 0s, 90s or 30m.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = age)]
+    pub older_than: Duration,
+    /// The first key.
+    #[arg(long, value_name = "KEY")]
+    pub from: Option<String>,
+    /// The end of the range, exclusive.
+    #[arg(long, value_name = "KEY")]
+    pub to: Option<String>,
+    /// The maximum number of locks.
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=MAX_LOCKS))]
+    pub limit: u32,
+}
+
+fn age(text: &str) -> Result<Duration, &'static str> {
+    types::units::duration(text).ok_or("give a time with a unit, such as 0s, 90s or 30m")
 }
 
 /// `raftyard ctl store`.

@@ -1,22 +1,25 @@
 //! `raftyard ctl get`, `put`, `delete` and `scan`: keys and values over the public protocol, as every client reads and writes them.
+//! In a transactional cluster each command is one transaction.
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::{ClientConfig, ClientError, PdClient, PdConfig, PdError, RawClient, ScanOptions};
+use client::admin::Cluster;
+use client::{ClientConfig, ClientError, PdClient, PdConfig, PdError};
 use serde_json::json;
 use tokio::runtime::Handle;
 use types::limits::{MAX_SCAN_PAIRS, MAX_VALUE_BYTES};
 use types::range::HexKey;
-use types::{ErrorCode, KeyRange};
+use types::{ClusterKind, ErrorCode, KeyRange, RequestError};
 
 use super::args::CtlArgs;
 use super::error::{CtlError, STATUS_REFUSED, STATUS_UNREACHABLE};
 use super::keys::Notation;
-use super::output::{Output, Side, table};
+use super::output::{Output, Side, table, tell_decision};
 use crate::commands::Failure;
+use crate::key_client::{KeyClient, KeyClientError};
 use crate::stdout;
 use crate::waiting::Waiting;
 
@@ -41,6 +44,9 @@ const SMALL_PAGE_BYTES: usize = 1 << 20;
 /// Bytes of a value that the table of a scan shows.
 const SCAN_VALUE_BYTES: usize = 64;
 
+/// The longest wait for the kind of the cluster.
+const KIND_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// What stands for a value on standard input.
 const STANDARD_INPUT: &str = "-";
 
@@ -55,7 +61,7 @@ pub enum DataCommand {
         #[arg(long)]
         raw: bool,
     },
-    /// Set a key.
+    /// Set a key. An open cluster becomes a raw one.
     Put {
         /// The key.
         key: String,
@@ -98,6 +104,18 @@ pub enum DataError {
     /// The cluster did not serve the request.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A transaction failed.
+    #[error(transparent)]
+    Txn(#[from] txn::Error),
+}
+
+impl From<KeyClientError> for CtlError {
+    fn from(error: KeyClientError) -> Self {
+        match error {
+            KeyClientError::Raw(error) => error.into(),
+            KeyClientError::Txn(error) => DataError::Txn(error).into(),
+        }
+    }
 }
 
 impl From<PdError> for CtlError {
@@ -119,6 +137,7 @@ impl DataError {
             Self::Missing(_) => ErrorCode("RY-DATA-001"),
             Self::TooLong => ErrorCode("RY-DATA-002"),
             Self::Client(error) => error.code(),
+            Self::Txn(error) => error.code(),
         }
     }
 
@@ -145,18 +164,22 @@ impl DataError {
                 | ClientError::Pd(PdError::Refused { .. } | PdError::Status { .. }),
             ) => STATUS_REFUSED,
             Self::Client(_) => return Failure::failed(self, self.code()),
+            Self::Txn(txn::Error::Request(RequestError::DiskFull { .. })) => STATUS_REFUSED,
+            Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
+            Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
+            Self::Txn(_) => STATUS_REFUSED,
         };
         Failure::with_status(self, self.code(), status)
     }
 }
 
 /// Reads or writes keys.
-pub async fn run(args: &CtlArgs, output: Output, command: &DataCommand) -> Result<(), CtlError> {
+pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, command: &DataCommand) -> Result<(), CtlError> {
     let keys = output.keys;
     match command {
         DataCommand::Get { key, raw } => {
             let key = keys.parse(key)?;
-            let value = ask(args, &key, keys, async |client| client.get(key.clone()).await).await?.0;
+            let value = ask(args, cluster, &key, keys, async |client| client.get(key.clone()).await).await?.0;
             let value = value.ok_or_else(|| DataError::Missing(keys.show(&key)))?;
             if *raw {
                 return Ok(stdout::write(&value)?);
@@ -166,20 +189,21 @@ pub async fn run(args: &CtlArgs, output: Output, command: &DataCommand) -> Resul
         DataCommand::Put { key, value } => {
             let key = keys.parse(key)?;
             let value = if value == STANDARD_INPUT { read_value(io::stdin().lock())? } else { keys.parse(value)? };
-            let put = async |client: RawClient| client.put(key.clone(), value.clone()).await;
-            let ((), cluster) = ask(args, &key, keys, put).await?;
-            output.of(cluster).show(&json!({ "key": hex(&key) }), || format!("'{}' is set", keys.show(&key)))?;
+            let put = async |client: KeyClient| client.write(key.clone(), Some(value.clone())).await;
+            let ((), id, kind) = ask(args, cluster, &key, keys, put).await?;
+            tell_decision(kind);
+            output.of(id).show(&json!({ "key": hex(&key) }), || format!("'{}' is set", keys.show(&key)))?;
         }
         DataCommand::Delete { key } => {
             let key = keys.parse(key)?;
-            let delete = async |client: RawClient| client.delete(key.clone()).await;
-            let ((), cluster) = ask(args, &key, keys, delete).await?;
-            output.of(cluster).show(&json!({ "key": hex(&key) }), || format!("'{}' is deleted", keys.show(&key)))?;
+            let delete = async |client: KeyClient| client.write(key.clone(), None).await;
+            let ((), id, _) = ask(args, cluster, &key, keys, delete).await?;
+            output.of(id).show(&json!({ "key": hex(&key) }), || format!("'{}' is deleted", keys.show(&key)))?;
         }
         DataCommand::Scan { from, to, limit, reverse } => {
             let range = output.range(from.as_deref(), to.as_deref())?;
-            let scan = async |client: RawClient| pairs(&client, range.clone(), *limit as usize, *reverse).await;
-            let Found { pairs, next } = ask(args, &range.start, keys, scan).await?.0;
+            let scan = async |client: KeyClient| pairs(&client, range.clone(), *limit as usize, *reverse).await;
+            let Found { pairs, next } = ask(args, cluster, &range.start, keys, scan).await?.0;
             let shown: Vec<_> =
                 pairs.iter().map(|(key, value)| json!({ "key": hex(key), "value": hex(value) })).collect();
             let end = if *reverse { "to" } else { "from" };
@@ -198,23 +222,27 @@ pub async fn connect(args: &CtlArgs, timeout: Duration) -> Result<PdClient, CtlE
     Ok(PdClient::connect(config, observe::discard_logger()).await?)
 }
 
-/// Has the cluster do something with keys from `key` on, and names the cluster. All of it ends by the timeout of the flags.
+/// Has the cluster do something with keys from `key` on, and gives the cluster's id and kind. All of it ends by the timeout of
+/// the flags.
 async fn ask<T>(
     args: &CtlArgs,
+    cluster: &Cluster,
     key: &[u8],
     keys: Notation,
-    request: impl AsyncFnOnce(RawClient) -> Result<T, ClientError>,
-) -> Result<(T, u64), CtlError> {
+    request: impl AsyncFnOnce(KeyClient) -> Result<T, KeyClientError>,
+) -> Result<(T, u64, ClusterKind), CtlError> {
     let (begin, timeout, runtime) = (Instant::now(), Duration::from_secs(args.timeout), Handle::current());
     let waiting = Waiting::begin(&runtime, format!("the coordinator at {}", args.pd.join(", ")));
     let pd = connect(args, timeout).await?;
+    // Keys need no HTTP in a raw cluster. If the cluster has another kind, the stores refuse and name it.
+    let kind = cluster.with_timeout(timeout.min(KIND_TIMEOUT)).kind().await.unwrap_or_default();
     drop(waiting);
-    let cluster = pd.cluster_id().0;
+    let id = pd.cluster_id().0;
     let timeout = timeout.saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
     // Of two writes that people give one after the other, the first must not take effect behind the second.
     let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
     let _waiting = Waiting::begin(&runtime, format!("the store that leads the region of key '{}'", keys.show(key)));
-    Ok((request(RawClient::new(pd, config)).await?, cluster))
+    Ok((request(KeyClient::new(kind, pd, config)).await?, id, kind))
 }
 
 /// What a scan found.
@@ -224,13 +252,13 @@ struct Found {
     next: Option<Bytes>,
 }
 
-async fn pairs(client: &RawClient, mut range: KeyRange, limit: usize, reverse: bool) -> Result<Found, ClientError> {
-    let options = ScanOptions { reverse, key_only: false };
+async fn pairs(client: &KeyClient, mut range: KeyRange, limit: usize, reverse: bool) -> Result<Found, KeyClientError> {
+    let scanner = client.scanner().await?;
     let (mut pairs, mut bytes, mut page) = (Vec::new(), 0, FIRST_PAGE);
     loop {
         // One more than is shown tells whether there are more.
         let wanted = page.min(limit + 1 - pairs.len());
-        let found = client.scan(range.clone(), wanted, options).await?;
+        let found = scanner.page(range.clone(), wanted, reverse).await?;
         let is_end = found.len() < wanted;
         let size: usize = found.iter().map(|(key, value)| key.len() + value.len()).sum();
         pairs.extend(found);

@@ -4,7 +4,7 @@ use std::io;
 
 use client::admin::AskError;
 pub use client::admin::Whom;
-use types::{ErrorCode, StoreId};
+use types::{ClusterKind, ErrorCode, StoreId};
 
 use super::data::DataError;
 use super::keys::KeyError;
@@ -64,6 +64,11 @@ pub enum CtlError {
     /// Another command has ended an eviction during the wait.
     #[error("store {0} is no longer evicted: another command has ended the eviction, or has removed the store")]
     EvictionEnded(StoreId),
+    /// The command is for transactional clusters.
+    #[error(
+        "this cluster is of the kind {0}, and has no transactions and no locks: only a new cluster can take `--api txn`"
+    )]
+    NoTransactions(ClusterKind),
     /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
@@ -90,6 +95,7 @@ impl CtlError {
             Self::StillLeads { .. } => "RY-CTL-020",
             Self::EvictionEnded(_) => "RY-CTL-021",
             Self::StillNeeded { .. } => "RY-CTL-022",
+            Self::NoTransactions(_) => "RY-CTL-023",
         })
     }
 }
@@ -102,6 +108,7 @@ impl From<CtlError> for Failure {
             CtlError::Data(error) => error.failure(),
             CtlError::Io(_) => Self::failed(&error, code),
             CtlError::Declined
+            | CtlError::NoTransactions(_)
             | CtlError::StillLeads { .. }
             | CtlError::StillNeeded { .. }
             | CtlError::EvictionEnded(_) => Self::with_status(&error, code, STATUS_REFUSED),

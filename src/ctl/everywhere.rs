@@ -29,7 +29,7 @@ pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Res
 /// Shows the replicas that were found to differ from their leaders'.
 pub async fn differing(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, cluster.stores().await?, Method::Get, "/status").await;
-    let answer = gathered.joined(|answer| &answer["differing_regions"]);
+    let answer = output.borders.plain_json(gathered.joined(|answer| &answer["differing_regions"]));
     let found: Vec<Differing> = read(Whom::Pd, answer.clone())?;
     output.show(&answer, || differ(&found, output.keys))?;
     Ok(gathered.check()?)
@@ -43,7 +43,8 @@ pub async fn compact(
     (from, to): (Option<&str>, Option<&str>),
 ) -> Result<(), CtlError> {
     let range = output.range(from, to)?;
-    let path = format!("/compact?start_key={}&end_key={}", HexKey(&range.start), HexKey(&range.end));
+    let [start, end] = [range.start, range.end].map(|key| output.borders.stored(key));
+    let path = format!("/compact?start_key={}&end_key={}", HexKey(&start), HexKey(&end));
     let stores = chosen(cluster, stores).await?;
     let gathered = Gathered::ask(&cluster.with_timeout(COMPACTION_TIMEOUT), stores, Method::Post, &path).await;
     let signed = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone()));

@@ -15,6 +15,7 @@ pub mod error;
 mod everywhere;
 mod health;
 pub mod keys;
+mod locks;
 pub mod operator;
 mod output;
 mod region;
@@ -26,12 +27,12 @@ mod top;
 
 use std::time::Duration;
 
-use client::admin::{AskError, read};
+use client::admin::{AskError, Borders, read};
 use client::http::Method;
 pub use overview::answers;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
-use types::RegionId;
+use types::{ClusterKind, RegionId};
 
 use answers::Region;
 pub use args::CtlArgs;
@@ -40,7 +41,7 @@ pub use client::admin::Cluster;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
-use output::{Output, Side, table};
+use output::{Output, Side, table, tell_decision};
 
 /// Does what it is asked for.
 ///
@@ -50,7 +51,7 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cluster = Cluster::new(args.pd.clone(), Duration::from_secs(args.timeout)).secured(args.security.open()?);
     let keys = if args.hex { Notation::Hex } else { Notation::Escaped };
-    let output = Output { json: args.json, keys, cluster: None };
+    let output = Output { json: args.json, keys, borders: Borders::default(), cluster: None };
     runtime.block_on(async {
         match execute(args, &cluster, output).await {
             // A store listens for clients in another protocol. That says more than how the protocol failed.
@@ -77,12 +78,14 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
 async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
     let yes = args.yes;
-    let output =
-        Output { cluster: if args.command.changes_cluster() { cluster_id(cluster).await? } else { None }, ..output };
+    let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
+    let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
+    let output = Output { borders: Borders::of(kind), cluster: id, ..output };
     match &args.command {
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
-        CtlCommand::Data(command) => data::run(args, output, command).await,
+        CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
+        CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
         CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
@@ -90,7 +93,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
             scheduler::run(cluster, output, scheduler.command.as_ref(), Duration::from_secs(args.timeout)).await
         }
         CtlCommand::Rule(args) => rule::run(cluster, output, args.command.as_ref(), yes).await,
-        CtlCommand::Split { keys } => split(cluster, output, keys).await,
+        CtlCommand::Split { keys } => split(cluster, output, keys).await.inspect(|()| tell_decision(kind)),
         CtlCommand::Transfer { region, store } => {
             let answer = cluster.command(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
             Ok(output.show(&answer, || format!("region {region} is led by store {store}"))?)
@@ -106,8 +109,8 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
 }
 
 async fn split(cluster: &Cluster, output: Output, keys: &[String]) -> Result<(), CtlError> {
-    let keys: Result<Vec<_>, _> = keys.iter().map(|key| output.keys.parse(key)).collect();
-    let answer = Value::Array(cluster.split(&keys?).await?);
+    let keys: Result<Vec<_>, _> = keys.iter().map(|key| output.border(key)).collect();
+    let answer = output.borders.plain_json(Value::Array(cluster.split(&keys?).await?));
     let regions: Vec<Region> = read(Whom::Pd, answer.clone())?;
     Ok(output.show(&answer, || parts(&regions, output.keys))?)
 }

@@ -12,7 +12,7 @@ use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, card, duration, table};
-use client::admin::{Cluster, read};
+use client::admin::{Borders, Cluster, read};
 
 /// Shows operators, adds one or cancels one. `yes` answers the question before a removal. `now_ms` is the time of day.
 pub async fn run(
@@ -45,7 +45,7 @@ pub async fn run(
             output.show(&answer, || shown)?;
         }
         Some(OperatorCommand::Add(new)) => {
-            let (region, request) = request(new, output.keys)?;
+            let (region, request) = request(new, output.keys, output.borders)?;
             if let NewOperator::RemovePeer { store, .. } = new {
                 confirm(
                     yes,
@@ -68,7 +68,7 @@ pub async fn run(
 }
 
 /// The region, and the request for its operator, as JSON.
-fn request(new: &NewOperator, keys: Notation) -> Result<(u64, Value), CtlError> {
+fn request(new: &NewOperator, keys: Notation, borders: Borders) -> Result<(u64, Value), CtlError> {
     Ok(match new {
         NewOperator::TransferLeader { region, store } => {
             (*region, json!({ "name": "transfer-leader", "region_id": region, "to_store_id": store }))
@@ -82,7 +82,7 @@ fn request(new: &NewOperator, keys: Notation) -> Result<(u64, Value), CtlError> 
         NewOperator::Merge { region, into } => (*region, merge(*region, *into)),
         NewOperator::MovePeer { region, from, to } => (*region, move_peer(*region, *from, *to)),
         NewOperator::Split { region, keys: at, .. } if !at.is_empty() => {
-            let at: Result<Vec<_>, _> = at.iter().map(|key| keys.parse(key)).collect();
+            let at: Result<Vec<_>, _> = at.iter().map(|key| keys.parse(key).map(|key| borders.stored(key))).collect();
             let at: Vec<String> = at?.iter().map(|key| HexKey(key).to_string()).collect();
             (*region, json!({ "name": "split-region", "region_id": region, "policy": "usekey", "keys": at }))
         }
@@ -253,12 +253,12 @@ mod tests {
     #[test]
     fn wishes_are_said_as_the_placement_driver_understands_them() {
         let new = NewOperator::Split { region: 4, keys: vec!["m".to_owned(), r"\xff".to_owned()], policy: None };
-        let (region, body) = request(&new, Notation::Escaped).unwrap();
+        let (region, body) = request(&new, Notation::Escaped, Borders::default()).unwrap();
         assert_eq!(region, 4);
         assert_eq!(body, json!({"name": "split-region", "region_id": 4, "policy": "usekey", "keys": ["6D", "FF"]}));
         let new = NewOperator::Split { region: 4, keys: vec![], policy: Some(SplitBy::Scan) };
-        assert_eq!(request(&new, Notation::Escaped).unwrap().1["policy"], "scan");
+        assert_eq!(request(&new, Notation::Escaped, Borders::default()).unwrap().1["policy"], "scan");
         let new = NewOperator::Split { region: 4, keys: vec![r"\q".to_owned()], policy: None };
-        assert!(matches!(request(&new, Notation::Escaped), Err(CtlError::Key(_))));
+        assert!(matches!(request(&new, Notation::Escaped, Borders::default()), Err(CtlError::Key(_))));
     }
 }

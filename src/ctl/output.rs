@@ -3,11 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
+use client::admin::Borders;
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::BinaryBytes;
 use serde_json::Value;
-use types::KeyRange;
+use types::{ClusterKind, KeyRange};
 
 use super::error::CtlError;
 use super::keys::Notation;
@@ -20,6 +22,8 @@ pub struct Output {
     pub json: bool,
     /// How keys are written in tables. In JSON they are hex.
     pub keys: Notation,
+    /// How the cluster stores borders. Tables and JSON have plain keys.
+    pub borders: Borders,
     /// The id of the cluster that carries out a command. It is shown with the answer: another cluster may have been meant.
     pub cluster: Option<u64>,
 }
@@ -29,6 +33,14 @@ impl Output {
     #[must_use]
     pub fn of(self, cluster: u64) -> Self {
         Self { cluster: Some(cluster), ..self }
+    }
+
+    /// The stored border in front of a key, as people write it.
+    ///
+    /// # Errors
+    /// When the text is no key.
+    pub fn border(self, text: &str) -> Result<Bytes, CtlError> {
+        Ok(self.borders.stored(self.keys.parse(text)?))
     }
 
     /// The keys from `from` on and before `to`, as people write them.
@@ -66,6 +78,13 @@ impl Output {
             }
         };
         stdout::write(format!("{text}\n").as_bytes())
+    }
+}
+
+/// After a write or a split in a cluster of this kind: says that the command has decided the kind, if it has (T21).
+pub fn tell_decision(kind: ClusterKind) {
+    if kind == ClusterKind::Open {
+        eprintln!("the cluster was open, and is raw from now on: it serves no transactions");
     }
 }
 

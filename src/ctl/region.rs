@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::admin::{AskError, Watch, annotate, mark_regions};
 use overview::Ailment;
 use serde_json::{Value, json};
@@ -21,7 +22,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
     match (&args.by, args.region) {
         (Some(RegionBy::Key { key }), _) => {
             let key = output.keys.parse(key)?;
-            let answer = marked(cluster, cluster.region_at_json(&key).await?).await;
+            let answer = marked(cluster, cluster.region_at_json(&output.borders.stored(key.clone())).await?).await;
             show_one(output, answer, || AskError::NoRegion(output.keys.show(&key)))
         }
         (Some(RegionBy::Thaw { region }), _) => thaw(cluster, output, RegionId(*region)).await,
@@ -39,10 +40,10 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         (None, None) => {
             let from = output.keys.parse(args.from.as_deref().unwrap_or_default())?;
             if let Some(ailment) = args.only {
-                return unhealthy(cluster, output, &from, ailment, args.limit).await;
+                return unhealthy(cluster, output, from, ailment, args.limit).await;
             }
             // One more than is shown tells whether there are more.
-            let mut regions = cluster.regions_json(&from, args.limit.saturating_add(1)).await?;
+            let mut regions = cluster.regions_json(&output.borders.stored(from), args.limit.saturating_add(1)).await?;
             mark_regions(cluster, &mut regions).await;
             show_many(output, regions, args.limit)
         }
@@ -53,13 +54,13 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
 async fn unhealthy(
     cluster: &Cluster,
     output: Output,
-    from: &[u8],
+    from: Bytes,
     ailment: Ailment,
     limit: usize,
 ) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let ids: BTreeSet<u64> = overview.regions_from(from, Some(ailment)).map(|region| region.id).collect();
-    let mut regions = cluster.regions_json(from, usize::MAX).await?;
+    let ids: BTreeSet<u64> = overview.regions_from(&from, Some(ailment)).map(|region| region.id).collect();
+    let mut regions = cluster.regions_json(&output.borders.stored(from), usize::MAX).await?;
     regions.retain(|region| region["id"].as_u64().is_some_and(|id| ids.contains(&id)));
     if regions.is_empty() {
         return Ok(output.show(&json!({ "count": 0, "regions": [] }), || "there is no such region".to_owned())?);
@@ -89,6 +90,7 @@ async fn thaw(cluster: &Cluster, output: Output, region: RegionId) -> Result<(),
 }
 
 fn show_one(output: Output, answer: Value, none: impl FnOnce() -> AskError) -> Result<(), CtlError> {
+    let answer = output.borders.plain_json(answer);
     let region: Option<Region> = read(Whom::Pd, answer.clone())?;
     let region = region.ok_or_else(none)?;
     Ok(output.show(&answer, || one(&region, output.keys))?)
@@ -97,7 +99,7 @@ fn show_one(output: Output, answer: Value, none: impl FnOnce() -> AskError) -> R
 fn show_many(output: Output, mut answers: Vec<Value>, limit: usize) -> Result<(), CtlError> {
     let is_cut = answers.len() > limit;
     answers.truncate(limit);
-    let answer = json!({ "count": answers.len(), "regions": answers });
+    let answer = output.borders.plain_json(json!({ "count": answers.len(), "regions": answers }));
     let regions: Vec<Region> = read(Whom::Pd, answer["regions"].clone())?;
     Ok(output.show(&answer, || many(&regions, output.keys, is_cut))?)
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use client::admin::{Cluster, read};
 use client::http::Method;
+use overview::answers::HexBytes;
 use overview::balance::Rule;
 use serde_json::json;
 
@@ -21,16 +22,23 @@ pub async fn run(cluster: &Cluster, output: Output, command: Option<&RuleCommand
     match command {
         None | Some(RuleCommand::Show) => {
             let keys = if output.json { Notation::Hex } else { output.keys };
-            stdout::write(rule_file::write(&cluster.rules().await?, keys).as_bytes())?;
+            stdout::write(rule_file::write(&rules(cluster, output).await?, keys).as_bytes())?;
         }
         Some(RuleCommand::Set { file }) => set(cluster, output, file, yes).await?,
         Some(RuleCommand::Remove { id }) => {
-            confirm_change(cluster, yes, |rules| rules.retain(|rule| rule.id != *id)).await?;
+            confirm_change(cluster, output, yes, |rules| rules.retain(|rule| rule.id != *id)).await?;
             let answer = cluster.remove_rule(id).await?;
             output.show(&answer, || format!("rule {id} is removed"))?;
         }
     }
     Ok(())
+}
+
+/// All rules, with plain keys.
+async fn rules(cluster: &Cluster, output: Output) -> Result<Vec<Rule>, CtlError> {
+    let mut rules = cluster.rules().await?;
+    rules.iter_mut().for_each(|rule| output.borders.make_plain([&mut rule.start_key, &mut rule.end_key]));
+    Ok(rules)
 }
 
 async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Result<(), CtlError> {
@@ -39,12 +47,15 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
         rules.retain(|old| new.iter().all(|new| new.id != old.id));
         rules.extend_from_slice(&new);
     };
-    confirm_change(cluster, yes, replace).await?;
+    confirm_change(cluster, output, yes, replace).await?;
     if new.is_empty() {
         let text = "the list is empty, so nothing was changed; `raftyard ctl rule remove ID` removes a rule";
         return Ok(output.show(&json!({ "message": text }), || text.to_owned())?);
     }
-    let answer = cluster.set_rules(&new).await?;
+    let border = |key: &HexBytes| HexBytes(output.borders.stored(key.0.clone()));
+    let stored =
+        |rule: &Rule| Rule { start_key: border(&rule.start_key), end_key: border(&rule.end_key), ..rule.clone() };
+    let answer = cluster.set_rules(&new.iter().map(stored).collect::<Vec<_>>()).await?;
     let line = |rule: &Rule| {
         let (from, to) = (output.keys.start(&rule.start_key.0), output.keys.end(&rule.end_key.0));
         format!("rule {} is set for the keys from {from} to {to}", rule.id)
@@ -53,8 +64,13 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
 }
 
 /// Asks before a change of the rules that deletes replicas.
-async fn confirm_change(cluster: &Cluster, yes: bool, change: impl FnOnce(&mut Vec<Rule>)) -> Result<(), CtlError> {
-    let before = cluster.rules().await?;
+async fn confirm_change(
+    cluster: &Cluster,
+    output: Output,
+    yes: bool,
+    change: impl FnOnce(&mut Vec<Rule>),
+) -> Result<(), CtlError> {
+    let before = rules(cluster, output).await?;
     let mut config = cluster.pd(Method::Get, "/config/replicate", None).await?;
     let default: usize = read(Whom::Pd, config["max-replicas"].take())?;
     let mut after = before.clone();
@@ -78,8 +94,6 @@ fn fewer_replicas(before: &[Rule], after: &[Rule], default: usize) -> Option<(us
 
 #[cfg(test)]
 mod tests {
-    use overview::answers::HexBytes;
-
     use super::*;
 
     fn rule(from: &'static str, to: &'static str, replicas: usize) -> Rule {

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::error::CtlError;
 use super::health::told;
 use super::keys::Notation;
-use super::output::{Output, Side, bytes, list, printable, table};
+use super::output::{Output, Side, bytes, duration, list, printable, table};
 use crate::commands::signals::Signals;
 use client::admin::Cluster;
 
@@ -59,10 +59,18 @@ pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     }
 }
 
-/// Problems, then stores, then the busiest regions.
+/// Problems, then the kind and the stores, then the busiest regions.
 fn picture(overview: &Overview, keys: Notation) -> String {
     let regions = regions(&overview.busiest(REGIONS), keys);
-    [told(overview), stores(&overview.stores), regions].join("\n\n")
+    [told(overview), kind(overview), stores(&overview.stores), regions].join("\n\n")
+}
+
+fn kind(Overview { kind, safe_points, .. }: &Overview) -> String {
+    match safe_points.map(|points| points.age_seconds) {
+        Some(Some(age)) => format!("kind {kind}; the GC safe point is {} old", duration(Duration::from_secs(age))),
+        Some(None) => format!("kind {kind}; there is no GC safe point yet"),
+        None => format!("kind {kind}"),
+    }
 }
 
 fn stores(stores: &[StoreRow]) -> String {

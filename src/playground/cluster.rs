@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
+use client::admin::Borders;
 use client::{PdClient, PdConfig};
 use observe::Registry;
 use runtime::spawn::{Spawner, ThreadSpawner};
@@ -14,7 +15,7 @@ use server::node::{CoordinatorNode, NodeError, StoreNode, intent};
 use slog::{Logger, info};
 use store::StopProgress;
 use tokio::runtime::Handle;
-use types::{RegionId, RequestError, Responder, StoreId};
+use types::{ClusterKind, RegionId, RequestError, Responder, StoreId};
 
 use super::error::PlaygroundError;
 use super::interrupt::Interrupt;
@@ -37,6 +38,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// What the cluster shall be.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
+    /// The kind; without one, a fresh cluster is open, and any other keeps its kind.
+    pub kind: Option<ClusterKind>,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.
@@ -79,7 +82,7 @@ impl Cluster {
     /// Starts the coordinator and the stores. Blocks; not to be called in a tokio runtime.
     ///
     /// # Errors
-    /// When one of them cannot start, or the process shall end.
+    /// When one of them cannot start, the data are of another kind, or the process shall end.
     pub fn start(plan: &ClusterPlan, around: Surroundings) -> Result<Self, PlaygroundError> {
         let numbers = numbers(plan.stores, &stores_in(&plan.data_dir)?);
         let mut config = coordinator_config(plan, numbers.len());
@@ -92,6 +95,10 @@ impl Cluster {
         let (members, network) = (BTreeMap::new(), Network::new(around.runtime.clone()));
         let data_dir = plan.data_dir.clone();
         let mut cluster = Self { coordinator, pd, data_dir, members, network, around };
+        let kind = cluster.kind()?;
+        if let Some(wanted) = plan.kind.filter(|wanted| *wanted != kind) {
+            return Err(PlaygroundError::OtherKind { kind, wanted });
+        }
         let (sender, started) = sync_channel(numbers.len());
         for (before, number) in numbers.iter().enumerate() {
             let config = store_config(&plan.data_dir, &endpoint, *number);
@@ -209,9 +216,14 @@ impl Cluster {
         self.members.iter().map(row).collect()
     }
 
-    /// Every region with a peer on a running store.
-    pub fn regions(&self) -> Vec<RegionRow> {
-        status::region_rows(self.nodes())
+    /// Every region with a peer on a running store, with plain keys as its borders.
+    ///
+    /// # Errors
+    /// When the coordinator does not tell the kind.
+    pub fn regions(&self) -> Result<Vec<RegionRow>, PlaygroundError> {
+        let borders = Borders::of(self.kind()?);
+        let plain = |row: RegionRow| RegionRow { range: borders.plain_range(row.range.clone()), ..row };
+        Ok(status::region_rows(self.nodes()).into_iter().map(plain).collect())
     }
 
     /// Whether every region has a leader.
@@ -307,6 +319,7 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     ports::COORDINATOR.clone_into(&mut coordinator.addr);
     ports::COORDINATOR_STATUS.clone_into(&mut coordinator.status_addr);
     coordinator.data_dir = plan.data_dir.join("coordinator");
+    coordinator.api = plan.kind.map(|kind| kind.to_string()).unwrap_or_default();
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
     coordinator.split_keys = keys::split_keys(plan.regions);
@@ -356,7 +369,7 @@ mod tests {
     use super::*;
 
     fn plan(stores: usize, regions: usize) -> ClusterPlan {
-        ClusterPlan { stores, regions, data_dir: PathBuf::from("/d") }
+        ClusterPlan { kind: None, stores, regions, data_dir: PathBuf::from("/d") }
     }
 
     #[test]
@@ -367,7 +380,7 @@ mod tests {
             let laid_out = config.coordinator.coordinator_config(types::ClusterId(1));
             assert_eq!((laid_out.split_keys.len() + 1, laid_out.replicas), (regions, replicas));
             assert_eq!(laid_out.expected_stores, stores);
-            assert!(laid_out.split_keys.iter().all(|border| coordinator::borders::short_key(border).is_some()));
+            assert!(laid_out.split_keys.iter().all(|border| mvcc::key::decode(border).is_some()));
         }
     }
 

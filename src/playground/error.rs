@@ -2,14 +2,15 @@
 
 use std::io;
 
+use client::PdError;
 use client::admin::AskError;
-use client::{ClientError, PdError};
 use observe::LogError;
 use server::node::NodeError;
-use types::{ErrorCode, RegionId, RequestError, StoreId};
+use types::{ClusterKind, ErrorCode, RegionId, RequestError, StoreId};
 
 use super::prompt::PromptError;
 use crate::commands::Failure;
+use crate::key_client::KeyClientError;
 
 /// Why something that was asked of the playground was not done.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +20,7 @@ pub enum PlaygroundError {
     Node(#[from] NodeError),
     /// The cluster did not serve a request.
     #[error(transparent)]
-    Client(#[from] ClientError),
+    Client(#[from] KeyClientError),
     /// A region refused.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -93,6 +94,16 @@ pub enum PlaygroundError {
         #[source]
         source: io::Error,
     },
+    /// The data directory holds a cluster of another kind.
+    #[error(
+        "the data directory holds a {kind} cluster, and a cluster keeps its kind: leave out --api {wanted}, or choose another --data-dir"
+    )]
+    OtherKind {
+        /// The kind of the data.
+        kind: ClusterKind,
+        /// The kind of the flag.
+        wanted: ClusterKind,
+    },
     /// Threads or signal handlers cannot be had.
     #[error("cannot start threads: {0}; raise the limit of processes")]
     Threads(#[source] io::Error),
@@ -110,7 +121,7 @@ fn list(stores: &[StoreId]) -> String {
 
 impl From<PdError> for PlaygroundError {
     fn from(error: PdError) -> Self {
-        Self::Client(error.into())
+        Self::Client(KeyClientError::Raw(error.into()))
     }
 }
 
@@ -138,6 +149,7 @@ impl PlaygroundError {
             Self::TooMany(_) => "RY-PLAY-014",
             Self::UnknownRegion(_) => "RY-PLAY-015",
             Self::Commands { .. } => "RY-PLAY-016",
+            Self::OtherKind { .. } => "RY-PLAY-017",
         })
     }
 }

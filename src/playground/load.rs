@@ -1,9 +1,9 @@
-//! The load: writes keys through the public protocol, reads every one of them back, and compares.
+//! The load: writes keys through the public protocol, reads every one of them back, and compares. In a transactional
+//! cluster each write and each read is a transaction.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use client::{ClientError, RawClient};
 use slog::{Logger, error, info};
 use tokio::task::JoinSet;
 use types::seed::Seed;
@@ -12,6 +12,7 @@ use super::error::PlaygroundError;
 use super::keys::{load_key, load_value};
 use super::progress::Progress;
 use super::words::Readable;
+use crate::key_client::{KeyClient, KeyClientError};
 
 /// Most requests under way at a time.
 const IN_FLIGHT: u64 = 512;
@@ -38,11 +39,11 @@ impl Load {
     ///
     /// # Errors
     /// When a request fails, or a key was not read back as it was written.
-    pub async fn run(self, client: &RawClient, logger: &Logger) -> Result<(), PlaygroundError> {
+    pub async fn run(self, client: &KeyClient, logger: &Logger) -> Result<(), PlaygroundError> {
         let began = Instant::now();
         self.for_each("writing", |number| {
             let (client, value) = (client.clone(), load_value(self.run, number, self.value_bytes));
-            async move { client.put(load_key(number), value).await.map(|()| None) }
+            async move { client.write(load_key(number), Some(value)).await.map(|()| None) }
         })
         .await?;
         self.tell("wrote", began.elapsed(), logger)?;
@@ -70,7 +71,7 @@ impl Load {
         request: impl Fn(u64) -> F,
     ) -> Result<Vec<WrongKey>, PlaygroundError>
     where
-        F: Future<Output = Result<Option<WrongKey>, ClientError>> + Send + 'static,
+        F: Future<Output = Result<Option<WrongKey>, KeyClientError>> + Send + 'static,
     {
         let mut progress = Progress::begin(doing, self.keys);
         let mut show = tokio::time::interval(SHOW_INTERVAL);

@@ -41,6 +41,7 @@ use interrupt::Interrupt;
 use load::Load;
 use session::Session;
 
+use crate::commands::api::Api;
 use crate::commands::signals::Signals;
 
 /// Most stores: each has engines and threads of its own.
@@ -52,6 +53,9 @@ const CLIENT_THREADS: usize = 2;
 /// The flags of `raftyard playground`.
 #[derive(Clone, Debug, Args)]
 pub struct PlaygroundArgs {
+    /// The kind of a fresh cluster. Without the flag the first client decides: a load, traffic or `put` makes the cluster raw.
+    #[arg(long, value_enum, value_name = "KIND")]
+    api: Option<Api>,
     /// Stores.
     #[arg(long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=MAX_STORES as i64))]
     stores: u16,
@@ -108,6 +112,7 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
 
 fn play(args: &PlaygroundArgs, data_dir: &DataDir, around: Surroundings) -> Result<(), PlaygroundError> {
     let plan = ClusterPlan {
+        kind: args.api.map(Api::kind),
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),
@@ -131,7 +136,7 @@ fn load_and_run(args: &PlaygroundArgs, session: &mut Session) -> Result<(), Play
             if let Err(error) = &loaded {
                 writeln!(io::stdout(), "the load failed: {error} ({})", error.code())?;
             }
-            let _traffic = (args.traffic > 0).then(|| session.traffic(args.traffic));
+            let _traffic = (args.traffic > 0).then(|| session.traffic(args.traffic)).transpose()?;
             session.run().and(loaded)
         }
     }

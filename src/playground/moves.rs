@@ -5,13 +5,13 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{self, AskError, Whom, read};
+use client::admin::{self, AskError, Borders, Whom, read};
 use client::http::Method;
 use overview::answers::{Operator, OperatorState, Region};
 use serde_json::{Value, json};
 use slog::info;
 use tokio::time::{Instant, sleep};
-use types::{KeyRange, RegionId, StoreId};
+use types::{ClusterKind, KeyRange, RegionId, StoreId};
 
 use super::cluster::Cluster;
 use super::error::PlaygroundError;
@@ -69,6 +69,14 @@ impl Cluster {
         self.wait(self.ctl().pd(Method::Post, "/config", Some(settings))).map(drop)
     }
 
+    /// The kind of the cluster at this moment: any client can decide an open one.
+    ///
+    /// # Errors
+    /// When the coordinator does not answer.
+    pub fn kind(&self) -> Result<ClusterKind, PlaygroundError> {
+        self.wait(self.ctl().kind())
+    }
+
     /// The operators under way.
     ///
     /// # Errors
@@ -109,8 +117,10 @@ impl Cluster {
     /// # Errors
     /// When a region refuses.
     pub fn split(&self, keys: Vec<Bytes>) -> Result<Vec<(RegionId, KeyRange)>, PlaygroundError> {
+        let borders = Borders::of(self.kind()?);
+        let keys: Vec<Bytes> = keys.into_iter().map(|key| borders.stored(key)).collect();
         let parts = self.wait(self.ctl().split(&keys))?;
-        let parts: Vec<Region> = read(Whom::Pd, Value::Array(parts))?;
+        let parts: Vec<Region> = read(Whom::Pd, borders.plain_json(Value::Array(parts)))?;
         let range = |part: Region| (part.id(), KeyRange::new(part.start_key.0, part.end_key.0));
         Ok(parts.into_iter().map(range).collect())
     }

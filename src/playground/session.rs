@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use client::{ClientConfig, ClientError, RawClient, ScanOptions};
+use client::ClientConfig;
 use slog::{info, warn};
 use store::StopProgress;
 use tokio::time::timeout;
-use types::{KeyRange, StoreId};
+use types::{ClusterKind, KeyRange, StoreId};
 
 use super::cluster::{Cluster, Surroundings};
 use super::console::{Console, Said};
@@ -21,6 +21,7 @@ use super::traffic::Traffic;
 use super::watch::Watch;
 use super::words::Readable;
 use super::{ports, tables};
+use crate::key_client::{KeyClient, KeyClientError};
 use crate::waiting::Waiting;
 
 /// Regions that are shown without being asked for.
@@ -48,7 +49,8 @@ enum Flow {
 /// A cluster and its user.
 pub struct Session {
     cluster: Cluster,
-    client: RawClient,
+    raw: KeyClient,
+    txn: KeyClient,
     around: Surroundings,
     /// Stores whose failure was told.
     told_failures: BTreeSet<StoreId>,
@@ -60,10 +62,10 @@ impl Session {
     /// # Errors
     /// When the process shall end meanwhile.
     pub fn begin(cluster: Cluster, around: Surroundings) -> Result<Self, PlaygroundError> {
-        let pd = cluster.pd().clone();
         let config = ClientConfig { batch_commands: true, ..ClientConfig::default() };
-        let client = around.runtime.block_on(async { RawClient::new(pd, config) });
-        let session = Self { cluster, client, around, told_failures: BTreeSet::new() };
+        let client = |kind| KeyClient::new(kind, cluster.pd().clone(), config.clone());
+        let [raw, txn] = around.runtime.block_on(async { [ClusterKind::Raw, ClusterKind::TXN].map(client) });
+        let session = Self { cluster, raw, txn, around, told_failures: BTreeSet::new() };
         session.around.runtime.block_on(session.around.interrupt.or(session.wait_led()))?;
         Ok(session)
     }
@@ -82,29 +84,39 @@ impl Session {
         Ok(())
     }
 
+    /// The client for the present kind of the cluster.
+    fn client(&self) -> Result<&KeyClient, PlaygroundError> {
+        Ok(if self.cluster.kind()? == ClusterKind::TXN { &self.txn } else { &self.raw })
+    }
+
     /// Loads keys and reads them back.
     ///
     /// # Errors
     /// When a request fails, a key is not as it was written, or the process shall end meanwhile.
     pub fn load(&self, load: Load) -> Result<(), PlaygroundError> {
-        self.around.runtime.block_on(self.around.interrupt.or(load.run(&self.client, &self.around.logger)))
+        let client = self.client()?;
+        self.around.runtime.block_on(self.around.interrupt.or(load.run(client, &self.around.logger)))
     }
 
     /// Reads and writes so many times in a second, until the answer is dropped.
-    pub fn traffic(&self, rate: u32) -> Traffic {
-        Traffic::begin(&self.around.runtime, self.client.clone(), rate)
+    ///
+    /// # Errors
+    /// When the coordinator does not tell the kind.
+    pub fn traffic(&self, rate: u32) -> Result<Traffic, PlaygroundError> {
+        Ok(Traffic::begin(&self.around.runtime, self.client()?.clone(), rate))
     }
 
     /// Shows where everything is and how it is.
     ///
     /// # Errors
-    /// When the output is closed.
-    pub fn show(&self) -> io::Result<()> {
+    /// When the output is closed, or the coordinator does not tell the kind.
+    pub fn show(&self) -> Result<(), PlaygroundError> {
         let (address, status) = self.cluster.coordinator_addresses();
         let stores = self.cluster.stores();
         let mut out = io::stdout();
         writeln!(out, "{}", tables::stores(&stores))?;
-        writeln!(out, "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?;
+        writeln!(out, "{}", tables::regions(&self.cluster.regions()?, REGIONS_AT_START))?;
+        writeln!(out, "{}", kind(self.cluster.kind()?))?;
         writeln!(out, "coordinator: {address} (clients connect here), status http://{status}")?;
         let addresses = stores.iter().flat_map(|store| [store.address.as_str(), &store.status_address]);
         let addresses: Vec<&str> = addresses.chain([address, status]).collect();
@@ -185,7 +197,7 @@ impl Session {
             PromptCommand::Quit => return Ok(Flow::Quit),
             PromptCommand::Help => prompt::help(),
             PromptCommand::Stores => tables::stores(&self.cluster.stores()).to_string(),
-            PromptCommand::Regions => tables::regions(&self.cluster.regions(), usize::MAX),
+            PromptCommand::Regions => tables::regions(&self.cluster.regions()?, usize::MAX),
             PromptCommand::Kill { store } => self.kill(store.into())?,
             PromptCommand::Restart { store } => self.restart(store.into())?,
             PromptCommand::Transfer { region, store } => {
@@ -216,12 +228,12 @@ impl Session {
                 self.watch(console)?;
                 return Ok(Flow::Continue);
             }
-            PromptCommand::Put { key, value } => self.ask(self.client.put(key, value)).map(|()| "ok".to_owned())?,
-            PromptCommand::Get { key } => match self.ask(self.client.get(key))? {
+            PromptCommand::Put { key, value } => self.write(key, Some(value))?,
+            PromptCommand::Get { key } => match self.ask(self.client()?.get(key.into()))? {
                 Some(value) => Readable(&value).to_string(),
                 None => "(there is no such key)".to_owned(),
             },
-            PromptCommand::Delete { key } => self.ask(self.client.delete(key)).map(|()| "ok".to_owned())?,
+            PromptCommand::Delete { key } => self.write(key, None)?,
             PromptCommand::Scan { words } => self.scan(ScanRequest::new(&words))?,
         };
         writeln!(io::stdout(), "{answer}")?;
@@ -293,12 +305,18 @@ impl Session {
             format!("{}\n{}", tables::shares(&self.cluster.stores()), tables::moves(&self.cluster.operators()?));
         let taken = above.lines().count() + tables::LINES_AROUND_REGIONS;
         let limit = rows.map_or(REGIONS_AT_START, |rows| rows.saturating_sub(taken));
-        Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions(), limit)))
+        Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions()?, limit)))
+    }
+
+    fn write(&self, key: String, value: Option<String>) -> Result<String, PlaygroundError> {
+        self.ask(self.client()?.write(key.into(), value.map(Into::into)))?;
+        Ok("ok".to_owned())
     }
 
     fn scan(&self, request: ScanRequest) -> Result<String, PlaygroundError> {
         let range = KeyRange::new(request.start, request.end);
-        let pairs = self.ask(self.client.scan(range, request.limit, ScanOptions::default()))?;
+        let scanner = self.ask(self.client()?.scanner())?;
+        let pairs = self.ask(scanner.page(range, request.limit, false))?;
         let lines = pairs.iter().map(|(key, value)| {
             let shown = Readable(&value[..value.len().min(SCAN_VALUE_BYTES)]);
             let rest =
@@ -310,7 +328,7 @@ impl Session {
         Ok(format!("{lines}({} {keys})", pairs.len()))
     }
 
-    fn ask<T>(&self, request: impl Future<Output = Result<T, ClientError>>) -> Result<T, PlaygroundError> {
+    fn ask<T>(&self, request: impl Future<Output = Result<T, KeyClientError>>) -> Result<T, PlaygroundError> {
         self.around.runtime.block_on(self.around.interrupt.or(request))
     }
 
@@ -326,6 +344,17 @@ impl Session {
                 let _ = writeln!(io::stdout(), "store {store} is stopped");
             }
         })
+    }
+}
+
+/// A line about the clients that a cluster serves.
+fn kind(kind: ClusterKind) -> &'static str {
+    match kind {
+        ClusterKind::Raw => "kind: raw (for transactions, start a new playground with --api txn)",
+        ClusterKind::Open => {
+            "kind: open (a transactional client makes it txn; a raw write, `put` or `split` makes it raw)"
+        }
+        ClusterKind::Layer(_) => "kind: txn (each read and write is a transaction)",
     }
 }
 

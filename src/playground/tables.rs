@@ -102,10 +102,10 @@ pub fn parts(parts: &[(RegionId, KeyRange)]) -> Table {
 }
 
 fn bound(key: &[u8], unbounded: &str) -> String {
-    match coordinator::borders::short_key(key) {
+    match mvcc::key::decode(key).filter(|beginning| key.starts_with(beginning)) {
         _ if key.is_empty() => unbounded.to_owned(),
         // The padding of the first borders says nothing to a reader.
-        Some(beginning) => format!("{}…", Readable(beginning)),
+        Some(beginning) => format!("{}…", Readable(&beginning)),
         None => Readable(key).to_string(),
     }
 }

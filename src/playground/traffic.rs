@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use client::{ClientError, RawClient, ScanOptions};
+use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
+use txn::Transaction;
 use types::KeyRange;
 use types::seed::{Rng, Seed};
 
 use super::keys::{load_key, load_value};
+use crate::key_client::{KeyClient, KeyClientError};
 
 /// Most requests in a second.
 pub const MAX_RATE: u32 = 1000;
@@ -23,6 +25,9 @@ const VALUE_BYTES: usize = 128;
 /// Pairs that a scan asks for.
 const SCANNED: usize = 20;
 
+/// The key that transactions wait for.
+const COUNTER: &str = "counter";
+
 /// Most requests under way: those that find no leader wait for long.
 const IN_FLIGHT: usize = 256;
 
@@ -34,7 +39,7 @@ impl Traffic {
     ///
     /// # Panics
     /// When the rate is zero.
-    pub fn begin(runtime: &Handle, client: RawClient, rate: u32) -> Self {
+    pub fn begin(runtime: &Handle, client: KeyClient, rate: u32) -> Self {
         Self(runtime.spawn(go_on(client, Duration::from_secs(1) / rate)).abort_handle())
     }
 }
@@ -45,7 +50,7 @@ impl Drop for Traffic {
     }
 }
 
-async fn go_on(client: RawClient, pause: Duration) {
+async fn go_on(client: KeyClient, pause: Duration) {
     let mut rng = Rng::new(runtime::entropy_seed());
     let mut due = interval(pause);
     let mut under_way = JoinSet::new();
@@ -61,14 +66,25 @@ async fn go_on(client: RawClient, pause: Duration) {
 }
 
 /// One request; the number chooses its kind, its key and its value.
-async fn request(client: RawClient, number: u64) -> Result<(), ClientError> {
+async fn request(client: KeyClient, number: u64) -> Result<(), KeyClientError> {
     let mut rng = Rng::new(number);
     let key_number = rng.below(KEYS);
     let key = load_key(key_number);
-    match rng.below(10) {
-        0 => client.delete(key).await,
-        1 => client.scan(KeyRange::new(key, ""), SCANNED, ScanOptions::default()).await.map(drop),
-        2..=4 => client.put(key, load_value(Seed(number), key_number, VALUE_BYTES)).await,
+    match (rng.below(20), &client) {
+        (0..=1, _) => client.write(key, None).await,
+        (2..=3, _) => client.scanner().await?.page(KeyRange::new(key, ""), SCANNED, false).await.map(drop),
+        (4..=9, _) => client.write(key, Some(load_value(Seed(number), key_number, VALUE_BYTES))).await,
+        (10, KeyClient::Txn(client)) => Ok(client.transact(move |txn| count(txn, key.clone())).await?),
         _ => client.get(key).await.map(drop),
     }
+}
+
+/// Raises the counter under a lock, and writes the new number to a key as well.
+async fn count(txn: Transaction, key: Bytes) -> Result<(), txn::Error> {
+    let before = txn.get_for_update(COUNTER).await?;
+    let before: u64 = before.and_then(|text| std::str::from_utf8(&text).ok()?.parse().ok()).unwrap_or(0);
+    let after = before.wrapping_add(1).to_string();
+    txn.put(COUNTER, after.clone());
+    txn.put(key, after);
+    Ok(())
 }

@@ -1,11 +1,15 @@
 //! `raftyard ctl` as a user runs it, against a cluster of real processes.
 
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use txn::TxnOptions;
+use types::SafePoints;
 
 use crate::support;
 use crate::support::placement::Placement;
+use crate::support::process::Process;
 use crate::support::program::run;
 use crate::support::program::terminal::Terminal;
 use crate::support::wait::until;
@@ -77,6 +81,7 @@ fn a_cluster_is_looked_at_and_given_orders() {
         let ctl = Ctl::new(&cluster);
         stores_are_shown(&ctl, &cluster);
         keys_are_written_and_read(&ctl);
+        assert!(ctl.fails(4, &["locks"]).contains("of the kind raw"));
         orders_name_their_cluster(&ctl);
         tables_fit(&ctl);
         regions_are_shown(&ctl);
@@ -101,6 +106,96 @@ fn a_store_is_evicted_and_a_range_gets_a_rule() {
         a_range_gets_a_rule(&ctl).await;
         cluster.assert_no_panic();
     });
+}
+
+#[test]
+fn a_transactional_cluster_has_plain_keys_and_shows_what_holds_old_versions() {
+    support::run(async {
+        let shape = ClusterShape { stores: 1, split_keys: vec!["m".to_owned()], ..ClusterShape::default() };
+        let with_kind = |process: Process, _| process.flag("--api", "txn");
+        let cluster = Cluster::start_placed(shape.setting("GC__LIFE_TIME", "1s"), with_kind).await;
+        let (ctl, client) = (Ctl::new(&cluster), client::layer::transactions(cluster.pd().await));
+        // From here on the safe point stands still, while the other commands run.
+        let (pd, now) = (cluster.pd().await, client.timestamp().await.unwrap());
+        pd.set_barrier(&"backup".into(), now, Duration::from_secs(3600)).await.unwrap();
+        keys_are_written_and_read(&ctl);
+        regions_are_shown(&ctl);
+        regions_are_cut(&ctl).await;
+        rules_and_operators_have_plain_keys(&ctl).await;
+        locks_are_shown(&ctl, &client).await;
+
+        has_problem(&ctl, r#"The barrier "backup" holds it"#).await;
+        pd.set_barrier(&"backup".into(), now, Duration::from_secs(1)).await.unwrap();
+        is_healthy(&ctl).await;
+        let top = ctl.json(&["top"]);
+        assert!(top["kind"] == "txn" && top["safe_points"]["gc"].as_u64() > Some(0), "{top}");
+        cluster.assert_no_panic();
+    });
+}
+
+#[test]
+fn a_lock_that_the_safe_point_has_passed_is_a_problem() {
+    support::run(async {
+        let shape = ClusterShape { stores: 1, split_keys: Vec::new(), ..ClusterShape::default() };
+        let cluster = Cluster::start(shape.setting("GC__LIFE_TIME", "4s").setting("GC__WALKS", "off")).await;
+        let (ctl, client) = (Ctl::new(&cluster), client::layer::transactions(cluster.pd().await));
+        let holder = client.begin(TxnOptions { lock_ttl: Some(Duration::from_secs(600)), ..TxnOptions::default() });
+        let holder = holder.await.unwrap();
+        holder.get_for_update("fruit").await.unwrap();
+        let now = client.timestamp().await.unwrap();
+        cluster.pd().await.advance_safe_points(SafePoints { gc: now, txn: now }).await.unwrap();
+        has_problem(&ctl, "has passed 1 lock in region").await;
+        holder.rollback().await;
+        assert!(is_healthy(&ctl).await.contains("note: gc.walks is off"));
+        cluster.assert_no_panic();
+    });
+}
+
+async fn has_problem(ctl: &Ctl, words: &str) {
+    until(words, async || match ctl.ends(&["health"]) {
+        (Some(6), said) if said.contains(words) => Ok(()),
+        (_, said) => Err(said),
+    })
+    .await;
+}
+
+async fn rules_and_operators_have_plain_keys(ctl: &Ctl) {
+    let rule = r#"{"id": "cache", "from": "b", "to": "c", "replicas": 1}"#;
+    let (status, said) = run(&["ctl", "--pd", &ctl.pd, "rule", "set", "-"], rule);
+    assert!(status == Some(0) && said.contains("from b to c"), "{said}");
+    assert_eq!(ctl.json(&["rule"])[0]["end_key"], "63");
+    ctl.says(&["operator", "add", "split", &id(&ctl.json(&["region", "key", "x"])["id"]), "--key", "x"]);
+    until("the rule and the operator have made borders", async || {
+        let starts = ["b", "x"].map(|key| ctl.json(&["region", "key", key])["start_key"].clone());
+        if starts == ["62", "78"] { Ok(()) } else { Err(format!("{starts:?}")) }
+    })
+    .await;
+}
+
+async fn locks_are_shown(ctl: &Ctl, client: &txn::Client) {
+    let client = client.with_timeout(Duration::from_secs(120));
+    let options = TxnOptions { lock_ttl: Some(Duration::from_secs(600)), ..TxnOptions::default() };
+    let (holder, waiter) = (client.begin(options.clone()).await.unwrap(), client.begin(options).await.unwrap());
+    for key in ["apple", "pear"] {
+        holder.get_for_update(key).await.unwrap();
+    }
+    let [held, waits] = [&holder, &waiter].map(|txn| txn.start_ts().unwrap().get());
+    let waiting = tokio::spawn(async move { waiter.get_for_update("pear").await.map(drop) });
+    until("the waiter is shown", async || {
+        let pear = ctl.json(&["locks", "--older-than", "0s"])["locks"][1].clone();
+        let found = json!([pear["key"], pear["primary"], pear["start_ts"], pear["kind"], pear["waiters"]]);
+        if found == json!(["70656172", "6170706C65", held, "pessimistic", [waits]]) {
+            Ok(())
+        } else {
+            Err(pear.to_string())
+        }
+    })
+    .await;
+    let cut = ctl.says(&["locks", "--older-than", "0s", "--limit", "1"]);
+    assert!(cut.contains(&format!("apple  pessimistic  {held}")) && cut.ends_with("--from 'pear'"), "{cut}");
+    assert_eq!(ctl.says(&["locks", "--older-than", "1h"]), "no lock is older than 1 h 0 min");
+    holder.rollback().await;
+    waiting.await.unwrap().unwrap();
 }
 
 /// What `health` says, once the cluster is healthy.

@@ -12,9 +12,14 @@ use crate::support::program::{Program, answer, run};
 fn a_load_is_read_back_and_the_end_is_a_success() {
     let (status, said) = run(&["playground", "--load", "2000", "--exit"], "");
     assert_eq!(status, Some(0), "{said}");
-    for part in
-        ["writing: 2000 of 2000 keys", "wrote 2000 keys", "read back 2000 keys", "serving", "store 3 is stopped"]
-    {
+    for part in [
+        "writing: 2000 of 2000 keys",
+        "wrote 2000 keys",
+        "read back 2000 keys",
+        "kind: raw",
+        "serving",
+        "store 3 is stopped",
+    ] {
         assert!(said.contains(part), "{part:?} is missing in:\n{said}");
     }
     let data = said.lines().find_map(|line| line.strip_prefix("data in ")?.split(',').next()).unwrap();
@@ -97,6 +102,52 @@ fn a_data_directory_is_taken_up_again() {
         "{said}"
     );
     assert!(data.path().join("playground.log").is_file());
+}
+
+#[test]
+fn a_transactional_playground_has_plain_keys_and_keeps_its_kind() {
+    let data = tempfile::tempdir().unwrap();
+    let arguments = ["playground", "--regions", "4", "--data-dir", data.path().to_str().unwrap()];
+    let first = [&arguments[..], &["--api", "txn", "--load", "300", "--traffic", "100"]].concat();
+    let (status, said) =
+        run(&first, "put pear green\nput veg leek\nsplit q\nkill 1\ndelete veg\nput quince hard\nquit\n");
+    assert!(status == Some(0) && said.contains("read back 300 keys") && said.contains("kind: txn"), "{said}");
+    assert_eq!(rows(&answer(&said, "split q"), "q").len(), 2, "{said}");
+
+    let (status, said) = run(&arguments, "get pear\nscan p\nregions\nquit\n");
+    assert!(status == Some(0) && said.contains("kind: txn"), "{said}");
+    assert_eq!(answer(&said, "get pear"), "green", "{said}");
+    assert_eq!(answer(&said, "scan p"), "pear = green\nquince = hard\n(2 keys)", "{said}");
+    let regions = answer(&said, "regions");
+    assert_eq!((rows(&regions, "q").len(), rows(&regions, "4000").len()), (2, 2), "{regions}");
+
+    let (status, said) = run(&[&arguments[..], &["--api", "raw"]].concat(), "quit\n");
+    assert!(status == Some(1) && said.contains("holds a txn cluster"), "{said}");
+}
+
+#[test]
+fn the_prompt_follows_the_first_client_of_an_open_playground() {
+    let mut terminal = Terminal::start(&["playground", "--stores", "1", "--regions", "2"], 24, 200);
+    let shown = terminal.wait_for("(clients connect here)");
+    assert!(shown.contains("kind: open"), "{shown}");
+    let pd = shown.split("coordinator: ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap().to_owned();
+    // Neither reads nor `ctl locks` decide the kind.
+    enter(&mut terminal, "get fruit");
+    terminal.wait_for("(there is no such key)");
+    assert_eq!(run(&["ctl", "--pd", &pd, "get", "fruit"], "").0, Some(5));
+    assert_eq!(run(&["ctl", "--pd", &pd, "locks"], "").0, Some(0));
+    let (_, said) = run(&["ctl", "--pd", &pd, "top"], "");
+    assert!(said.contains("kind open"), "{said}");
+    crate::support::run(async {
+        let client = tikv_client::TransactionClient::new(vec![pd]).await.unwrap();
+        let mut txn = client.begin_optimistic().await.unwrap();
+        txn.put("fruit".to_owned(), "apple").await.unwrap();
+        txn.commit().await.unwrap();
+    });
+    enter(&mut terminal, "get fruit");
+    terminal.wait_for("\napple");
+    enter(&mut terminal, "quit");
+    assert_eq!(terminal.end().0, Some(0));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use types::range::HexKey;
 use types::{RegionId, StoreId, hex};
 
 use crate::ailment::Ailment;
+use crate::collection::Collection;
 
 /// Stores.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -153,6 +154,10 @@ pub struct StoreNow {
     pub certificate_expires_at: Option<u64>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
     pub vitals: Option<Vitals>,
+    /// The kind of the cluster. An earlier release tells none.
+    pub kind: String,
+    /// Only a store that serves transactions tells it.
+    pub collection: Option<Collection>,
 }
 
 impl StoreNow {

@@ -9,12 +9,13 @@
 //!   replicas, and repairs can proceed. A question without an answer is a problem too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`ailment`], [`answers`], [`balance`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
+//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
 
 pub mod ailment;
 pub mod answers;
 pub mod balance;
 mod census;
+pub mod collection;
 pub mod doubts;
 pub mod overview;
 pub mod poll;

@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::ailment::{Ailment, Counts};
 use crate::answers::{HexBytes, Operator, Region, Store};
 use crate::census::{Census, is_missing};
+use crate::collection::SafePointsRow;
 use crate::poll::Poll;
 use crate::problem::{Problem, find, notices};
 use crate::quorum::Probes;
@@ -23,9 +24,13 @@ pub struct Overview {
     pub unix_ms: u64,
     /// Whether the coordinator answers. If not, stores and regions are told by the stores.
     pub placement_driver: bool,
+    /// `raw`, `txn` or `open`.
+    pub kind: String,
+    /// Only a transactional cluster has them.
+    pub safe_points: Option<SafePointsRow>,
     /// The most severe first.
     pub problems: Vec<Problem>,
-    /// Sentences about evictions, pauses, and stores that were slow. These are no problems.
+    /// Sentences about evictions, pauses, stores that were slow, and walks that are off. These are no problems.
     pub notices: Vec<String>,
     pub stores: Vec<StoreRow>,
     /// How many regions there are, and how many of them problems were looked for in.
@@ -120,8 +125,10 @@ impl Overview {
         Self {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
+            kind: poll.kind.to_string(),
+            safe_points: poll.safe_points(),
             problems: find(poll, &census, unix_ms),
-            notices: notices(&poll.balance),
+            notices: notices(poll),
             stores: poll.stores.iter().map(store).collect(),
             region_count: poll.region_count.max(regions.len()),
             regions_checked: regions.len(),

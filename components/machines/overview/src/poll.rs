@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use types::{KeyRange, StoreId};
+use types::{ClusterKind, KeyRange, StoreId};
 
 use crate::answers::{CoordinatorNow, Operator, Region, Store};
 use crate::balance::{Balance, Rule};
+use crate::collection::{Barrier, Collection, SafePointsRow};
 use crate::quorum::Probes;
 
 /// All answers of the coordinator and the stores.
@@ -18,6 +19,10 @@ pub struct Poll {
     pub unanswered: Vec<(&'static str, String)>,
     /// How the coordinator's process is.
     pub coordinator: CoordinatorNow,
+    /// What the cluster stores.
+    pub kind: ClusterKind,
+    /// What holds the safe points back.
+    pub barriers: Vec<Barrier>,
     /// How regions are placed.
     pub settings: Settings,
     /// The schedulers and the rules.
@@ -26,7 +31,7 @@ pub struct Poll {
     pub stores: Vec<Store>,
     /// What the stores say themselves.
     pub probes: Probes,
-    /// By key; the first of them where there are too many.
+    /// By key; the first of them where there are too many. Borders are keys as clients write them, here and in the rules.
     pub regions: Vec<Region>,
     /// How many there are.
     pub region_count: usize,
@@ -37,6 +42,19 @@ pub struct Poll {
 }
 
 impl Poll {
+    /// The stores that serve transactions, by id.
+    pub(crate) fn collections(&self) -> impl Iterator<Item = (u64, &Collection)> {
+        self.probes.answers.iter().filter_map(|(store, now)| Some((store.0, now.collection.as_ref()?)))
+    }
+
+    /// `None` when no store that answers serves transactions.
+    pub(crate) fn safe_points(&self) -> Option<SafePointsRow> {
+        let all = || self.collections().map(|(_, collection)| collection);
+        let newest = all().max_by_key(|collection| collection.gc_safe_point)?;
+        let txn = all().map(|collection| collection.txn_safe_point).max()?;
+        Some(SafePointsRow { gc: newest.gc_safe_point, txn, age_seconds: newest.age_seconds })
+    }
+
     /// The rule that places a region.
     pub(crate) fn rule_of(&self, region: &Region) -> Option<&Rule> {
         self.balance.rule_of(&KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()))

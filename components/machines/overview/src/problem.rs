@@ -3,6 +3,7 @@
 #![allow(missing_docs, reason = "fields are named as in the JSON that is made of them")]
 
 mod balance;
+mod collection;
 mod regions;
 mod repairs;
 mod stores;
@@ -16,8 +17,6 @@ use types::StoreId;
 
 use crate::census::Census;
 use crate::poll::Poll;
-
-pub(crate) use balance::notices;
 
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
@@ -77,6 +76,8 @@ kinds! {
     StoreSlow = "store-slow",
     /// So many stores are slow that they keep their leaders.
     StoresOverloaded = "stores-overloaded",
+    /// Locks are older than the GC safe point.
+    StaleLocks = "stale-locks",
     /// Regions have fewer working voters than they should have.
     ReplicasMissing = "replicas-missing",
     /// Repairs are switched off, or a drain or an operator stands still.
@@ -91,6 +92,8 @@ kinds! {
     EvictionStalled = "eviction-stalled",
     /// The schedulers have waited for reports for long.
     SchedulersWait = "schedulers-wait",
+    /// Old versions are not collected.
+    SafePointStill = "safe-point-still",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
     /// Leaders have not heard of members for long.
@@ -154,6 +157,7 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     problems.extend(stores::find(poll, unix_ms));
     problems.extend(repairs::find(poll));
     problems.extend(balance::find(poll));
+    problems.extend(collection::find(poll, census, unix_ms));
     problems.extend(poll.pd_error.as_ref().map(|error| {
         let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
         Problem::new(Kind::PdSilent, text)
@@ -168,6 +172,16 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     }
     problems.sort();
     problems
+}
+
+/// Sentences about states that are healthy, and must not be forgotten.
+pub(crate) fn notices(poll: &Poll) -> Vec<String> {
+    balance::notices(&poll.balance).into_iter().chain(collection::notice(poll)).collect()
+}
+
+/// Such as "1 region" and "2 regions".
+fn count(number: u64, word: &str) -> String {
+    format!("{number} {word}{}", if number == 1 { "" } else { "s" })
 }
 
 /// The word that agrees with so many ids.

@@ -37,7 +37,7 @@ use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
 use crate::moves::Splits;
-use crate::status::{Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
+use crate::status::{CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
 /// The version that the store tells the coordinator: pd-server enables features by it.
@@ -233,6 +233,7 @@ async fn start(
     let agent = Agent::new(clock.now(), agent_config, around, unregistered);
     let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
 
+    let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions, kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let addresses = Arc::clone(&addresses);
@@ -254,7 +255,10 @@ async fn start(
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
     let operations = StoreOperations::new(handle, splits, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
-    status.show(Arc::new(source.with_readiness(readiness)), operations.merge(page));
+    if let Some(collection) = collection.clone() {
+        runtime.spawn(collection.watch(logger.clone()));
+    }
+    status.show(Arc::new(source.with_readiness(readiness).with_collection(collection)), operations.merge(page));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);

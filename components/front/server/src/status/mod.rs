@@ -25,6 +25,7 @@
 //! here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it was
 //! thought to be, 503 for what may be tried again later.
 
+mod collection;
 mod config;
 mod differing;
 pub(crate) mod health;
@@ -61,6 +62,7 @@ use tokio::net::TcpListener;
 use tonic::codegen::Service;
 use types::RegionId;
 
+pub use collection::CollectionStatus;
 pub use config::shown;
 pub use node::agent::Differing;
 pub use operations::StoreOperations;

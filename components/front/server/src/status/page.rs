@@ -3,7 +3,7 @@
 //! | path | answer |
 //! |---|---|
 //! | `/` | the page: one file that needs no other |
-//! | `/overview?from={hex}&limit={n}&only={ailment}` | the data of the page: problems, stores, operators, and the regions from a key on |
+//! | `/overview?from={hex}&limit={n}&only={ailment}` | the data of the page: problems, stores, operators, and the regions from a key on. Keys are plain in all kinds of clusters |
 
 use std::sync::Arc;
 

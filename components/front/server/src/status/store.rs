@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use store::{StoreHandle, StoreState, Trouble};
 use types::{RegionId, StoreId};
 
+use super::collection::CollectionStatus;
 use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
@@ -27,6 +28,7 @@ pub struct StoreStatus {
     version: &'static str,
     start_timestamp: u64,
     readiness: Option<Readiness>,
+    collection: Option<CollectionStatus>,
 }
 
 impl StoreStatus {
@@ -41,13 +43,29 @@ impl StoreStatus {
         start_timestamp: u64,
     ) -> Self {
         let engines = Mutex::new(EngineMetrics::new(&registry, store.ident().store));
-        Self { store, registry, engines, differing, config, version, start_timestamp, readiness: None }
+        Self {
+            store,
+            registry,
+            engines,
+            differing,
+            config,
+            version,
+            start_timestamp,
+            readiness: None,
+            collection: None,
+        }
     }
 
     /// The store is ready only when it has also caught up.
     #[must_use]
     pub fn with_readiness(self, readiness: Readiness) -> Self {
         Self { readiness: Some(readiness), ..self }
+    }
+
+    /// The status also tells of the collection of old versions, if the store can serve transactions.
+    #[must_use]
+    pub fn with_collection(self, collection: Option<CollectionStatus>) -> Self {
+        Self { collection, ..self }
     }
 
     /// Why the store is not ready, if it is not.
@@ -96,10 +114,11 @@ impl StatusSource for StoreStatus {
 
     fn status(&self) -> Value {
         let (ident, counts, leaderless) = (self.store.ident(), self.store.counts(), self.store.leaderless());
-        json!({
+        let mut status = json!({
             "version": self.version,
             "cluster_id": ident.cluster.0,
             "store_id": ident.store.0,
+            "kind": self.store.kind().name(),
             "state": if self.store.is_removed() { "removed" } else { state_name(self.store.state()) },
             "start_timestamp": self.start_timestamp,
             "regions": counts.regions,
@@ -109,7 +128,11 @@ impl StatusSource for StoreStatus {
             super::LEADERLESS: super::first_ids(&leaderless),
             "regions_without_leader_count": leaderless.len(),
             "differing_regions": differing::to_json(&self.differing),
-        })
+        });
+        if let Some(collection) = self.collection.as_ref().and_then(CollectionStatus::now) {
+            status["collection"] = json!(collection);
+        }
+        status
     }
 
     fn is_ready(&self) -> bool {

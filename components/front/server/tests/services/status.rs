@@ -64,7 +64,7 @@ async fn status_and_config() {
     let status = get(&store, "/status").await;
     let expected = json!({
         "version": "8.5.6", "cluster_id": 7, "store_id": 3, "state": "serving", "start_timestamp": 1_700_000_000_u64,
-        "regions": 2, "leaders": 2, "replaying": 0, "differing_regions": [], "disk_full": false,
+        "kind": "raw", "regions": 2, "leaders": 2, "replaying": 0, "differing_regions": [], "disk_full": false,
         "regions_without_leader": [], "regions_without_leader_count": 0,
     });
     assert_eq!((status.status, status.json()), (200, expected));

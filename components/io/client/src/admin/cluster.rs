@@ -454,6 +454,29 @@ mod tests {
         assert_eq!(kinds(broken).await, ["not-checked"]);
     }
 
+    #[tokio::test]
+    async fn the_stores_name_the_kind_where_the_coordinator_does_not() {
+        let store = |kind: Value| json!({ "store_id": 1, "kind": kind });
+        for (of_coordinator, of_store, expected) in [
+            (json!({ "id": 7, "kind": "open" }), store("txn".into()), "open"),
+            (json!({ "id": 7 }), store("txn".into()), "txn"),
+            (json!({ "id": 7 }), store(Value::Null), "raw"),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let cluster = Cluster::new(vec![address.clone()], Duration::from_secs(30));
+            let stores =
+                json!({ "stores": [{ "store": { "id": 2 } }, { "store": { "id": 1, "status_address": address } }] });
+            let server = tokio::spawn(serve(listener, move |path| match path {
+                "/pd/api/v1/cluster" => (200, of_coordinator.clone()),
+                "/pd/api/v1/stores" => (200, stores.clone()),
+                _ => (200, of_store.clone()),
+            }));
+            assert_eq!(cluster.kind().await.unwrap().name(), expected);
+            server.abort();
+        }
+    }
+
     #[test]
     fn settings_that_stop_repairs_are_noticed() {
         let halted_by = |schedule: Value| settings(&json!({ "schedule": schedule })).halted_by;

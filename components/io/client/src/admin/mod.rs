@@ -2,17 +2,21 @@
 //!
 //! [`Cluster`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
 //! all processes, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
-//! the verdict rests on the stores' answers alone.
+//! the verdict rests on the stores' answers alone. Requests and answers have borders as they are stored, and [`Borders`] converts them; the
+//! verdict has plain keys.
 //!
 //! A request that changes something is sent again only when it surely had no effect. Everything runs on the caller's runtime.
 
 mod balance;
+mod borders;
 mod cluster;
 mod error;
 mod gathered;
+mod kind;
 mod probe;
 mod watch;
 
+pub use borders::Borders;
 pub use cluster::{Cluster, read};
 pub use error::{AskError, Whom};
 pub use gathered::{Gathered, signed};

@@ -8,11 +8,13 @@ use overview::Doubts;
 use overview::Overview;
 use overview::Poll;
 use overview::answers::{Operator, Region, Store, StoreRegion};
+use overview::collection::GcState;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
-use types::Instant;
+use types::{ClusterKind, Instant};
 
+use super::borders::Borders;
 use super::cluster::{Cluster, read};
 use super::error::{AskError, Whom};
 use super::gathered::Gathered;
@@ -90,13 +92,14 @@ impl Watch {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, regions, operators, settings, balance, coordinator, ()) = tokio::join!(
+        let (stores, regions, operators, settings, balance, coordinator, gc, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
             self.cluster.balance_if_served(),
             self.cluster.coordinator(),
+            self.cluster.gc_state(),
             probe(&mut poll.probes, &self.cluster, known)
         );
         let regions = stores.and_then(|stores| {
@@ -108,6 +111,7 @@ impl Watch {
         poll.probes.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));
         poll.probes.judge(known, regions.is_ok());
         poll.stores.clone_from(known);
+        poll.kind = kind(gc.as_ref().ok(), &poll);
         match regions {
             Ok((regions, count)) => {
                 poll.probes.miss_lost_stores(known, &regions);
@@ -118,6 +122,9 @@ impl Watch {
                 poll.settings.replicas.take_if(|_| balance.is_err());
                 poll.balance = or_default(balance, "its schedulers and rules", &mut poll);
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
+                if poll.kind == ClusterKind::TXN {
+                    poll.barriers = or_default(gc, "its safe points", &mut poll).barriers.unwrap_or_default();
+                }
             }
             Err(error) => {
                 poll.pd_error = Some(error.cause());
@@ -131,6 +138,9 @@ impl Watch {
                 poll.regions.truncate(MAX_REGIONS);
             }
         }
+        let borders = Borders::of(poll.kind);
+        poll.regions.iter_mut().for_each(|region| borders.make_plain([&mut region.start_key, &mut region.end_key]));
+        poll.balance.rules.iter_mut().for_each(|rule| borders.make_plain([&mut rule.start_key, &mut rule.end_key]));
         poll
     }
 
@@ -164,6 +174,13 @@ impl Watch {
         }
         merged.by_key()
     }
+}
+
+/// The kind by the coordinator and the stores. Some of them may not have learned a decision yet.
+fn kind(gc: Option<&GcState>, poll: &Poll) -> ClusterKind {
+    let names = gc.map(|gc| &gc.kind).into_iter().chain(poll.probes.answers.values().map(|now| &now.kind));
+    let kinds = names.filter_map(|name| ClusterKind::from_name(name));
+    kinds.min_by_key(|kind| *kind == ClusterKind::Open).unwrap_or_default()
 }
 
 /// An answer, or a note that it is missing: one missing answer is no reason to hide the others.

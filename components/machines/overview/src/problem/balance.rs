@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, Problem, agree, capital, name};
+use super::{Kind, Problem, agree, capital, count, name};
 use crate::balance::{Balance, SchedulerNow, StoreBalance};
 use crate::poll::{Doubt, Poll};
 
@@ -49,8 +49,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     problems
 }
 
-/// Sentences about states that are healthy, and must not be forgotten.
-pub(crate) fn notices(balance: &Balance) -> Vec<String> {
+/// Sentences about evictions, pauses, and stores that were slow.
+pub(super) fn notices(balance: &Balance) -> Vec<String> {
     let mut notices = Vec::new();
     let evicted = stores(balance, |store| store.is_evicted);
     if let Some(first) = evicted.first() {
@@ -87,9 +87,4 @@ fn stores(balance: &Balance, is_meant: impl Fn(&StoreBalance) -> bool) -> BTreeS
 fn of_stores(kind: Kind, stores: &BTreeSet<u64>, rest: impl FnOnce() -> String) -> Option<Problem> {
     let text = || format!("{} {}", capital(&name("store", stores)), rest());
     (!stores.is_empty()).then(|| Problem::new(kind, text()).of_stores(stores))
-}
-
-/// Such as "1 region" and "2 regions".
-fn count(number: u64, word: &str) -> String {
-    format!("{number} {word}{}", if number == 1 { "" } else { "s" })
 }

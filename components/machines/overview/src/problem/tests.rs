@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::answers::{Store, StoreNow, Vitals};
+use crate::collection::{Barrier, Collection, StaleLocks};
 use crate::doubts::GRACE;
 use crate::{Ailment, Doubts, Overview};
 use types::Instant;
@@ -488,4 +489,74 @@ fn an_eviction_is_a_problem_only_while_it_stands_still() {
     assert_eq!(kinds(&poll), [], "the store knows better than its reports");
     silence(&mut poll, &[2]);
     assert!(!kinds(&poll).contains(&Kind::EvictionStalled));
+}
+
+/// A healthy cluster whose stores have served transactions for a day, with a life time of ten minutes.
+fn collecting(change: impl Fn(u64, &mut Collection)) -> Poll {
+    let mut poll = proven();
+    for (store, now) in &mut poll.probes.answers {
+        let collection = now.collection.insert(Collection {
+            gc_safe_point: 50,
+            txn_safe_point: 50,
+            age_seconds: Some(1400),
+            serving_seconds: 86_400,
+            life_time_seconds: 600,
+            walks: true,
+            ..Collection::default()
+        });
+        change(store.0, collection);
+    }
+    poll
+}
+
+#[test]
+fn a_safe_point_stands_still_only_after_stores_had_time_to_move_it() {
+    assert_eq!(lasting(&proven()).safe_points, None);
+    assert_eq!(kinds(&collecting(|_, _| {})), []);
+    for age in [Some(3600), None] {
+        assert_eq!(kinds(&collecting(|_, now| now.age_seconds = age)), [Kind::SafePointStill]);
+        assert_eq!(kinds(&collecting(|_, now| (now.age_seconds, now.serving_seconds) = (age, 60))), []);
+        let by_others = lasting(&collecting(|_, now| (now.age_seconds, now.walks) = (age, false)));
+        assert!(by_others.problems.is_empty() && by_others.notices[0].contains("gc.walks is off"), "{by_others:?}");
+    }
+    let one_is_behind = collecting(|store, now| {
+        if store == 3 {
+            (now.gc_safe_point, now.age_seconds) = (40, Some(3600));
+        }
+    });
+    assert_eq!((kinds(&one_is_behind), lasting(&one_is_behind).safe_points.unwrap().gc), (vec![], 50));
+}
+
+#[test]
+fn a_safe_point_that_stands_still_names_the_cause() {
+    let text = |poll: &Poll| find(poll).into_iter().find(|problem| problem.kind == Kind::SafePointStill).unwrap().text;
+    let still = collecting(|store, now| {
+        now.age_seconds = Some(3600);
+        now.trouble = (store == 2).then(|| "No answer.".to_owned());
+    });
+    let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
+    let harmless = vec![barrier("gc_worker", 50, i64::MAX), barrier("later", 51, i64::MAX), barrier("expired", 50, 1)];
+    let said = text(&Poll { barriers: harmless, ..still.clone() });
+    assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: No answer."), "{said}");
+    for (name, expected) in [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3", "still uses store 3")]
+    {
+        let said = text(&Poll { barriers: vec![barrier(name, 50, i64::MAX)], ..still.clone() });
+        assert!(said.contains(expected) && !said.contains("says"), "{said}");
+    }
+    let mut frozen = still.clone();
+    vitals(&mut frozen, 2).frozen = [9].into();
+    assert!(text(&frozen).contains("Region 9 is unavailable"), "{}", text(&frozen));
+    let mixed = collecting(|store, now| (now.age_seconds, now.walks) = (Some(3600), store != 2));
+    assert!(text(&mixed).contains("gc.walks is off at store 2"), "{}", text(&mixed));
+}
+
+#[test]
+fn locks_below_the_safe_point_are_a_problem() {
+    let poll = collecting(|store, now| {
+        if store > 1 {
+            now.stale_locks = StaleLocks { count: store, regions: [2 * store + 3].into() };
+        }
+    });
+    let [problem] = &find(&poll)[..] else { panic!("{:?}", find(&poll)) };
+    assert!(problem.kind == Kind::StaleLocks && problem.text.contains("5 locks in regions 7 and 9"), "{problem:?}");
 }

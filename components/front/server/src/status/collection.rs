@@ -1,0 +1,99 @@
+//! What a store tells of the collection of old versions: its safe points, and the locks that they have passed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::region::Role;
+use engine::{EngineError, IterRange};
+use mvcc::record::Lock;
+use overview::collection::{Collection, StaleLocks};
+use parking_lot::Mutex;
+use slog::{Logger, warn};
+use store::StoreHandle;
+use tokio::time::sleep;
+use types::{ClusterKind, ColumnFamily, Instant, KeyRange, Timestamp};
+
+use super::MAX_IDS;
+use crate::kv::Transactions;
+
+/// The longest pause between two searches for locks. A short life time makes the pause shorter.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// Most locks that one search reads.
+const MAX_LOCKS: usize = 1 << 20;
+
+/// Watches the collection at one store. Cheap to clone.
+#[derive(Clone)]
+pub struct CollectionStatus {
+    store: StoreHandle,
+    transactions: Transactions,
+    seen: Arc<Mutex<Seen>>,
+}
+
+#[derive(Default)]
+struct Seen {
+    /// When the store was first seen to serve transactions.
+    since: Option<Instant>,
+    stale_locks: StaleLocks,
+}
+
+impl CollectionStatus {
+    /// For a store that serves transactions, or may come to serve them.
+    pub fn new(store: StoreHandle, transactions: Transactions) -> Self {
+        Self { store, transactions, seen: Arc::default() }
+    }
+
+    /// Searches for locks below the GC safe point, again and again. Reads the engine directly, and so wakes no region.
+    pub async fn watch(self, logger: Logger) {
+        while self.store.kind() != ClusterKind::Raw {
+            let Some((status, config)) = self.transactions.gc_status().zip(self.transactions.gc_config()) else {
+                sleep(Duration::from_secs(1)).await;
+                continue;
+            };
+            self.seen.lock().since.get_or_insert(self.store.now());
+            let (store, safe_point) = (self.store.clone(), status.safe_points.gc);
+            match tokio::task::spawn_blocking(move || stale_locks(&store, safe_point)).await {
+                Ok(Ok(found)) => self.seen.lock().stale_locks = found,
+                Ok(Err(error)) => warn!(logger, "the search for old locks failed"; "reason" => %error),
+                Err(_runtime_ends) => return,
+            }
+            sleep(PAUSE.min(config.life_time / 4)).await;
+        }
+    }
+
+    /// `None` until the store serves transactions.
+    pub(super) fn now(&self) -> Option<Collection> {
+        let (status, config) = self.transactions.gc_status().zip(self.transactions.gc_config())?;
+        let seen = self.seen.lock();
+        Some(Collection {
+            gc_safe_point: status.safe_points.gc.get(),
+            txn_safe_point: status.safe_points.txn.get(),
+            age_seconds: status.age.map(|age| age.as_secs()),
+            serving_seconds: seen.since.map_or(0, |since| self.store.now().since(since).as_secs()),
+            life_time_seconds: config.life_time.as_secs(),
+            walks: config.walks,
+            trouble: status.trouble,
+            stale_locks: seen.stale_locks.clone(),
+        })
+    }
+}
+
+fn stale_locks(store: &StoreHandle, safe_point: Timestamp) -> Result<StaleLocks, EngineError> {
+    let range = IterRange { skip_cache: true, ..IterRange::new(KeyRange::all()) };
+    let mut locks = store.engines().state.iter(ColumnFamily::Lock.into(), range)?;
+    let (mut found, mut read, mut is_on_lock) = (StaleLocks::default(), 0, locks.seek_to_first()?);
+    while is_on_lock && read < MAX_LOCKS {
+        // A follower may not have applied the end of a lock yet.
+        if Lock::decode(locks.value()).is_ok_and(|lock| lock.start_ts < safe_point)
+            && let Some(led) = store.region_at(locks.key()).filter(|view| view.role == Role::Leader)
+        {
+            found.count += 1;
+            if found.regions.len() < MAX_IDS {
+                found.regions.insert(led.descriptor.id.0);
+            }
+        }
+        read += 1;
+        is_on_lock = locks.next()?;
+    }
+    Ok(found)
+}

@@ -1,0 +1,50 @@
+//! Finds the kind of a cluster (T21), and the barriers of its safe points.
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use overview::collection::GcState;
+use types::ClusterKind;
+
+use super::cluster::{Cluster, read};
+use super::error::{AskError, Whom};
+use super::probe::STATUS_TIMEOUT;
+use crate::http::Method;
+
+/// Most stores that are asked for the kind. One answer is enough.
+const ASKED_STORES: usize = 8;
+
+impl Cluster {
+    /// What the cluster stores. Under TiKV's `pd-server` and under a coordinator of an earlier release the stores tell it. A
+    /// cluster whose processes name no kind is raw.
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn kind(&self) -> Result<ClusterKind, AskError> {
+        if let Some(kind) = self.pd(Method::Get, "/cluster", None).await?["kind"].as_str() {
+            let unknown = || AskError::Answer { who: Whom::Pd, problem: format!("{kind:?} is no kind of cluster") };
+            return ClusterKind::from_name(kind).ok_or_else(unknown);
+        }
+        let (mut stores, quick) = (self.stores().await?, self.with_timeout(STATUS_TIMEOUT));
+        stores.sort_by_key(|store| store.store.state_name != "Up");
+        let mut answers = FuturesUnordered::new();
+        for store in stores.iter().take(ASKED_STORES) {
+            answers.push(quick.at_store(store, Method::Get, "/status", None));
+        }
+        while let Some(answer) = answers.next().await {
+            // A store that starts does not know its cluster yet.
+            if let Some(status) = answer.ok().filter(|status| status["store_id"].is_u64()) {
+                return Ok(status["kind"].as_str().and_then(ClusterKind::from_name).unwrap_or_default());
+            }
+        }
+        Ok(ClusterKind::Raw)
+    }
+
+    /// The barriers, and the kind where the coordinator knows one.
+    pub(super) async fn gc_state(&self) -> Result<GcState, AskError> {
+        match self.pd(Method::Get, "/gc/safepoint", None).await {
+            // An earlier release does not have this path.
+            Err(AskError::Stranger { .. } | AskError::Refused { status: 404 | 501, .. }) => Ok(GcState::default()),
+            answer => read(Whom::Pd, answer?),
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The collection of old versions in a transactional cluster, as the stores and the coordinator tell it (T18, T19).
+
+#![allow(missing_docs, reason = "fields are named as in the answers")]
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// What one store knows of the collection.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Collection {
+    /// Timestamps; zero while there is none.
+    pub gc_safe_point: u64,
+    pub txn_safe_point: u64,
+    /// Of the GC safe point.
+    pub age_seconds: Option<u64>,
+    /// For how long this process has served transactions.
+    pub serving_seconds: u64,
+    pub life_time_seconds: u64,
+    /// Whether the store advances the safe points while it leads the first region.
+    pub walks: bool,
+    /// A sentence about the last failure.
+    pub trouble: Option<String>,
+    pub stale_locks: StaleLocks,
+}
+
+/// Locks below the GC safe point, in the regions that a store leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct StaleLocks {
+    pub count: u64,
+    /// Some of their regions.
+    pub regions: BTreeSet<u64>,
+}
+
+/// What the coordinator knows of the collection. TiKV's `pd-server` tells only the barriers.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct GcState {
+    /// The kind of the cluster.
+    pub kind: String,
+    #[serde(rename = "service_gc_safe_points")]
+    pub barriers: Option<Vec<Barrier>>,
+}
+
+/// Holds the safe points back at a timestamp.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Barrier {
+    #[serde(rename = "service_id")]
+    pub name: String,
+    pub safe_point: u64,
+    /// In seconds since the Unix epoch.
+    pub expired_at: i64,
+}
+
+/// The newest safe points that a store knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct SafePointsRow {
+    /// Timestamps; zero while there is none.
+    pub gc: u64,
+    pub txn: u64,
+    /// Of the GC safe point.
+    pub age_seconds: Option<u64>,
+}

@@ -1,0 +1,113 @@
+//! What keeps old versions from going, and the locks that the collection has passed.
+
+use std::collections::BTreeSet;
+
+use super::{Kind, Problem, agree, capital, count, name};
+use crate::census::Census;
+use crate::collection::{Barrier, SafePointsRow};
+use crate::poll::Poll;
+
+/// A walk begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
+const LIFE_TIMES: u64 = 3;
+const SLACK_SECONDS: u64 = 5;
+
+/// The barriers of stores have this name, with the store's id behind it.
+const STORE_BARRIER: &str = "raftyard-store-";
+
+/// TiKV's `pd-server` lists the safe point itself as a barrier of this name.
+const COLLECTOR: &str = "gc_worker";
+
+pub(super) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
+    standstill(poll, census, unix_ms).into_iter().chain(stale_locks(poll)).collect()
+}
+
+/// A sentence for a cluster whose stores leave the safe points to others.
+pub(super) fn notice(poll: &Poll) -> Option<String> {
+    let points = poll.safe_points().filter(|_| poll.collections().all(|(_, collection)| !collection.walks))?;
+    let state = match points.age_seconds {
+        Some(age) => format!("the GC safe point is {} old", time(age)),
+        None => "there is no GC safe point yet".to_owned(),
+    };
+    Some(format!("gc.walks is off, so old versions stay until an application collects them: {state}."))
+}
+
+fn standstill(poll: &Poll, census: &Census, unix_ms: u64) -> Option<Problem> {
+    let points = poll.safe_points()?;
+    let walkers = || poll.collections().map(|(_, collection)| collection).filter(|collection| collection.walks);
+    let life_time = walkers().map(|collection| collection.life_time_seconds).max()?;
+    // The time in which the cluster was down does not count.
+    let serving = walkers().map(|collection| collection.serving_seconds).max()?;
+    let age = points.age_seconds.map_or(serving, |age| age.min(serving));
+    if age <= life_time.saturating_mul(LIFE_TIMES).saturating_add(SLACK_SECONDS) {
+        return None;
+    }
+    let unavailable: BTreeSet<u64> = census.lost.keys().chain(&census.frozen).chain(&census.stalled).copied().collect();
+    let causes = causes(poll, points, &unavailable, unix_ms).join(" ");
+    let behind = time(points.age_seconds.unwrap_or(serving));
+    let text = format!("The GC safe point stands still: old versions of the last {behind} are kept. {causes}");
+    Some(Problem::new(Kind::SafePointStill, text).of_regions(&unavailable))
+}
+
+/// At least one sentence.
+fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_ms: u64) -> Vec<String> {
+    let holds = |barrier: &&Barrier| {
+        barrier.name != COLLECTOR && barrier.safe_point <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64
+    };
+    let oldest = poll.barriers.iter().filter(holds).min_by_key(|barrier| barrier.safe_point);
+    let mut causes = Vec::from_iter(oldest.map(held_by));
+    if !unavailable.is_empty() {
+        let (regions, is) = (capital(&name("region", unavailable)), agree(unavailable, "is", "are"));
+        causes.push(format!("{regions} {is} unavailable, and the collection needs all regions."));
+    }
+    if causes.is_empty() {
+        let mut troubles =
+            poll.collections().filter_map(|(store, collection)| Some((store, collection.trouble.as_ref()?)));
+        causes.extend(troubles.next().map(|(store, trouble)| format!("Store {store} says: {trouble}")));
+    }
+    let idle: BTreeSet<u64> =
+        poll.collections().filter(|(_, collection)| !collection.walks).map(|(store, _)| store).collect();
+    if !idle.is_empty() {
+        causes.push(format!(
+            "gc.walks is off at {}, and only the leader of the first region walks.",
+            name("store", &idle)
+        ));
+    }
+    if causes.is_empty() {
+        causes.push("Read the log of the store that leads the first region.".to_owned());
+    }
+    causes
+}
+
+fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
+    match name.strip_prefix(STORE_BARRIER) {
+        Some(store) => {
+            format!("A transaction with the timestamp {safe_point} still uses store {store}: end its client.")
+        }
+        None => {
+            format!("The barrier {name:?} holds it at {safe_point}: end the program that has set it, or remove it.")
+        }
+    }
+}
+
+fn stale_locks(poll: &Poll) -> Option<Problem> {
+    let all = || poll.collections().map(|(_, collection)| &collection.stale_locks);
+    let locks = all().fold(0, |sum: u64, stale| sum.saturating_add(stale.count));
+    let regions: BTreeSet<u64> = all().flat_map(|stale| &stale.regions).copied().collect();
+    let text = || {
+        format!(
+            "The GC safe point has passed {} in {}: a program has advanced it, and has not resolved the locks first. Such a \
+             transaction can lose a part of its writes. `raftyard ctl locks` lists the keys.",
+            count(locks, "lock"),
+            name("region", &regions)
+        )
+    };
+    (locks > 0).then(|| Problem::new(Kind::StaleLocks, text()).of_regions(&regions))
+}
+
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..120 => count(seconds, "second"),
+        120..7200 => count(seconds / 60, "minute"),
+        _ => count(seconds / 3600, "hour"),
+    }
+}

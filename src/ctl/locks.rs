@@ -1,0 +1,93 @@
+//! `raftyard ctl locks`: the locks of old transactions, and their waiters. The command changes no lock, and wakes no region.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::kvrpcpb::Op;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use txn::HeldLock;
+use types::ClusterKind;
+use types::range::HexKey;
+
+use super::args::{CtlArgs, LocksArgs};
+use super::data::{DataError, connect};
+use super::error::CtlError;
+use super::keys::Notation;
+use super::output::{Output, Side, duration, list, table};
+use crate::waiting::Waiting;
+
+/// Lists locks by key.
+pub async fn run(args: &CtlArgs, kind: ClusterKind, output: Output, wanted: &LocksArgs) -> Result<(), CtlError> {
+    let (range, limit) = (output.range(wanted.from.as_deref(), wanted.to.as_deref())?, wanted.limit as usize);
+    let mut locks = match kind {
+        ClusterKind::TXN => {
+            let timeout = Duration::from_secs(args.timeout);
+            let client = client::layer::transactions(connect(args, timeout).await?).with_timeout(timeout);
+            let _waiting = Waiting::begin(&Handle::current(), "the leaders of the regions");
+            // One more than is shown tells whether there are more.
+            client.locks(range, wanted.older_than, limit + 1).await.map_err(DataError::Txn)?
+        }
+        // A question to the stores would decide the kind (T21).
+        ClusterKind::Open => Vec::new(),
+        other => return Err(CtlError::NoTransactions(other)),
+    };
+    let next: Option<Bytes> = locks.get(limit).map(|held| held.lock.key.clone());
+    locks.truncate(limit);
+    let answer = json!({
+        "count": locks.len(),
+        "locks": locks.iter().map(to_json).collect::<Vec<_>>(),
+        "next": next.as_ref().map(|key| json!({ "from": HexKey(key).to_string() })),
+    });
+    Ok(output.show(&answer, || {
+        let shown = rows(&locks, output.keys, wanted.older_than);
+        next.map_or_else(|| shown.clone(), |key| format!("{shown}\n{}", output.keys.go_on("from", &key)))
+    })?)
+}
+
+fn to_json(held: &HeldLock) -> Value {
+    let HeldLock { lock, age, waiters } = held;
+    json!({
+        "key": HexKey(&lock.key).to_string(),
+        "primary": HexKey(&lock.primary_lock).to_string(),
+        "start_ts": lock.lock_version,
+        "age_ms": age.as_millis() as u64,
+        "ttl_ms": lock.lock_ttl,
+        "kind": kind(held),
+        "is_async": lock.use_async_commit,
+        "waiters": waiters.iter().map(|waiter| waiter.get()).collect::<Vec<_>>(),
+    })
+}
+
+fn rows(locks: &[HeldLock], keys: Notation, older_than: Duration) -> String {
+    let columns = [
+        ("key", Side::Left),
+        ("kind", Side::Left),
+        ("transaction", Side::Right),
+        ("age", Side::Right),
+        ("ttl", Side::Right),
+        ("primary", Side::Left),
+        ("waiters", Side::Left),
+    ];
+    let row = |held: &HeldLock| {
+        [
+            keys.show(&held.lock.key),
+            kind(held).to_owned(),
+            held.lock.lock_version.to_string(),
+            duration(held.age),
+            duration(Duration::from_millis(held.lock.lock_ttl)),
+            keys.show(&held.lock.primary_lock),
+            list(held.waiters.iter().map(ToString::to_string)),
+        ]
+    };
+    table(columns, locks.iter().map(row).collect(), &format!("no lock is older than {}", duration(older_than)))
+}
+
+fn kind(held: &HeldLock) -> &'static str {
+    match held.lock.lock_type() {
+        Op::Put | Op::Insert => "put",
+        Op::Del => "delete",
+        Op::PessimisticLock => "pessimistic",
+        _ => "lock",
+    }
+}

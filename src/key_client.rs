@@ -1,0 +1,106 @@
+//! Reads and writes keys in a cluster of either kind, for `ctl` and the playground.
+
+use bytes::Bytes;
+use client::{ClientConfig, ClientError, PdClient, RawClient, ScanOptions};
+use txn::{Snapshot, Transaction};
+use types::{ClusterKind, ErrorCode, KeyRange};
+
+/// Why a key was not read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyClientError {
+    /// A raw request failed, or the coordinator was not reached.
+    #[error(transparent)]
+    Raw(#[from] ClientError),
+    /// A transaction failed.
+    #[error(transparent)]
+    Txn(#[from] txn::Error),
+}
+
+impl KeyClientError {
+    /// The error's stable code.
+    pub const fn code(&self) -> ErrorCode {
+        match self {
+            Self::Raw(error) => error.code(),
+            Self::Txn(error) => error.code(),
+        }
+    }
+}
+
+/// A client of the cluster's kind; cheap to clone.
+#[derive(Clone)]
+pub enum KeyClient {
+    /// Each call is a raw request.
+    Raw(RawClient),
+    /// Each call is a transaction.
+    Txn(txn::Client),
+}
+
+impl KeyClient {
+    /// An open cluster gets a raw client, because raw reads decide nothing (T21). Call it in the runtime that shall run the client.
+    pub fn new(kind: ClusterKind, pd: PdClient, config: ClientConfig) -> Self {
+        if kind == ClusterKind::TXN {
+            Self::Txn(client::layer::transactions(pd).with_timeout(config.request_timeout))
+        } else {
+            Self::Raw(RawClient::new(pd, config))
+        }
+    }
+
+    /// The value of a key; `None` when the key does not exist.
+    pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>, KeyClientError> {
+        Ok(match self {
+            Self::Raw(client) => client.get(key).await?,
+            Self::Txn(client) => client.snapshot(client.timestamp().await?).get(key).await?,
+        })
+    }
+
+    /// Sets a key, or removes it if there is no value.
+    pub async fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<(), KeyClientError> {
+        match (self, value) {
+            (Self::Raw(client), Some(value)) => client.put(key, value).await?,
+            (Self::Raw(client), None) => client.delete(key).await?,
+            (Self::Txn(client), value) => {
+                let write = move |txn: Transaction| {
+                    match value.clone() {
+                        Some(value) => txn.put(key.clone(), value),
+                        None => txn.delete(key.clone()),
+                    }
+                    std::future::ready(Ok::<_, txn::Error>(()))
+                };
+                client.transact(write).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a scan of one or more pages.
+    pub async fn scanner(&self) -> Result<Scanner, KeyClientError> {
+        Ok(match self {
+            Self::Raw(client) => Scanner::Raw(client.clone()),
+            Self::Txn(client) => Scanner::Txn(client.snapshot(client.timestamp().await?)),
+        })
+    }
+}
+
+/// Reads the pages of a scan.
+pub enum Scanner {
+    /// Each page shows its own moment.
+    Raw(RawClient),
+    /// All pages show one moment.
+    Txn(Snapshot),
+}
+
+impl Scanner {
+    /// The first `limit` pairs of a range, or the last ones from the end down.
+    pub async fn page(
+        &self,
+        range: KeyRange,
+        limit: usize,
+        reverse: bool,
+    ) -> Result<Vec<(Bytes, Bytes)>, KeyClientError> {
+        Ok(match self {
+            Self::Raw(client) => client.scan(range, limit, ScanOptions { reverse, key_only: false }).await?,
+            Self::Txn(snapshot) if reverse => snapshot.scan_back(range, limit).await?,
+            Self::Txn(snapshot) => snapshot.scan(range, limit).await?,
+        })
+    }
+}
