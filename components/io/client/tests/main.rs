@@ -5,5 +5,6 @@
 mod batch_commands;
 mod common;
 mod faults;
+mod oracle;
 mod pd;
 mod raw;

@@ -23,7 +23,7 @@ async fn connect(config: PdConfig) -> Result<PdClient, PdError> {
     soon(PdClient::connect(config, Logger::root(slog::Discard, slog::o!()))).await
 }
 
-async fn start() -> (Member, Shared, PdClient) {
+pub async fn start() -> (Member, Shared, PdClient) {
     let state = Shared::default();
     state.lock().set_regions(vec![region(1, "", "g", 1, 1), region(2, "g", "p", 1, 2), region(3, "p", "", 1, 3)]);
     let member = Member::start(state.clone()).await;

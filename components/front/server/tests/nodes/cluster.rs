@@ -52,12 +52,12 @@ impl Cluster {
         Self::with(|_| {})
     }
 
-    /// Three stores whose settings were changed.
+    /// A coordinator and three stores whose settings were changed.
     pub fn with(change: fn(&mut Config)) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let coordinator =
-            CoordinatorNode::start(&coordinator_config(data.path(), &free_address()), &Registry::new(), &logger())
-                .unwrap();
+        let mut config = coordinator_config(data.path(), &free_address());
+        change(&mut config);
+        let coordinator = CoordinatorNode::start(&config, &Registry::new(), &logger()).unwrap();
         let address = coordinator.address().to_owned();
         let registry = Registry::new();
         // Stores of a fresh cluster wait for each other.

@@ -4,3 +4,4 @@ mod cluster;
 mod moves;
 mod restarts;
 mod routes;
+mod transactions;

@@ -16,13 +16,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-struct Stream {
+pub struct Stream {
     requests: mpsc::Sender<BatchCommandsRequest>,
     responses: Streaming<BatchCommandsResponse>,
 }
 
 impl Stream {
-    async fn open(store: &TestStore) -> Self {
+    pub async fn open(store: &TestStore) -> Self {
         let (requests, receiver) = mpsc::channel(64);
         let mut request = tonic::Request::new(ReceiverStream::new(receiver));
         request.metadata_mut().insert("tikv-batch-conn-index", "0".parse().unwrap());
@@ -30,18 +30,23 @@ impl Stream {
         Self { requests, responses }
     }
 
-    async fn send(&self, commands: Vec<(u64, Option<Command>)>) {
+    pub async fn send(&self, commands: Vec<(u64, Option<Command>)>) {
         let (request_ids, requests) = commands.into_iter().map(|(id, cmd)| (id, Request { cmd })).unzip();
         let message = BatchCommandsRequest { requests, request_ids, client_send_time_ns: 1 };
         self.requests.send(message).await.unwrap();
     }
 
-    async fn next(&mut self) -> Option<Result<BatchCommandsResponse, Status>> {
+    pub async fn next(&mut self) -> Option<Result<BatchCommandsResponse, Status>> {
         tokio::time::timeout(PATIENCE, self.responses.next()).await.expect("the stream answers")
     }
 
+    /// Ends the requests. The answers go on.
+    pub fn close(&mut self) {
+        self.requests = mpsc::channel(1).0;
+    }
+
     /// The next answers, until there are so many.
-    async fn answers(&mut self, count: usize) -> BTreeMap<u64, Option<Reply>> {
+    pub async fn answers(&mut self, count: usize) -> BTreeMap<u64, Option<Reply>> {
         let mut answers = BTreeMap::new();
         while answers.len() < count {
             let message = self.next().await.unwrap().unwrap();
@@ -233,8 +238,7 @@ async fn a_half_closed_stream_is_answered_to_its_end() {
     let store = TestStore::start(&[]).await;
     let mut stream = Stream::open(&store).await;
     stream.send((0..100).map(|id| (id, put(&store, &id.to_string(), "v"))).collect()).await;
-    let (closed, _) = mpsc::channel(1);
-    drop(std::mem::replace(&mut stream.requests, closed));
+    stream.close();
     assert_eq!(stream.answers(100).await.len(), 100);
     assert!(stream.next().await.is_none());
 }

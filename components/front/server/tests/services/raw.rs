@@ -362,14 +362,13 @@ async fn the_empty_key_is_a_key() {
 async fn what_is_not_served_says_so() {
     let store = TestStore::start(&[]).await;
     let mut client = store.client().await;
-    let statuses = [
-        client.kv_get(GetRequest::default()).await.unwrap_err(),
-        client.kv_prewrite(PrewriteRequest::default()).await.unwrap_err(),
-        client.unsafe_destroy_range(UnsafeDestroyRangeRequest::default()).await.unwrap_err(),
+    let refusals = [
+        client.kv_get(GetRequest::default()).await.unwrap().into_inner().error.unwrap().abort,
+        client.kv_prewrite(PrewriteRequest::default()).await.unwrap().into_inner().errors.remove(0).abort,
+        client.unsafe_destroy_range(UnsafeDestroyRangeRequest::default()).await.unwrap().into_inner().error,
     ];
-    for status in statuses {
-        assert_eq!(status.code(), tonic::Code::Unimplemented);
-        assert!(status.message().contains("raw requests only"), "{status}");
+    for refusal in refusals {
+        assert!(refusal.contains("raw requests only") && refusal.contains("--api"), "{refusal}");
     }
     let answer = client.raw_coprocessor(RawCoprocessorRequest::default()).await.unwrap().into_inner();
     assert!(answer.error.contains("no coprocessors"));

@@ -18,7 +18,7 @@ use region::{RegionMessage, Role};
 use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
 use server::health;
-use server::kv::{Forwarder, KvConfig, TikvService};
+use server::kv::{Forwarder, KvConfig, TikvService, Transactions};
 use server::moves::{SplitRequests, Splits};
 use server::status::{Differing, StatusPort, StoreOperations, StoreStatus};
 use store::layout::static_regions;
@@ -34,6 +34,8 @@ use tonic::transport::{Channel, Server};
 use types::{
     ClusterId, ClusterKind, InstanceId, NewRegionIds, RegionDescriptor, RequestError, RequestHeader, Responder, StoreId,
 };
+
+use super::oracle::{TestOracle, attach};
 
 pub const CLUSTER: u64 = 7;
 pub const STORE: u64 = 3;
@@ -94,6 +96,8 @@ pub struct TestStore {
     pub registry: Registry,
     pub ids: Ids,
     pub differing: Differing,
+    /// Used only by a store of transactions.
+    pub oracle: TestOracle,
     running: Option<RunningStore>,
     /// Dropping it ends the servers.
     _stop: oneshot::Sender<()>,
@@ -105,36 +109,37 @@ impl TestStore {
     }
 
     pub async fn with_config(split_keys: &[&'static str], kv: KvConfig) -> Self {
-        Self::open(split_keys, kv, StoreConfig::default()).await
+        Self::open(ClusterKind::Raw, split_keys, kv, StoreConfig::default()).await
+    }
+
+    /// A store of transactions, whose regions are cut at these plain keys.
+    pub async fn transactional(split_keys: &[&'static str], kv: KvConfig) -> Self {
+        Self::open(ClusterKind::TXN, split_keys, kv, StoreConfig::default()).await
     }
 
     /// A store whose reads all pass the raft poller.
     pub async fn without_leases() -> Self {
         let mut config = StoreConfig::default();
         config.region.lease_reads = false;
-        Self::open(&[], KvConfig::default(), config).await
+        Self::open(ClusterKind::Raw, &[], KvConfig::default(), config).await
     }
 
-    async fn open(split_keys: &[&'static str], kv: KvConfig, config: StoreConfig) -> Self {
+    async fn open(kind: ClusterKind, split_keys: &[&'static str], kv: KvConfig, config: StoreConfig) -> Self {
         let disk = MemDisk::default();
         let engines = Engines::in_memory(&disk).unwrap();
-        let split_keys: Vec<Bytes> = split_keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect();
+        let split_keys: Vec<Bytes> = split_keys.iter().map(|key| stored(kind, key)).collect();
         let regions = static_regions(&[StoreId(STORE)], &split_keys).unwrap();
-        let ident = StoreIdent {
-            cluster: ClusterId(CLUSTER),
-            store: StoreId(STORE),
-            instance: InstanceId(1),
-            kind: ClusterKind::Raw,
-        };
+        let ident = StoreIdent { cluster: ClusterId(CLUSTER), store: StoreId(STORE), instance: InstanceId(1), kind };
         store::bootstrap(&engines, ident, &regions).unwrap();
 
         let registry = Registry::new();
         let (sender, mut changes) = watch::channel(());
+        let clock = MonotonicClock::new();
         let around = Surroundings {
             outbox: Arc::new(NoOutbox),
             carrier: Arc::new(store::NoCarrier),
             observer: Arc::new(Changes(sender)),
-            clock: Arc::new(MonotonicClock::new()),
+            clock: Arc::new(clock),
             metrics: Arc::new(StoreMetrics::new(&registry, StoreId(STORE))),
             logger: observe::discard_logger(),
         };
@@ -144,12 +149,28 @@ impl TestStore {
         while !handle.regions().iter().all(|view| view.role == Role::Leader) {
             tokio::time::timeout(PATIENCE, changes.changed()).await.expect("every region gets a leader").unwrap();
         }
-        settle(&handle).await;
+        let oracle = TestOracle::default();
+        let transactions = (kind == ClusterKind::TXN).then(|| attach(&handle, clock, &oracle, &registry));
+        if kind == ClusterKind::Raw {
+            settle(&handle).await;
+        }
 
         let (stop, stopped) = oneshot::channel::<()>();
         let (ids, differing) = (Ids::default(), Differing::default());
-        let (grpc, http) = serve(&handle, kv, &registry, ids.clone(), differing.clone(), stopped).await;
-        Self { disk, handle, regions, grpc, http, registry, ids, differing, running: Some(running), _stop: stop }
+        let (grpc, http) = serve(&handle, transactions, kv, &registry, ids.clone(), differing.clone(), stopped).await;
+        Self {
+            disk,
+            handle,
+            regions,
+            grpc,
+            http,
+            registry,
+            ids,
+            differing,
+            oracle,
+            running: Some(running),
+            _stop: stop,
+        }
     }
 
     pub async fn client(&self) -> TikvClient<Channel> {
@@ -164,7 +185,7 @@ impl TestStore {
     pub async fn forwarding(&self, forwarder: Forwarder) -> SocketAddr {
         let splits = Splits::new(self.handle.clone(), SplitRequests::default(), observe::discard_logger());
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
-        let service = TikvService::new(self.handle.clone(), splits, KvConfig::default(), metrics).into_server();
+        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics).into_server();
         let (listener, address) = listen().await;
         let server = Server::builder().add_service(service.forwarding(forwarder));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -177,7 +198,8 @@ impl TestStore {
 
     /// What a client that knows the region of the key says.
     pub fn context(&self, key: &str) -> Option<Context> {
-        let region = self.regions.iter().find(|region| region.range.contains(key.as_bytes())).unwrap();
+        let key = stored(self.handle.kind(), key);
+        let region = self.regions.iter().find(|region| region.range.contains(&key)).unwrap();
         Some(Context {
             region_id: region.id.0,
             region_epoch: Some(region.epoch.into()),
@@ -228,6 +250,7 @@ async fn settle(handle: &StoreHandle) {
 
 async fn serve(
     handle: &StoreHandle,
+    transactions: Option<Transactions>,
     kv: KvConfig,
     registry: &Registry,
     ids: Ids,
@@ -239,14 +262,17 @@ async fn serve(
     let metrics = Arc::new(ServerMetrics::new(registry, StoreId(STORE)));
     handle.attach_split_ids(Arc::new(ids));
     let splits = Splits::new(handle.clone(), SplitRequests::default(), observe::discard_logger());
-    let service = TikvService::new(handle.clone(), splits.clone(), kv, metrics);
+    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics);
     let config = serde_json::json!({ "raftstore": { "pollers": 1 } });
     let source =
         Arc::new(StoreStatus::new(handle.clone(), registry.clone(), differing, config, "8.5.6", 1_700_000_000));
     let health = health::service(handle.clone());
     let operations = StoreOperations::new(handle.clone(), splits, observe::discard_logger()).routes();
     tokio::spawn(async move {
-        let server = Server::builder().add_service(service.into_server()).add_service(health);
+        let server = Server::builder()
+            .add_service(service.layers_server())
+            .add_service(service.into_server())
+            .add_service(health);
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
         let status =
             StatusPort::new(source, operations).serve(http_listener, net::Security::plain(), observe::discard_logger());
@@ -263,6 +289,11 @@ async fn listen() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     (listener, address)
+}
+
+/// A key as borders have it.
+fn stored(kind: ClusterKind, key: &str) -> Bytes {
+    if kind == ClusterKind::Raw { b(key) } else { mvcc::key::encode(key.as_bytes()) }
 }
 
 pub fn b(text: &str) -> Bytes {

@@ -146,6 +146,10 @@ impl Member {
         Self { server, fake }
     }
 
+    pub fn own(&self) -> parking_lot::MutexGuard<'_, pd::Own> {
+        self.fake.own.lock()
+    }
+
     pub fn url(&self) -> String {
         format!("http://{}", self.server.address)
     }

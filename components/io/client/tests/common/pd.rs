@@ -1,7 +1,9 @@
 //! A coordinator that knows what the shared state says.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use proto::coordinator::coordinator_server::Coordinator;
@@ -45,6 +47,15 @@ pub struct Own {
     pub calls: usize,
     /// How often it was asked who leads.
     pub searches: usize,
+    /// The logical part of the newest timestamp.
+    pub last_timestamp: i64,
+    /// How many `Tso` streams were opened.
+    pub tso_streams: usize,
+    /// While it is locked, a timestamp that was taken does not leave.
+    pub tso_delay: Arc<tokio::sync::Mutex<()>>,
+    pub gc_safe_point: u64,
+    /// The safe points of services. As pd-server v8.5, it knows no newer call for safe points.
+    pub services: BTreeMap<Bytes, u64>,
 }
 
 impl FakePd {
@@ -248,6 +259,62 @@ impl Pd for FakePd {
     ) -> Result<Response<pdpb::ReportBatchSplitResponse>, Status> {
         self.check(request.into_inner().header)?;
         Ok(Response::new(pdpb::ReportBatchSplitResponse { header: self.header(None) }))
+    }
+
+    async fn tso(
+        &self,
+        request: Request<Streaming<pdpb::TsoRequest>>,
+    ) -> Result<Response<BoxStream<pdpb::TsoResponse>>, Status> {
+        let (pd, mut questions) = (self.clone(), request.into_inner());
+        self.own.lock().tso_streams += 1;
+        // As for heartbeats.
+        let first = questions.message().await?.ok_or_else(|| Status::aborted("no question came"))?;
+        let answers = stream::once(async { Ok(first) }).chain(questions).then(move |question| {
+            let pd = pd.clone();
+            async move {
+                let pdpb::TsoRequest { header, count, .. } = question?;
+                pd.check(header)?;
+                let (logical, delay) = {
+                    let mut own = pd.own.lock();
+                    own.last_timestamp += i64::from(count);
+                    (own.last_timestamp, Arc::clone(&own.tso_delay))
+                };
+                drop(delay.lock().await);
+                let timestamp = Some(pdpb::Timestamp { physical: 1, logical, suffix_bits: 0 });
+                Ok(pdpb::TsoResponse { header: pd.header(None), count, timestamp })
+            }
+        });
+        Ok(Response::new(Box::pin(answers)))
+    }
+
+    async fn get_gc_safe_point(
+        &self,
+        _request: Request<pdpb::GetGcSafePointRequest>,
+    ) -> Result<Response<pdpb::GetGcSafePointResponse>, Status> {
+        let header = self.header(None);
+        Ok(Response::new(pdpb::GetGcSafePointResponse { header, safe_point: self.own.lock().gc_safe_point }))
+    }
+
+    async fn update_gc_safe_point(
+        &self,
+        request: Request<pdpb::UpdateGcSafePointRequest>,
+    ) -> Result<Response<pdpb::UpdateGcSafePointResponse>, Status> {
+        let (header, mut own) = (self.header(None), self.own.lock());
+        own.gc_safe_point = own.gc_safe_point.max(request.into_inner().safe_point);
+        Ok(Response::new(pdpb::UpdateGcSafePointResponse { header, new_safe_point: own.gc_safe_point }))
+    }
+
+    async fn update_service_gc_safe_point(
+        &self,
+        request: Request<pdpb::UpdateServiceGcSafePointRequest>,
+    ) -> Result<Response<pdpb::UpdateServiceGcSafePointResponse>, Status> {
+        let (header, mut own, request) = (self.header(None), self.own.lock(), request.into_inner());
+        own.services.entry(Bytes::from_static(b"gc_worker")).or_default();
+        if own.services.values().any(|other| *other <= request.safe_point) {
+            own.services.insert(request.service_id, request.safe_point);
+        }
+        let min_safe_point = *own.services.values().min().unwrap();
+        Ok(Response::new(pdpb::UpdateServiceGcSafePointResponse { header, min_safe_point, ..Default::default() }))
     }
 
     async fn region_heartbeat(

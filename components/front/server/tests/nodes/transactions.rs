@@ -1,0 +1,109 @@
+//! Transactions in whole nodes: the choice of the kind, calls between stores, and the coordinator as the oracle.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{PdClient, PdConfig};
+use server::config::{Api, Config};
+use server::node::StoreNode;
+use testkit::wait::{eventually_within, until};
+use types::{ClusterKind, KeyRange, SafePoints, Timestamp};
+
+use super::cluster::{Cluster, logger};
+
+const KEYS: [&str; 3] = ["apple", "kiwi", "quince"];
+
+/// Encoded borders without a choice of the kind make an open cluster.
+fn open(config: &mut Config) {
+    config.coordinator.encodes_split_keys = true;
+}
+
+fn connect(cluster: &Cluster) -> (PdClient, txn::Client) {
+    cluster.runtime.block_on(async {
+        let pd = PdClient::connect(PdConfig::new([&cluster.coordinator_address]), logger()).await.unwrap();
+        (pd.clone(), client::layer::transactions(pd).with_timeout(Duration::from_secs(60)))
+    })
+}
+
+async fn put_all(client: &txn::Client, value: &'static str) -> Result<(), txn::Error> {
+    let put = |txn: txn::Transaction| async move {
+        KEYS.into_iter().for_each(|key| txn.put(key, value));
+        Ok(())
+    };
+    client.transact(put).await
+}
+
+async fn values(client: &txn::Client) -> Vec<Bytes> {
+    let snapshot = client.snapshot(client.timestamp().await.unwrap());
+    snapshot.scan(KeyRange::all(), 10).await.unwrap().into_iter().map(|(_, value)| value).collect()
+}
+
+fn until_kind(cluster: &Cluster, kind: ClusterKind) {
+    until("the kind at all stores", || cluster.stores.iter().flatten().all(|store| store.handle().kind() == kind));
+}
+
+#[test]
+fn the_first_transaction_decides_the_kind_for_life() {
+    let mut cluster = Cluster::with(open);
+    let (raw, (_, client)) = (cluster.client(), connect(&cluster));
+    assert_eq!(cluster.get(&raw, "apple"), None);
+    cluster.runtime.block_on(raw.delete("apple")).unwrap();
+    until_kind(&cluster, ClusterKind::Open);
+
+    cluster.runtime.block_on(put_all(&client, "first")).unwrap();
+    let refused = cluster.runtime.block_on(raw.put("apple", "raw")).unwrap_err().to_string();
+    assert!(refused.contains("txn") && refused.contains("--api"), "{refused}");
+    until_kind(&cluster, ClusterKind::TXN);
+
+    // The restart needs the engines closed: no task of the layer may have outlived its node.
+    cluster.stores[0].take().unwrap().stop(&mut |_| {}).unwrap();
+    cluster.runtime.block_on(put_all(&client, "second")).unwrap();
+    let mut contrary = cluster.config(0);
+    contrary.storage.api = Api::Raw;
+    let refused = StoreNode::start(&contrary, &cluster.registry, &logger()).err().unwrap().to_string();
+    assert!(refused.contains("storage.api"), "{refused}");
+    cluster.stores[0] = Some(cluster.open(0).unwrap());
+    cluster.stores[1].take().unwrap().kill();
+    assert_eq!(cluster.runtime.block_on(values(&client)), ["second"; 3]);
+}
+
+#[test]
+fn the_first_raw_write_shuts_transactions_out() {
+    let cluster = Cluster::with(open);
+    let (raw, (_, client)) = (cluster.client(), connect(&cluster));
+    cluster.put(&raw, "apple", "raw");
+    let refused = cluster.runtime.block_on(put_all(&client, "v")).unwrap_err().to_string();
+    assert!(refused.contains("raw requests only") && refused.contains("--api"), "{refused}");
+    until_kind(&cluster, ClusterKind::Raw);
+    assert_eq!(cluster.get(&raw, "apple").unwrap(), "raw");
+}
+
+#[test]
+fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
+    let cluster = Cluster::with(|config| {
+        open(config);
+        (config.storage.api, config.gc.life_time_ms) = (Api::Txn, 1000);
+    });
+    let (pd, client) = connect(&cluster);
+    cluster.runtime.block_on(async {
+        let (name, hour) = (Bytes::from_static(b"export"), Duration::from_secs(3600));
+        put_all(&client, "old").await.unwrap();
+        let held = client.timestamp().await.unwrap();
+        pd.set_barrier(&name, held, hour).await.unwrap();
+        put_all(&client, "new").await.unwrap();
+        let reaches = async |gc: Timestamp| {
+            let walked = async || pd.safe_points().await.unwrap().gc >= gc;
+            eventually_within(Duration::from_secs(60), "a walk", walked).await;
+        };
+        reaches(held).await;
+        let present = client.timestamp().await.unwrap();
+        let to_present = SafePoints { gc: Timestamp::ZERO, txn: present };
+        assert_eq!(pd.advance_safe_points(to_present).await.unwrap(), SafePoints { gc: held, txn: held });
+
+        // A late barrier holds the point where it is.
+        pd.set_barrier(&Bytes::from_static(b"late"), Timestamp(1), hour).await.unwrap();
+        pd.set_barrier(&name, present, hour).await.unwrap();
+        assert_eq!(pd.advance_safe_points(to_present).await.unwrap().txn, held);
+        assert_eq!(client.snapshot(held).get("kiwi").await.unwrap().unwrap(), "old");
+    });
+}
