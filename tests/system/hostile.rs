@@ -226,15 +226,16 @@ fn stores_that_do_not_belong_here_are_refused() {
         let (route, place) = cluster.route(b"a").await;
         let to_store = route.leader.unwrap().store_id.0;
         let cluster_id = cluster.pd().await.cluster_id().0;
-        let right = Hello { cluster_id, from_store: 999, from_instance: 1, to_store, version: 1, features: 0 };
-        assert_eq!(exchange(&cluster, place, right, None).await.unwrap().welcome.store_id, to_store);
+        let right =
+            || Hello { cluster_id, from_store: 999, from_instance: 1, to_store, version: 1, ..Hello::default() };
+        assert_eq!(exchange(&cluster, place, right(), None).await.unwrap().welcome.store_id, to_store);
         let known = route.descriptor.peers.iter().map(|peer| peer.store_id.0).find(|store| *store != to_store).unwrap();
         for (what, hello, code) in [
-            ("another cluster", Hello { cluster_id: cluster_id + 1, ..right }, Code::FailedPrecondition),
-            ("another store's address", Hello { to_store: to_store + 1, ..right }, Code::FailedPrecondition),
-            ("a newer protocol", Hello { version: 99, ..right }, Code::FailedPrecondition),
-            ("the store itself", Hello { from_store: to_store, ..right }, Code::InvalidArgument),
-            ("a known store with another disk", Hello { from_store: known, ..right }, Code::PermissionDenied),
+            ("another cluster", Hello { cluster_id: cluster_id + 1, ..right() }, Code::FailedPrecondition),
+            ("another store's address", Hello { to_store: to_store + 1, ..right() }, Code::FailedPrecondition),
+            ("a newer protocol", Hello { version: 99, ..right() }, Code::FailedPrecondition),
+            ("the store itself", Hello { from_store: to_store, ..right() }, Code::InvalidArgument),
+            ("a known store with another disk", Hello { from_store: known, ..right() }, Code::PermissionDenied),
         ] {
             let status =
                 exchange(&cluster, place, hello, None).await.err().unwrap_or_else(|| panic!("{what} is welcome"));
@@ -268,10 +269,17 @@ fn damaged_raft_messages_harm_nobody() {
         // A store tells everyone who asks which instance it is.
         let cluster_id = cluster.pd().await.cluster_id().0;
         let (from_store, to_store) = (leader.store_id.0, follower.store_id.0);
-        let stranger =
-            Hello { cluster_id, from_store: 999, from_instance: 1, to_store: from_store, version: 1, features: 0 };
+        let stranger = Hello {
+            cluster_id,
+            from_store: 999,
+            from_instance: 1,
+            to_store: from_store,
+            version: 1,
+            ..Hello::default()
+        };
         let instance = exchange(&cluster, leader_place, stranger, None).await.unwrap().welcome.instance;
-        let impostor = Hello { cluster_id, from_store, from_instance: instance, to_store, version: 1, features: 0 };
+        let impostor =
+            Hello { cluster_id, from_store, from_instance: instance, to_store, version: 1, ..Hello::default() };
 
         let peers = (leader.id.0, follower.id.0);
         let say = |kind| message(kind, peers, term);

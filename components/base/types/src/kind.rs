@@ -68,6 +68,11 @@ impl ClusterKind {
         }
     }
 
+    /// The kind in a field of a message. Earlier releases leave the field empty, and are raw.
+    pub fn from_field(field: &str) -> Option<Self> {
+        if field.is_empty() { Some(Self::Raw) } else { Self::from_name(field) }
+    }
+
     /// `raw`, `open`, or the name of the layer.
     pub fn name(&self) -> &str {
         match self {

@@ -1,11 +1,12 @@
 //! What may be tuned about the coordinator.
 
 use bytes::Bytes;
+use mvcc::key::encode;
 use placement::PlacementConfig;
-use types::{Capacities, ClusterId, limits};
+use types::{Capacities, ClusterId, ClusterKind, limits};
 
-use crate::borders::encode;
 use crate::error::CoordinatorError;
+use crate::kind::check_borders;
 
 /// Most regions that a cluster can be born with; their records are one write.
 pub const MAX_INITIAL_REGIONS: usize = 16 << 10;
@@ -20,9 +21,12 @@ pub use placement::config::MAX_REPLICAS;
 pub struct CoordinatorConfig {
     /// The id that a fresh cluster gets; drawn by the caller. An existing cluster keeps its own.
     pub cluster_id: ClusterId,
+    /// The kind that a fresh or open cluster gets (T21). Any other cluster keeps its own.
+    pub kind: ClusterKind,
     /// On how many stores each region of a fresh cluster lies.
     pub replicas: usize,
-    /// Where a fresh cluster's key space is cut, strictly ascending; one region more than there are keys.
+    /// Where a fresh cluster's key space is cut, strictly ascending; one region more than there are keys. The keys are
+    /// borders: [encoded](crate::kind) if the cluster is open or for transactions.
     pub split_keys: Vec<Bytes>,
     /// How many stores must have joined before a fresh cluster is laid out. At least `replicas`.
     pub expected_stores: usize,
@@ -34,10 +38,11 @@ pub struct CoordinatorConfig {
 }
 
 impl CoordinatorConfig {
-    /// Three replicas on three stores, and one region.
+    /// A raw cluster with three replicas on three stores, and one region.
     pub fn new(cluster_id: ClusterId) -> Self {
         Self {
             cluster_id,
+            kind: ClusterKind::Raw,
             replicas: 3,
             split_keys: Vec::new(),
             expected_stores: 3,
@@ -81,12 +86,12 @@ impl CoordinatorConfig {
         if !self.split_keys.is_sorted_by(|left, right| left < right) {
             return refuse("split keys must be strictly ascending".to_owned());
         }
-        Ok(())
+        check_borders(self.kind, &self.split_keys).or_else(|error| refuse(error.to_string()))
     }
 }
 
 /// Split keys that cut the space of all keys into `regions` parts of about the same width, by the first two bytes.
-/// Fits keys that begin with evenly spread bytes, such as hashes. The keys are [encoded](crate::borders).
+/// Fits keys that begin with evenly spread bytes, such as hashes. The keys are [encoded](crate::kind).
 ///
 /// # Panics
 /// When `regions` is zero or above [`MAX_INITIAL_REGIONS`].
@@ -137,6 +142,7 @@ mod tests {
             CoordinatorConfig { replicas: 0, ..config() },
             CoordinatorConfig { replicas: MAX_REPLICAS + 1, expected_stores: 99, ..config() },
             CoordinatorConfig { expected_stores: 2, ..config() },
+            CoordinatorConfig { split_keys: keys(&["a"]), kind: ClusterKind::Open, ..config() },
             CoordinatorConfig { split_keys: keys(&["b", "a"]), ..config() },
             CoordinatorConfig { split_keys: keys(&["a", "a"]), ..config() },
             CoordinatorConfig { split_keys: keys(&["", "a"]), ..config() },

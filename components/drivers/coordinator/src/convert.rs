@@ -9,13 +9,12 @@ use proto::convert::ConvertError;
 use proto::coordinator::Merges;
 use proto::pdpb::ErrorType;
 use proto::{eraftpb, metapb, pdpb};
-use types::{KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor};
+use types::{ClusterKind, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, Timestamp};
 
 use crate::error::CoordinatorError;
 use crate::request::StoreAnswer;
-use crate::safe_point::ServiceSafePoint;
+use crate::safe_point::Barrier;
 use crate::store_info::{SplitSize, StoreDescription, StoreState, StoreStats, StoreView};
-use crate::timestamp::Timestamp;
 
 /// Copies what outlives the request: a field of a message keeps the whole message's buffer.
 pub fn detached(field: &Bytes) -> Bytes {
@@ -24,8 +23,18 @@ pub fn detached(field: &Bytes) -> Bytes {
 
 /// A timestamp as clients get it.
 pub fn timestamp(timestamp: Timestamp) -> pdpb::Timestamp {
-    let physical = i64::try_from(timestamp.physical_ms).expect("the coordinator keeps timestamps positive when signed");
-    pdpb::Timestamp { physical, logical: timestamp.logical.into(), suffix_bits: 0 }
+    let physical =
+        i64::try_from(timestamp.physical_ms()).expect("the coordinator keeps timestamps positive when signed");
+    pdpb::Timestamp { physical, logical: timestamp.logical().into(), suffix_bits: 0 }
+}
+
+/// The kind in a field of a store's message.
+///
+/// # Errors
+/// `Invalid` when the text names no kind.
+pub fn kind(field: &str) -> Result<ClusterKind, CoordinatorError> {
+    let reason = || "the kind of a cluster must be raw, txn or open".to_owned();
+    ClusterKind::from_field(field).ok_or_else(|| CoordinatorError::Invalid { reason: reason() })
 }
 
 /// What a store says of itself when it registers.
@@ -62,6 +71,7 @@ pub fn store(view: &StoreView<'_>) -> metapb::Store {
         last_heartbeat: i64::try_from(view.last_heartbeat_unix_ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX),
         physically_destroyed: false,
         node_state: node_state(view.record.state).into(),
+        kind: String::new(),
     }
 }
 
@@ -281,15 +291,13 @@ pub fn region_by_id(info: &RegionInfo) -> pdpb::RegionResponse {
     pdpb::RegionResponse { region, leader, down_peers, pending_peers, buckets }
 }
 
-/// A service's safe point as a barrier; `None` for one that has lapsed.
-pub fn gc_barrier(service: &Bytes, point: ServiceSafePoint, unix_ms: u64) -> Option<pdpb::GcBarrierInfo> {
-    let ttl_seconds = match point.expires_unix_ms {
-        u64::MAX => i64::MAX,
-        expires if expires <= unix_ms => return None,
-        expires => i64::try_from((expires - unix_ms).div_ceil(1000)).unwrap_or(i64::MAX),
-    };
-    let barrier_id = String::from_utf8_lossy(service).into_owned();
-    Some(pdpb::GcBarrierInfo { barrier_id, barrier_ts: point.safe_point, ttl_seconds })
+/// A barrier as clients get it; `None` for one that has lapsed.
+pub fn gc_barrier(name: &[u8], barrier: Barrier, unix_ms: u64) -> Option<pdpb::GcBarrierInfo> {
+    (!barrier.is_expired(unix_ms)).then(|| pdpb::GcBarrierInfo {
+        barrier_id: String::from_utf8_lossy(name).into_owned(),
+        barrier_ts: barrier.at.get(),
+        ttl_seconds: barrier.ttl_seconds(unix_ms),
+    })
 }
 
 /// The header's type for an error, or `None` for one that fails the call.
@@ -311,6 +319,8 @@ pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         | E::Invalid { .. }
         | E::Setting(_)
         | E::Rule(_)
+        | E::WrongKind { .. }
+        | E::SafePointAhead { .. }
         | E::SafePointBehind { .. } => Some(ErrorType::InvalidValue),
         E::Exhausted { .. }
         | E::StoreNotFound { .. }
@@ -411,7 +421,7 @@ mod tests {
     #[test]
     fn a_lapsed_barrier_is_no_barrier() {
         let barrier = |expires_unix_ms, unix_ms| {
-            let point = ServiceSafePoint { safe_point: 5, expires_unix_ms };
+            let point = Barrier { at: Timestamp(5), expires_unix_ms };
             gc_barrier(&Bytes::from_static(b"backup"), point, unix_ms).map(|barrier| barrier.ttl_seconds)
         };
         assert_eq!(barrier(2000, 2000), None);

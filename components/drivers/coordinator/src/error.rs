@@ -2,7 +2,7 @@
 
 use placement::{ConfigError, PlacementError, ReportError, RuleError};
 use types::codec::DecodeError;
-use types::{ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term};
+use types::{ClusterKind, ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term, Timestamp};
 
 use crate::store_info::DISCONNECTED_AFTER;
 
@@ -259,9 +259,25 @@ pub enum CoordinatorError {
     #[error("safe point {target} is behind {current}: safe points only advance")]
     SafePointBehind {
         /// What was asked for.
-        target: u64,
+        target: Timestamp,
         /// What it is.
-        current: u64,
+        current: Timestamp,
+    },
+    /// A safe point would pass the timestamps, and so abort all new transactions (T18).
+    #[error("safe point {target} lies in the future, the present is {present}: give a timestamp of this coordinator")]
+    SafePointAhead {
+        /// What was asked for.
+        target: Timestamp,
+        /// The present timestamp.
+        present: Timestamp,
+    },
+    /// A store or a border does not fit the kind of the cluster (T21).
+    #[error("the cluster is of kind {kind}; {reason}")]
+    WrongKind {
+        /// The cluster's kind.
+        kind: ClusterKind,
+        /// What does not fit, and what would be right.
+        reason: String,
     },
     /// A setting was refused.
     #[error(transparent)]
@@ -323,6 +339,8 @@ impl CoordinatorError {
             Self::RuleNotFound { .. } => "RY-COORDINATOR-033",
             Self::Rule(_) => "RY-COORDINATOR-034",
             Self::TooFewStoresForRule { .. } => "RY-COORDINATOR-035",
+            Self::WrongKind { .. } => "RY-COORDINATOR-036",
+            Self::SafePointAhead { .. } => "RY-COORDINATOR-037",
             Self::Placement(error) => return error.code(),
         })
     }

@@ -3,6 +3,7 @@
 use observe::metrics::coordinator::{SchedulerLabel, SchedulerStateLabel, StoreCondition, StoreScore, StoreStatus};
 use observe::{CoordinatorMetrics, Label};
 use placement::{Scheduler, SchedulerState, Slowness};
+use types::Timestamp;
 
 use crate::store_info::StoreHealth;
 use crate::view::View;
@@ -18,10 +19,23 @@ pub(crate) fn set_gauges(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
     metrics.regions_unplaced.set(placement.map_or(0, |placement| placement.unplaced().values().sum::<u64>() as i64));
     count_stores(metrics, view);
     show_schedulers(metrics, view);
+    show_safe_points(metrics, view);
     match view {
         Some(view) => show_stores(metrics, view),
         None => metrics.by_store.forget_all(),
     }
+}
+
+fn show_safe_points(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
+    let present = view.map(|view| view.present()).unwrap_or_default();
+    let age =
+        |timestamp: Timestamp| if timestamp == Timestamp::ZERO { 0 } else { present.since(timestamp).as_secs() as i64 };
+    let points = view.map(|view| view.safe_points()).unwrap_or_default();
+    metrics.gc_safe_point_age.set(age(points.gc));
+    metrics.txn_safe_point_age.set(age(points.txn));
+    let barriers = || view.iter().flat_map(View::barriers).map(|(_, barrier)| barrier.at);
+    metrics.barriers.set(barriers().count() as i64);
+    metrics.barrier_age.set(barriers().min().map_or(0, age));
 }
 
 fn count_stores(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use placement::{
     AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
-    Slowness, StoreLoad, StoreMerges,
+    Slowness, SplitPolicy, StoreLoad, StoreMerges,
 };
-use types::{Bounds, Instant, PeerId, RegionId, StoreId, Term, planted};
+use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::ids::{self, IdAllocator};
+use crate::kind::check_borders;
 use crate::machine::{Answer, Totals};
 use crate::meta::Meta;
 use crate::meta_update::{MetaUpdate, check_id_count};
@@ -22,7 +23,7 @@ use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
 use crate::scheduling::Scheduling;
 use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
-use crate::timestamp::{MAX_TIMESTAMPS, Timestamp, TimestampOracle, believed};
+use crate::timestamp::{MAX_TIMESTAMPS, TimestampOracle};
 
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
@@ -39,7 +40,7 @@ pub(crate) struct Heard {
 
 #[derive(Debug)]
 struct WaitingTimestamps {
-    unix_ms: u64,
+    at: Moment,
     count: u32,
     reply: Reply<Timestamp>,
 }
@@ -71,7 +72,7 @@ pub(crate) struct Leader {
     pub(crate) unplaced: BTreeMap<Obstacle, u64>,
     /// When that was told last.
     unplaced_told: Option<Instant>,
-    /// Changes in scheduling, to be told of.
+    /// Changes in scheduling and of the kind, to be told of.
     pub(crate) notices: Vec<Notice>,
     /// What was told last of each store that is not trusted.
     slowness_told: BTreeMap<StoreId, Slowness>,
@@ -83,7 +84,7 @@ pub(crate) struct Leader {
     merges: StoreMerges,
     /// When that was told last of each store that leaves.
     stall_told: BTreeMap<StoreId, Instant>,
-    oracle: TimestampOracle,
+    pub(crate) oracle: TimestampOracle,
     ids: IdAllocator,
     changes: VecDeque<(Moment, Change)>,
     most_changes: usize,
@@ -92,7 +93,8 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Continues from the loaded records, or begins a new cluster. Returns the write that must be durable before the
-    /// coordinator serves: the bound for timestamps and, for a new cluster, its identity.
+    /// coordinator serves: the bound for timestamps and, for a new cluster, its identity. An open cluster takes the
+    /// configured kind with it.
     ///
     /// # Errors
     /// `Failed` when its settings cannot be read.
@@ -108,6 +110,7 @@ impl Leader {
                 id: config.cluster_id,
                 replicas: config.replicas as u32,
                 created_unix_ms: at.unix_ms,
+                kind: config.kind,
             })
         });
         let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
@@ -134,6 +137,13 @@ impl Leader {
             waiting: VecDeque::new(),
             meta,
         };
+        let kind = leader.meta.cluster.kind;
+        if kind != ClusterKind::Raw {
+            leader.oracle.keep_pace(at);
+        }
+        if !kind.fits(config.kind) {
+            leader.notices.push(Notice::KindKept { kind, configured: config.kind });
+        }
         if let Some(layout) = &leader.meta.layout {
             leader.placement.seed(&layout.regions);
         }
@@ -149,7 +159,8 @@ impl Leader {
         if planted!("timestamps-from-clock") {
             leader.oracle = TimestampOracle::resume(0);
         }
-        if is_fresh {
+        if is_fresh || (kind == ClusterKind::Open && config.kind != kind) {
+            plan.meta.cluster.kind = config.kind;
             plan.writes.push(Record::Cluster(plan.meta.cluster).put());
         }
         Ok((leader, plan))
@@ -159,6 +170,7 @@ impl Leader {
     pub(crate) fn take(&mut self, config: &CoordinatorConfig, at: Moment, request: Request) -> Option<Answer> {
         match request {
             Request::Timestamps { count, reply } => self.take_timestamps(at, count, reply),
+            Request::SafePoints { reply } => Some(reply.answer(Ok(self.meta.safe_points))),
             Request::StoreHeartbeat { stats, reply } => Some(reply.answer(self.store_heartbeat(at, *stats))),
             Request::RegionHeartbeat { report, reply } => {
                 Some(reply.answer(self.region_heartbeat(config, at, *report)))
@@ -175,6 +187,11 @@ impl Leader {
                 self.totals.ids += u64::from(count);
                 let last = self.ids.take(u64::from(count));
                 Some(reply.answer(last.map(|last| IdBatch { last, count })))
+            }
+            Request::Change(Change::DecideKind { wish, reply })
+                if wish == ClusterKind::Open || self.meta.cluster.kind != ClusterKind::Open =>
+            {
+                Some(reply.answer(Ok(self.meta.cluster.kind)))
             }
             Request::Change(change) if self.changes.len() >= self.most_changes => {
                 Some(change.refuse(CoordinatorError::Busy { queue: "the queue of changes" }))
@@ -216,20 +233,20 @@ impl Leader {
             return Some(reply.answer(Err(error)));
         }
         if self.waiting.is_empty()
-            && let Some(outcome) = self.next_timestamps(count, at.unix_ms)
+            && let Some(outcome) = self.next_timestamps(count, at)
         {
             return Some(reply.answer(outcome));
         }
         if self.waiting.len() >= MAX_WAITING_TIMESTAMPS {
             return Some(reply.answer(Err(CoordinatorError::Busy { queue: "the queue of timestamp requests" })));
         }
-        self.waiting.push_back(WaitingTimestamps { unix_ms: believed(at.unix_ms), count, reply });
+        self.waiting.push_back(WaitingTimestamps { at, count, reply });
         None
     }
 
     /// A batch, or `None` when it must wait for a larger bound.
-    fn next_timestamps(&mut self, count: u32, unix_ms: u64) -> Option<Result<Timestamp, CoordinatorError>> {
-        let outcome = self.oracle.take(count, unix_ms, self.meta.timestamp_bound_ms).transpose()?;
+    fn next_timestamps(&mut self, count: u32, at: Moment) -> Option<Result<Timestamp, CoordinatorError>> {
+        let outcome = self.oracle.take(count, at, self.meta.timestamp_bound_ms).transpose()?;
         if outcome.is_ok() {
             self.totals.timestamps += u64::from(count);
         }
@@ -322,6 +339,9 @@ impl Leader {
         if self.meta.layout.is_none() {
             return Err(self.meta.not_bootstrapped(config));
         }
+        if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = admin_request {
+            check_borders(self.meta.cluster.kind, keys)?;
+        }
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
         Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
@@ -374,19 +394,20 @@ impl Leader {
     /// Works out the next write, if something waits for one, a bound is near, or the record of a pause is due.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
-        let newest_request_ms = self.waiting.iter().map(|waiting| waiting.unix_ms).max();
-        let needs_bound = newest_request_ms.is_some() || self.oracle.bound_is_low(bound_ms);
+        let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(bound_ms);
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
         if self.changes.is_empty() && !needs_bound && !needs_ids && !self.meta.scheduling.is_due(latest.now) {
             return None;
         }
-        let bound = self.oracle.bound_ahead(newest_request_ms.unwrap_or(0).max(believed(latest.unix_ms)));
+        let bounds = self.waiting.iter().map(|waiting| self.oracle.bound_ahead(waiting.at));
+        let bound = bounds.fold(self.oracle.bound_ahead(latest), u64::max);
         let mut meta_update = MetaUpdate {
             config,
             ids: &mut self.ids,
             id_ceiling,
+            oracle: &mut self.oracle,
             placement: &self.placement,
             meta: self.meta.clone(),
             writes: Vec::new(),
@@ -434,11 +455,14 @@ impl Leader {
             self.placement.seed(&layout.regions);
         }
         self.totals.timestamp_windows += u64::from(meta.timestamp_bound_ms > self.meta.timestamp_bound_ms);
+        if meta.cluster.kind != self.meta.cluster.kind {
+            self.notices.push(Notice::KindDecided(meta.cluster.kind));
+        }
         self.tell_placement(config, now, &meta);
         self.meta = meta;
         self.closed.clear();
         while let Some(first) = self.waiting.front() {
-            let Some(outcome) = self.next_timestamps(first.count, first.unix_ms) else { break };
+            let Some(outcome) = self.next_timestamps(first.count, first.at) else { break };
             let first = self.waiting.pop_front().expect("it was just looked at");
             answers.push(first.reply.answer(outcome));
         }

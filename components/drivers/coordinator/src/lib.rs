@@ -7,7 +7,7 @@
 //!
 //! | durable | learned again from heartbeats |
 //! |---|---|
-//! | the cluster's identity, its stores, its first layout, safe points, changed settings, pauses, evictions, rules, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
+//! | the cluster's identity and kind, its stores, its first layout, safe points, barriers, changed settings, pauses, evictions, rules, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
 //!
 //! Invariants:
 //! - **D16.** A new leader first writes an entry of its own term. After that entry is applied, the leader reads the
@@ -22,18 +22,19 @@
 //! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
 //!   has confirmed its bootstrap.
 //! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
+//! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
+//! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
 //! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings at
 //!   their defaults, a release without schedulers can read all records.
 //! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
 //!
 //! The region has only one member so far. With several members, an old leader that does not know its successor could
 //! still give timestamps below its bound. These would be unique, but older than the successor's. To prevent this, each
-//! batch of timestamps would first need a read index.
+//! batch of timestamps, and each answer about safe points or the kind, would first need a read index.
 //!
-//! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`borders`], [`routing`],
+//! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`kind`], [`routing`],
 //! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
 
-pub mod borders;
 pub mod config;
 pub mod convert;
 pub mod error;
@@ -41,6 +42,7 @@ mod gauges;
 pub mod host;
 mod ids;
 pub mod journal;
+pub mod kind;
 pub mod layout;
 mod leader;
 pub mod leadership;
@@ -72,7 +74,7 @@ pub use pause::{MAX_PAUSE, Pause};
 pub use placement::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
 pub use request::{Change, IdBatch, Moment, Reply, Request, StoreAnswer};
-pub use safe_point::{SafePoints, ServiceAnswer, ServiceSafePoint, TxnAdvance};
+pub use safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 pub use store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreState, StoreStats, StoreView};
-pub use timestamp::Timestamp;
+pub use types::{SafePoints, Timestamp};
 pub use view::View;

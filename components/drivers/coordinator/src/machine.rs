@@ -16,7 +16,7 @@
 use std::time::Duration;
 
 use placement::{Drain, Obstacle, RegionCommand};
-use types::{Instant, RequestError, StoreId, Term, planted};
+use types::{Instant, RequestError, SafePoints, StoreId, Term, planted};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -260,7 +260,7 @@ impl Machine {
     /// `NotLeader` or `Failed`.
     pub fn view(&self, at: Moment) -> Result<View<'_>, CoordinatorError> {
         match &self.phase {
-            Phase::Serving(leader) => Ok(View::new(leader, &self.config, at.now)),
+            Phase::Serving(leader) => Ok(View::new(leader, &self.config, at)),
             Phase::Failed(error) => Err(error.clone()),
             _ => Err(CoordinatorError::NotLeader),
         }
@@ -356,7 +356,12 @@ impl Machine {
             }
             Phase::Failed(error) => effects.push(Effect::Answer(request.refuse(error.clone()))),
             _ => {
-                effects.push(Effect::Answer(request.refuse(CoordinatorError::NotLeader)));
+                effects.push(Effect::Answer(match request {
+                    Request::SafePoints { reply } if planted!("safe-point-unconfirmed") => {
+                        reply.answer(Ok(SafePoints::default()))
+                    }
+                    request => request.refuse(CoordinatorError::NotLeader),
+                }));
                 self.claim(effects);
             }
         }

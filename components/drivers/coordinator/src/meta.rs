@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use placement::PlacementConfig;
 use placement::config::SETTINGS;
-use types::{InstanceId, Instant, RegionDescriptor, StoreId, Term};
+use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, StoreId, Term};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::layout::Layout;
 use crate::pause::RunningPause;
 use crate::record::{ClusterRecord, RawRecord, Record};
-use crate::safe_point::{SafePoints, ServiceSafePoint};
+use crate::safe_point::Barrier;
 use crate::scheduling::Scheduling;
 use crate::store_info::StoreRecord;
 use crate::version::Version;
@@ -28,7 +28,8 @@ pub(crate) struct Meta {
     pub(crate) stores: BTreeMap<StoreId, Arc<StoreRecord>>,
     pub(crate) layout: Option<Arc<Layout>>,
     pub(crate) safe_points: SafePoints,
-    pub(crate) services: BTreeMap<Bytes, ServiceSafePoint>,
+    /// By name, expired ones included. Shared, because each write copies the state.
+    pub(crate) barriers: Arc<BTreeMap<Bytes, Barrier>>,
     /// Settings of placement that people changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) scheduling: Scheduling,
@@ -53,7 +54,7 @@ impl Meta {
             stores: BTreeMap::new(),
             layout: None,
             safe_points: SafePoints::default(),
-            services: BTreeMap::new(),
+            barriers: Arc::default(),
             settings: BTreeMap::new(),
             scheduling: Scheduling::default(),
         }
@@ -109,6 +110,16 @@ impl Meta {
         }
     }
 
+    /// The barriers that have not expired, by name.
+    pub(crate) fn live_barriers(&self, unix_ms: u64) -> impl Iterator<Item = (&Bytes, &Barrier)> {
+        self.barriers.iter().filter(move |(_, barrier)| !barrier.is_expired(unix_ms))
+    }
+
+    /// The one of them with the smallest timestamp.
+    pub(crate) fn oldest_barrier(&self, unix_ms: u64) -> Option<(&Bytes, &Barrier)> {
+        self.live_barriers(unix_ms).min_by_key(|(_, barrier)| barrier.at)
+    }
+
     /// The oldest version that a store of the cluster runs.
     pub(crate) fn version(&self) -> Option<Version> {
         self.live_stores().filter_map(|record| record.description.version.parse().ok()).min()
@@ -122,7 +133,7 @@ impl Meta {
 pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, CoordinatorError> {
     let mut loaded = Loaded::default();
     let mut cluster = None;
-    let mut meta = Meta::fresh(ClusterRecord { id: 0.into(), replicas: 0, created_unix_ms: 0 });
+    let mut meta = Meta::fresh(ClusterRecord { id: 0.into(), replicas: 0, created_unix_ms: 0, kind: ClusterKind::Raw });
     let (mut layout_head, mut layout_regions) = (None, Vec::new());
     for (key, value) in records {
         match Record::decode(key, value)? {
@@ -134,7 +145,7 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
             Record::Layout { members, regions } => layout_head = Some((members, regions)),
             Record::LayoutRegion(region) => layout_regions.push(region),
             Record::SafePoints(points) => meta.safe_points = points,
-            Record::Service(service, point) => drop(meta.services.insert(service, point)),
+            Record::Barrier(name, barrier) => _ = Arc::make_mut(&mut meta.barriers).insert(name, barrier),
             Record::Setting(name, value) => drop(meta.settings.insert(name, value)),
             Record::Pause(scheduler, pause) => {
                 meta.scheduling.pauses.insert(scheduler, RunningPause::begin(now, pause));

@@ -1,12 +1,12 @@
-//! Changes in scheduling that belong in the log.
+//! Changes in scheduling and of the kind that belong in the log.
 
 use placement::{Rule, Scheduler, Slowness};
 use slog::{Logger, info, warn};
-use types::StoreId;
+use types::{ClusterKind, StoreId};
 
 use crate::pause::Pause;
 
-/// A change in scheduling. A new leadership also tells of the pauses, evictions and rules that it has loaded.
+/// A change in scheduling, or of the cluster's kind. A new leadership also tells of the pauses, evictions and rules that it has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A store has become slow, or less so (B7).
@@ -23,6 +23,15 @@ pub enum Notice {
     RuleSet(Box<Rule>),
     /// The rule with this id was removed.
     RuleRemoved(String),
+    /// The open cluster has got its kind (T21).
+    KindDecided(ClusterKind),
+    /// The configuration asks for another kind than the cluster has.
+    KindKept {
+        /// The cluster's kind.
+        kind: ClusterKind,
+        /// The configured kind.
+        configured: ClusterKind,
+    },
 }
 
 impl Notice {
@@ -52,6 +61,11 @@ impl Notice {
                 info!(logger, "rule is set"; "rule" => &rule.id, "range" => %rule.range, "replicas" => rule.replicas);
             }
             Self::RuleRemoved(id) => info!(logger, "rule is removed"; "rule" => id),
+            Self::KindDecided(kind) => info!(logger, "the cluster has got its kind, for life"; "kind" => %kind),
+            Self::KindKept { kind, configured } => {
+                warn!(logger, "the cluster keeps its kind: coordinator.api counts only for a new or open cluster";
+                    "kind" => %kind, "configured" => %configured);
+            }
         }
     }
 }

@@ -7,14 +7,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
 use types::codec::{DecodeError, Reader, Writer};
-use types::{ClusterId, InstanceId, KeyRange, RegionDescriptor, StoreId, Term};
+use types::{ClusterId, ClusterKind, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, Term, Timestamp};
 
 use crate::pause::Pause;
-use crate::safe_point::{SafePoints, ServiceSafePoint};
+use crate::safe_point::Barrier;
 use crate::store_info::{StoreDescription, StoreRecord, StoreState};
 
 /// The version of the records in this module.
 pub const COORDINATOR_FORMAT_VERSION: u8 = 1;
+
+/// The version of the cluster record if the cluster is not raw. Older builds refuse it (T21).
+const KIND_VERSION: u8 = 2;
 
 const CLUSTER_TAG: u8 = 0x01;
 const CLAIM_TAG: u8 = 0x02;
@@ -24,7 +27,7 @@ const STORE_TAG: u8 = 0x05;
 const LAYOUT_TAG: u8 = 0x06;
 const LAYOUT_REGION_TAG: u8 = 0x07;
 const SAFE_POINTS_TAG: u8 = 0x08;
-const SERVICE_TAG: u8 = 0x09;
+const BARRIER_TAG: u8 = 0x09;
 const SETTING_TAG: u8 = 0x0A;
 const PAUSE_TAG: u8 = 0x0B;
 const EVICTION_TAG: u8 = 0x0C;
@@ -45,7 +48,7 @@ pub enum RecordWrite {
     Delete(Bytes),
 }
 
-/// The cluster's identity; written once.
+/// The cluster's identity; written once, and once more when an open cluster gets its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterRecord {
     /// Its id.
@@ -54,6 +57,8 @@ pub struct ClusterRecord {
     pub replicas: u32,
     /// When it was made, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
+    /// What it stores.
+    pub kind: ClusterKind,
 }
 
 /// Everything that can lie in the coordinator's region.
@@ -80,8 +85,8 @@ pub enum Record {
     LayoutRegion(RegionDescriptor),
     /// The cluster's safe points.
     SafePoints(SafePoints),
-    /// A service's safe point.
-    Service(Bytes, ServiceSafePoint),
+    /// A barrier with its name.
+    Barrier(Bytes, Barrier),
     /// A setting of placement that people changed: its name and its text.
     Setting(String, String),
     /// A scheduler is paused. The time that remains is rounded up to milliseconds.
@@ -92,9 +97,9 @@ pub enum Record {
     Rule(Rule),
 }
 
-/// The key of a service's safe point: `09 | service id`.
-pub fn service_key(service: &[u8]) -> Bytes {
-    [&[SERVICE_TAG], service].concat().into()
+/// The key of a barrier: `09 | name`.
+pub fn barrier_key(name: &[u8]) -> Bytes {
+    [&[BARRIER_TAG], name].concat().into()
 }
 
 impl Record {
@@ -104,7 +109,7 @@ impl Record {
         match self {
             Self::Store(store) => key.u64(store.description.id.0).into_bytes().into(),
             Self::LayoutRegion(region) => key.u64(region.id.0).into_bytes().into(),
-            Self::Service(service, _) => service_key(service),
+            Self::Barrier(name, _) => barrier_key(name),
             Self::Setting(name, _) => [&[SETTING_TAG], name.as_bytes()].concat().into(),
             Self::Pause(scheduler, _) => [&[PAUSE_TAG], scheduler.name().as_bytes()].concat().into(),
             Self::Eviction(store) => key.u64(store.0).into_bytes().into(),
@@ -123,7 +128,7 @@ impl Record {
             Self::Layout { .. } => LAYOUT_TAG,
             Self::LayoutRegion(_) => LAYOUT_REGION_TAG,
             Self::SafePoints(_) => SAFE_POINTS_TAG,
-            Self::Service(..) => SERVICE_TAG,
+            Self::Barrier(..) => BARRIER_TAG,
             Self::Setting(..) => SETTING_TAG,
             Self::Pause(..) => PAUSE_TAG,
             Self::Eviction(_) => EVICTION_TAG,
@@ -131,12 +136,22 @@ impl Record {
         }
     }
 
+    fn version(&self) -> u8 {
+        match self {
+            Self::Cluster(cluster) if cluster.kind != ClusterKind::Raw => KIND_VERSION,
+            _ => COORDINATOR_FORMAT_VERSION,
+        }
+    }
+
     /// The record's bytes: version, tag, fields, checksum. The tag is in there once more, so that a record under
     /// another's key is noticed.
     pub fn encode(&self) -> Bytes {
-        let record = Writer::record(COORDINATOR_FORMAT_VERSION).u8(self.tag());
+        let record = Writer::record(self.version()).u8(self.tag());
         let record = match self {
-            Self::Cluster(cluster) => record.u64(cluster.id.0).u32(cluster.replicas).u64(cluster.created_unix_ms),
+            Self::Cluster(cluster) => {
+                let record = record.u64(cluster.id.0).u32(cluster.replicas).u64(cluster.created_unix_ms);
+                if cluster.kind == ClusterKind::Raw { record } else { record.kind(cluster.kind) }
+            }
             Self::Claim(term) => record.u64(term.0),
             Self::TimestampBound(bound) | Self::IdBound(bound) => record.u64(*bound),
             Self::Store(store) => write_store(record, store),
@@ -145,9 +160,9 @@ impl Record {
                 members.iter().fold(record, |record, (store, instance)| record.u64(store.0).u64(instance.0))
             }
             Self::LayoutRegion(region) => record.descriptor(region),
-            Self::SafePoints(points) => record.u64(points.gc).u64(points.txn),
+            Self::SafePoints(points) => record.u64(points.gc.0).u64(points.txn.0),
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
-            Self::Service(service, point) => record.bytes(service).u64(point.safe_point).u64(point.expires_unix_ms),
+            Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
             Self::Pause(scheduler, pause) => record.bytes(scheduler.name().as_bytes()).u64(remaining_ms(*pause)),
             Self::Eviction(store) => record.u64(store.0),
             Self::Rule(rule) => write_rule(record, rule),
@@ -176,9 +191,10 @@ impl Record {
             field: "tag",
             value: tag.into(),
         })?;
-        let (_, mut reader) = Reader::open(name, COORDINATOR_FORMAT_VERSION, value, crc32fast::hash)?;
+        let newest = if tag == CLUSTER_TAG { KIND_VERSION } else { COORDINATOR_FORMAT_VERSION };
+        let (version, mut reader) = Reader::open(name, newest, value, crc32fast::hash)?;
         let stored = reader.u8()?;
-        let record = read_fields(stored, &mut reader)?;
+        let record = read_fields(stored, version, &mut reader)?;
         if record.key() != key {
             return Err(reader.impossible("key", tag.into()));
         }
@@ -197,7 +213,7 @@ fn record_name(tag: u8) -> Option<&'static str> {
         LAYOUT_TAG => "layout",
         LAYOUT_REGION_TAG => "layout region",
         SAFE_POINTS_TAG => "safe points",
-        SERVICE_TAG => "service safe point",
+        BARRIER_TAG => "barrier",
         SETTING_TAG => "setting",
         PAUSE_TAG => "pause",
         EVICTION_TAG => "eviction",
@@ -206,12 +222,13 @@ fn record_name(tag: u8) -> Option<&'static str> {
     })
 }
 
-fn read_fields(tag: u8, reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
+fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
     Ok(match tag {
         CLUSTER_TAG => Record::Cluster(ClusterRecord {
             id: reader.u64()?.into(),
             replicas: reader.u32()?,
             created_unix_ms: reader.u64()?,
+            kind: if version == KIND_VERSION { reader.kind()? } else { ClusterKind::Raw },
         }),
         CLAIM_TAG => Record::Claim(reader.u64()?.into()),
         TIMESTAMP_BOUND_TAG => Record::TimestampBound(reader.u64()?),
@@ -226,10 +243,12 @@ fn read_fields(tag: u8, reader: &mut Reader<'_>) -> Result<Record, DecodeError> 
             Record::Layout { members, regions }
         }
         LAYOUT_REGION_TAG => Record::LayoutRegion(reader.descriptor()?),
-        SAFE_POINTS_TAG => Record::SafePoints(SafePoints { gc: reader.u64()?, txn: reader.u64()? }),
-        SERVICE_TAG => Record::Service(
+        SAFE_POINTS_TAG => {
+            Record::SafePoints(SafePoints { gc: Timestamp(reader.u64()?), txn: Timestamp(reader.u64()?) })
+        }
+        BARRIER_TAG => Record::Barrier(
             Bytes::copy_from_slice(reader.bytes()?),
-            ServiceSafePoint { safe_point: reader.u64()?, expires_unix_ms: reader.u64()? },
+            Barrier { at: Timestamp(reader.u64()?), expires_unix_ms: reader.u64()? },
         ),
         SETTING_TAG => Record::Setting(read_text(reader, "name")?, read_text(reader, "value")?),
         PAUSE_TAG => Record::Pause(read_name(reader, "scheduler", Scheduler::from_name)?, read_pause(reader)?),
@@ -401,7 +420,12 @@ mod tests {
             ..StoreDescription::default()
         };
         vec![
-            Record::Cluster(ClusterRecord { id: ClusterId(7), replicas: 3, created_unix_ms: 99 }),
+            Record::Cluster(ClusterRecord {
+                id: ClusterId(7),
+                replicas: 3,
+                created_unix_ms: 99,
+                kind: ClusterKind::Raw,
+            }),
             Record::Claim(Term(6)),
             Record::TimestampBound(1234),
             Record::IdBound(2000),
@@ -418,8 +442,8 @@ mod tests {
                 epoch: RegionEpoch::INITIAL,
                 peers: vec![Peer::voter(5.into(), 1.into())],
             }),
-            Record::SafePoints(SafePoints { gc: 1, txn: 2 }),
-            Record::Service(Bytes::from_static(b"backup"), ServiceSafePoint { safe_point: 3, expires_unix_ms: 4 }),
+            Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2) }),
+            Record::Barrier(Bytes::from_static(b"backup"), Barrier { at: Timestamp(3), expires_unix_ms: 4 }),
             Record::Setting("replication.max-replicas".to_owned(), "5".to_owned()),
         ]
     }
@@ -447,6 +471,18 @@ mod tests {
         }
         assert!(Record::decode(&[], &samples()[0].encode()).is_err());
         assert!(Record::decode(&[0xFF], &samples()[0].encode()).is_err());
+    }
+
+    #[test]
+    fn only_a_cluster_that_is_not_raw_has_version_2() {
+        let golden = include_str!("../tests/golden/cluster.v2.txt").lines();
+        for (kind, golden) in [ClusterKind::Open, ClusterKind::TXN].into_iter().zip(golden) {
+            let record = Record::Cluster(ClusterRecord { id: ClusterId(7), replicas: 3, created_unix_ms: 99, kind });
+            let value = record.encode();
+            let hex: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(format!("01 {hex}"), golden);
+            assert_eq!(Record::decode(&record.key(), &value), Ok(record));
+        }
     }
 
     /// The bytes of version 1, as `docs/format.md` gives them. A change here is a new version.

@@ -1,7 +1,7 @@
 //! Makes a new coordinator from what the stores know, after the coordinator's disk was lost.
 //!
 //! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
-//! report the regions. Data that the stores do not have are lost: safe points, changed settings, pauses, evictions and
+//! report the regions. Data that the stores do not have are lost: barriers, changed settings, pauses, evictions and
 //! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the new
 //! coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
 //!
@@ -14,6 +14,9 @@
 //!
 //! New timestamps begin above the clock and above every known bound, with a margin that is longer than the interval
 //! between two heartbeats.
+//!
+//! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the new
+//! timestamps: a lost store may have swept further than any other store knows (T18).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,10 @@ use bytes::Bytes;
 use engine::Told;
 use placement::{Members, RegionTable};
 use types::range::HexKey;
-use types::{Bounds, ClusterId, ErrorCode, InstanceId, RegionDescriptor, RegionEpoch, RegionId, StoreId};
+use types::{
+    Bounds, ClusterId, ClusterKind, ErrorCode, InstanceId, RegionDescriptor, RegionEpoch, RegionId, SafePoints,
+    StoreId, Timestamp,
+};
 
 use crate::config::MAX_INITIAL_REGIONS;
 use crate::ids::{LAST_BOUND, blocks_behind};
@@ -45,6 +51,8 @@ const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 pub struct StoreSurvey {
     /// The cluster that it belongs to.
     pub cluster: ClusterId,
+    /// The kind of that cluster, as far as it knows.
+    pub kind: ClusterKind,
     /// Who it is, as it registers.
     pub description: StoreDescription,
     /// Its disk; `None` for a release that does not say.
@@ -116,6 +124,21 @@ pub enum RecoveryError {
         /// The other one's cluster.
         other: ClusterId,
     },
+    /// The stores are of different kinds.
+    #[error(
+        "the store at {address} is of kind {kind}, the one at {other_address} of kind {other}: end the one that does not \
+         belong to the cluster, for good"
+    )]
+    TwoKinds {
+        /// Where one of them is.
+        address: String,
+        /// Its kind.
+        kind: String,
+        /// Where another one is.
+        other_address: String,
+        /// The other one's kind.
+        other: String,
+    },
     /// Two stores have the same id.
     #[error(
         "two stores say that they are store {store}, at {address} and at {other_address}: end the one that runs on a copy \
@@ -150,6 +173,7 @@ impl RecoveryError {
             Self::OtherCluster { .. } => "RY-RECOVERY-002",
             Self::TwoDisks { .. } => "RY-RECOVERY-003",
             Self::Incomplete { .. } => "RY-RECOVERY-004",
+            Self::TwoKinds { .. } => "RY-RECOVERY-005",
         })
     }
 }
@@ -171,7 +195,7 @@ pub fn recover(
     let surveys = by_store(surveys)?;
     let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
     let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RecoveryError::Nothing)?;
-    let cluster = first.cluster;
+    let (cluster, kind) = (first.cluster, kind(&surveys)?);
     let mut missing = missing(&surveys, &regions);
     let address = |description: &StoreDescription| (description.id, description.address.clone());
     let roll = Roll {
@@ -201,11 +225,13 @@ pub fn recover(
     let replicas = replicas(&regions);
     let is_halted = regions.regions().any(|info| voters(info.descriptor()) > replicas);
     let mut records = vec![
-        Record::Cluster(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms }),
+        Record::Cluster(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms, kind }),
         Record::TimestampBound(bounds.timestamps_ms),
         Record::IdBound(bounds.ids),
         Record::Layout { members: BTreeMap::new(), regions: layout.len() as u32 },
     ];
+    let safe_points = SafePoints { gc: Timestamp::ZERO, txn: Timestamp::from_parts(bounds.timestamps_ms, 0) };
+    records.extend((kind != ClusterKind::Raw).then_some(Record::SafePoints(safe_points)));
     records.extend(is_halted.then(|| Record::Setting("schedule.halt-scheduling".to_owned(), "true".to_owned())));
     records.extend(found.chain(missing).map(Record::Store));
     records.extend(layout.into_iter().map(Record::LayoutRegion));
@@ -232,6 +258,21 @@ fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>,
         stores.insert(store, survey);
     }
     Ok(stores)
+}
+
+/// The kind that stores have learned; open if none has.
+fn kind(surveys: &BTreeMap<StoreId, StoreSurvey>) -> Result<ClusterKind, RecoveryError> {
+    let mut decided = surveys.values().filter(|survey| survey.kind != ClusterKind::Open);
+    let Some(first) = decided.next() else { return Ok(ClusterKind::Open) };
+    match decided.find(|other| other.kind != first.kind) {
+        Some(other) => Err(RecoveryError::TwoKinds {
+            address: first.description.address.clone(),
+            kind: first.kind.to_string(),
+            other_address: other.description.address.clone(),
+            other: other.kind.to_string(),
+        }),
+        None => Ok(first.kind),
+    }
 }
 
 /// The regions as the replicas know them that have come furthest.

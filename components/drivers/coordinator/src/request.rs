@@ -5,14 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport, Rule, Scheduler};
 use types::request::Unanswered;
-use types::{Bounds, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, StoreId};
+use types::{
+    Bounds, ClusterKind, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, SafePoints, StoreId,
+    Timestamp,
+};
 
 use crate::error::CoordinatorError;
 use crate::layout::LayoutAnswer;
 use crate::machine::Answer;
-use crate::safe_point::{ServiceAnswer, TxnAdvance};
+use crate::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 use crate::store_info::{StoreDescription, StoreState, StoreStats};
-use crate::timestamp::Timestamp;
 
 /// The time of a request, from both clocks. The caller reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,6 +54,11 @@ pub enum Request {
         count: u32,
         /// Told the largest.
         reply: Reply<Timestamp>,
+    },
+    /// Give the safe points. Like timestamps, they come only from a coordinator that serves (T17).
+    SafePoints {
+        /// Told them.
+        reply: Reply<SafePoints>,
     },
     /// A store reports.
     StoreHeartbeat {
@@ -107,8 +114,17 @@ pub enum Change {
     PutStore {
         /// What it says of itself.
         store: Box<StoreDescription>,
-        /// Told when it is registered.
-        reply: Reply<()>,
+        /// The kind that it has or asks for; open for any. An open cluster takes it, and a cluster of another kind refuses.
+        kind: ClusterKind,
+        /// Told the kind of the cluster, when the store is registered.
+        reply: Reply<ClusterKind>,
+    },
+    /// An open cluster takes a kind (T21). Any other cluster keeps its own.
+    DecideKind {
+        /// Raw or txn; open only asks.
+        wish: ClusterKind,
+        /// Told the kind of the cluster afterwards.
+        reply: Reply<ClusterKind>,
     },
     /// A store leaves for ever. One that holds regions is emptied first, and is gone when it is empty.
     RemoveStore {
@@ -218,29 +234,49 @@ pub enum Change {
         /// Told when it may serve.
         reply: Reply<()>,
     },
-    /// Old versions before this timestamp may be collected. One behind the known safe point changes nothing.
+    /// Old versions before this timestamp may be collected. The transaction safe point comes along, and barriers may hold both
+    /// back. A target behind the safe point changes nothing.
     AdvanceGcSafePoint {
-        /// The timestamp.
-        target: u64,
+        /// The timestamp; not in the future.
+        target: Timestamp,
         /// Told the safe point.
-        reply: Reply<u64>,
+        reply: Reply<Timestamp>,
     },
-    /// No transaction that began before this timestamp may read any more; services may hold it back.
+    /// No transaction that began before this timestamp may read; barriers may hold it back. A target behind the safe point
+    /// changes nothing, and is an error in a raw cluster.
     AdvanceTxnSafePoint {
-        /// The timestamp.
-        target: u64,
+        /// The timestamp; not in the future.
+        target: Timestamp,
         /// Told how far it came.
         reply: Reply<TxnAdvance>,
     },
-    /// A service needs old versions from a timestamp on, for some time. One that is behind what others need is not
-    /// taken over: compare the answer.
+    /// Sets or moves a barrier. One behind the transaction safe point is set at that point, and holds it there.
+    SetBarrier {
+        /// Its name.
+        name: Bytes,
+        /// The timestamp that the safe points must not pass.
+        at: Timestamp,
+        /// For how long.
+        ttl: Duration,
+        /// Told the barrier as it was set.
+        reply: Reply<Barrier>,
+    },
+    /// Removes a barrier.
+    DeleteBarrier {
+        /// Its name.
+        name: Bytes,
+        /// Told the barrier, if there was one.
+        reply: Reply<Option<Barrier>>,
+    },
+    /// The older form of both: a service needs old versions from a timestamp on, for some time. One behind the transaction
+    /// safe point is not taken: compare the answer.
     UpdateServiceSafePoint {
         /// The service.
         service: Bytes,
         /// For how long; `i64::MAX` for ever, zero or less to give up.
         ttl_seconds: i64,
         /// From which timestamp on.
-        safe_point: u64,
+        safe_point: Timestamp,
         /// Told who needs the oldest.
         reply: Reply<ServiceAnswer>,
     },
@@ -294,8 +330,8 @@ impl Change {
     pub(crate) fn refuse(self, error: CoordinatorError) -> Answer {
         match self {
             Self::AllocateIds { reply, .. } => reply.answer(Err(error)),
-            Self::PutStore { reply, .. }
-            | Self::LoseStore { reply, .. }
+            Self::PutStore { reply, .. } | Self::DecideKind { reply, .. } => reply.answer(Err(error)),
+            Self::LoseStore { reply, .. }
             | Self::RestoreStore { reply, .. }
             | Self::Configure { reply, .. }
             | Self::PauseScheduler { reply, .. }
@@ -310,6 +346,8 @@ impl Change {
             Self::GetLayout { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceGcSafePoint { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceTxnSafePoint { reply, .. } => reply.answer(Err(error)),
+            Self::SetBarrier { reply, .. } => reply.answer(Err(error)),
+            Self::DeleteBarrier { reply, .. } => reply.answer(Err(error)),
             Self::UpdateServiceSafePoint { reply, .. } => reply.answer(Err(error)),
         }
     }
@@ -319,6 +357,7 @@ impl Request {
     pub(crate) fn refuse(self, error: CoordinatorError) -> Answer {
         match self {
             Self::Timestamps { reply, .. } => reply.answer(Err(error)),
+            Self::SafePoints { reply } => reply.answer(Err(error)),
             Self::StoreHeartbeat { reply, .. } => reply.answer(Err(error)),
             Self::RegionHeartbeat { reply, .. } => reply.answer(Err(error)),
             Self::Admin { reply, .. } => reply.answer(Err(error)),

@@ -1,41 +1,41 @@
-//! The timestamp up to which old versions may be collected, and the services that still need them.
+//! Barriers, which keep old versions for those that still read them, and the answers about safe points (T18, T19).
+//!
+//! PD's protocol has two forms of a barrier: a GC barrier, and the older safe point of a service. Both are one record here.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use types::Timestamp;
 
-/// Most services that can hold a safe point at a time.
-pub const MAX_SERVICES: usize = 1024;
+/// Most barriers at a time. Each store may have one.
+pub const MAX_BARRIERS: usize = 16 << 10;
 
-/// Longest service id, in bytes.
-pub const MAX_SERVICE_ID_BYTES: usize = 256;
+/// Longest name of a barrier, in bytes.
+pub const MAX_BARRIER_NAME_BYTES: usize = 256;
 
 /// The service that collects. Answers name it if no other service needs old versions.
 pub const COLLECTOR: &[u8] = b"gc_worker";
 
-/// Safe points of the cluster. Both only advance; `gc` never passes `txn`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SafePoints {
-    /// Versions that were overwritten before this timestamp may be gone.
-    pub gc: u64,
-    /// Transactions that began before this timestamp must not read any more.
-    pub txn: u64,
-}
-
-/// A service that needs old versions from a timestamp on.
+/// A timestamp that the safe points do not pass, for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServiceSafePoint {
+pub struct Barrier {
     /// The timestamp.
-    pub safe_point: u64,
-    /// When the service's safe point expires, in milliseconds since the Unix epoch; `u64::MAX` for never.
+    pub at: Timestamp,
+    /// When the barrier expires, in milliseconds since the Unix epoch; `u64::MAX` for never.
     pub expires_unix_ms: u64,
 }
 
-impl ServiceSafePoint {
+impl Barrier {
+    pub(crate) fn new(at: Timestamp, unix_ms: u64, ttl: Duration) -> Self {
+        Self { at, expires_unix_ms: unix_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)) }
+    }
+
     pub(crate) fn is_expired(&self, unix_ms: u64) -> bool {
-        self.expires_unix_ms <= unix_ms
+        self.expires_unix_ms != u64::MAX && self.expires_unix_ms <= unix_ms
     }
 
     /// Seconds left, as an answer gives them; `i64::MAX` for ever.
-    pub(crate) fn ttl_seconds(&self, unix_ms: u64) -> i64 {
+    pub fn ttl_seconds(&self, unix_ms: u64) -> i64 {
         match self.expires_unix_ms {
             u64::MAX => i64::MAX,
             expires => i64::try_from(expires.saturating_sub(unix_ms).div_ceil(1000)).unwrap_or(i64::MAX),
@@ -47,10 +47,10 @@ impl ServiceSafePoint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnAdvance {
     /// Before.
-    pub old: u64,
-    /// After; below the target when a service holds it back.
-    pub new: u64,
-    /// The service that holds it back.
+    pub old: Timestamp,
+    /// After; below the target when a barrier holds it back.
+    pub new: Timestamp,
+    /// The name of that barrier.
     pub blocker: Option<Bytes>,
 }
 
@@ -62,5 +62,5 @@ pub struct ServiceAnswer {
     /// For how many more seconds; `i64::MAX` for ever.
     pub ttl_seconds: i64,
     /// From which timestamp on.
-    pub min_safe_point: u64,
+    pub min_safe_point: Timestamp,
 }

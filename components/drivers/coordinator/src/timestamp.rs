@@ -3,16 +3,18 @@
 //! A timestamp is `physical_ms << 18 | logical`. The physical part of every given timestamp is below a durable *bound*.
 //! The coordinator raises the bound before the timestamps reach it, so a timestamp needs no write. A new leadership
 //! begins at the durable bound, which is above every earlier timestamp. The wall clock can only move the physical part
-//! forward. While the clock stands still or goes back, the logical part counts up, and overflows into the physical
-//! part.
+//! forward. The logical part counts within a millisecond, and overflows into the physical part.
+//!
+//! Locks expire by the physical part. So while the wall clock is behind, the physical part goes on at half the speed of the
+//! monotonic clock, and the wall clock catches up in the end (T17). A raw cluster has no locks, and waits for the wall clock.
+
+use types::{Instant, Timestamp, planted};
 
 use crate::error::CoordinatorError;
-
-/// How many bits of a timestamp count within a millisecond.
-pub const LOGICAL_BITS: u32 = 18;
+use crate::request::Moment;
 
 /// Most timestamps in one batch: a batch shares its physical part, and the logical part zero is never given away.
-pub const MAX_TIMESTAMPS: u32 = (1 << LOGICAL_BITS) - 1;
+pub const MAX_TIMESTAMPS: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
 
 /// How far ahead of the clock the durable bound is set, in milliseconds.
 pub const BOUND_AHEAD_MS: u64 = 3000;
@@ -25,22 +27,6 @@ const MAX_PHYSICAL_MS: u64 = (1 << 45) - 1;
 
 /// A clock that claims to be beyond this (the year 2248) is not believed: it would use up the timestamps.
 const MAX_CLOCK_MS: u64 = 1 << 43;
-
-/// A moment in the order of all transactions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Timestamp {
-    /// Milliseconds since the Unix epoch, about.
-    pub physical_ms: u64,
-    /// Counts within the millisecond.
-    pub logical: u32,
-}
-
-impl Timestamp {
-    /// The timestamp as one number, ordered alike.
-    pub const fn get(self) -> u64 {
-        self.physical_ms << LOGICAL_BITS | self.logical as u64
-    }
-}
 
 /// The wall clock's reading, or zero when it is not to be believed.
 pub(crate) fn believed(unix_ms: u64) -> u64 {
@@ -56,12 +42,49 @@ pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimestampOracle {
     newest: Timestamp,
+    /// `None` for an oracle that waits for the wall clock.
+    pace: Option<Pace>,
+}
+
+/// A physical part, and the moment from which it goes on at half speed.
+#[derive(Clone, Copy, Debug)]
+struct Pace {
+    physical_ms: u64,
+    since: Instant,
+}
+
+impl Pace {
+    fn physical_ms(self, now: Instant) -> u64 {
+        self.physical_ms + (now.since(self.since) / 2).as_millis() as u64
+    }
 }
 
 impl TimestampOracle {
     /// Goes on at a durable bound. Nothing can be given away before a larger one is durable.
     pub(crate) fn resume(bound_ms: u64) -> Self {
-        Self { newest: Timestamp { physical_ms: bound_ms, logical: 0 } }
+        Self { newest: Timestamp::from_parts(bound_ms, 0), pace: None }
+    }
+
+    /// From now on, goes on at half speed while the wall clock is behind.
+    pub(crate) fn keep_pace(&mut self, at: Moment) {
+        if !planted!("time-stands-still") {
+            self.pace = Some(Pace { physical_ms: self.physical_ms(at), since: at.now });
+        }
+    }
+
+    fn physical_ms(&self, at: Moment) -> u64 {
+        let paced = self.pace.map_or(0, |pace| pace.physical_ms(at.now));
+        believed(at.unix_ms).max(paced).max(self.newest.physical_ms())
+    }
+
+    /// No given timestamp is above it, and a timestamp of this moment would be.
+    pub(crate) fn present(&self, at: Moment) -> Timestamp {
+        self.newest.max(Timestamp::from_parts(self.physical_ms(at), 0))
+    }
+
+    /// All later timestamps lie above this one.
+    pub(crate) fn pass(&mut self, timestamp: Timestamp) {
+        self.newest = self.newest.max(timestamp);
     }
 
     /// Takes a batch and returns its largest timestamp; the others lie right below it. `None` when it would reach the
@@ -72,37 +95,39 @@ impl TimestampOracle {
     pub(crate) fn take(
         &mut self,
         count: u32,
-        unix_ms: u64,
+        at: Moment,
         bound_ms: u64,
     ) -> Result<Option<Timestamp>, CoordinatorError> {
         assert!((1..=MAX_TIMESTAMPS).contains(&count), "the size of a batch is checked before it waits");
-        let mut next = self.newest;
-        if believed(unix_ms) > next.physical_ms {
-            next = Timestamp { physical_ms: unix_ms, logical: 0 };
-        }
-        if next.logical + count > MAX_TIMESTAMPS {
-            next = Timestamp { physical_ms: next.physical_ms + 1, logical: 0 };
-        }
-        next.logical += count;
-        if next.physical_ms > MAX_PHYSICAL_MS {
+        let present = self.present(at);
+        let (physical_ms, logical) = match present.logical() + count {
+            logical if logical <= MAX_TIMESTAMPS => (present.physical_ms(), logical),
+            _ => (present.physical_ms() + 1, count),
+        };
+        if physical_ms > MAX_PHYSICAL_MS {
             return Err(CoordinatorError::Exhausted { what: "timestamps" });
         }
-        if next.physical_ms >= bound_ms {
+        if physical_ms >= bound_ms {
             return Ok(None);
         }
+        let next = Timestamp::from_parts(physical_ms, logical);
         assert!(next > self.newest, "timestamps only grow");
         self.newest = next;
+        // Only when the pace is behind: a new beginning at each request would lose the parts of milliseconds.
+        if let Some(pace) = self.pace.as_mut().filter(|pace| pace.physical_ms(at.now) < physical_ms) {
+            *pace = Pace { physical_ms, since: at.now };
+        }
         Ok(Some(next))
     }
 
     /// A bound that is far enough ahead for the next timestamps.
-    pub(crate) fn bound_ahead(&self, unix_ms: u64) -> u64 {
-        bound_behind(believed(unix_ms).max(self.newest.physical_ms), BOUND_AHEAD_MS)
+    pub(crate) fn bound_ahead(&self, at: Moment) -> u64 {
+        bound_behind(self.physical_ms(at), BOUND_AHEAD_MS)
     }
 
     /// Whether the bound is near enough to be moved now, while there are still timestamps below it.
     pub(crate) fn bound_is_low(&self, bound_ms: u64) -> bool {
-        bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms + BOUND_LOW_MS >= bound_ms
+        bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms() + BOUND_LOW_MS >= bound_ms
     }
 }
 
@@ -112,6 +137,10 @@ mod tests {
 
     const FAR: u64 = MAX_PHYSICAL_MS + 1;
 
+    fn at(unix_ms: u64) -> Moment {
+        Moment { unix_ms, ..Moment::default() }
+    }
+
     fn oracle(physical_ms: u64) -> TimestampOracle {
         TimestampOracle::resume(physical_ms)
     }
@@ -120,8 +149,8 @@ mod tests {
     fn the_clock_pulls_and_the_count_pushes() {
         let mut oracle = oracle(10);
         let mut take = |count, unix_ms| {
-            let newest = oracle.take(count, unix_ms, FAR).expect("not exhausted").expect("below the bound");
-            (newest.physical_ms, newest.logical)
+            let newest = oracle.take(count, at(unix_ms), FAR).expect("not exhausted").expect("below the bound");
+            (newest.physical_ms(), newest.logical())
         };
         assert_eq!(take(1, 0), (10, 1));
         assert_eq!(take(5, 20), (20, 5));
@@ -134,32 +163,40 @@ mod tests {
     #[test]
     fn the_bound_is_never_reached() {
         let mut oracle = oracle(10);
-        assert_eq!(oracle.take(1, 0, 10), Ok(None));
-        assert!(oracle.take(1, 0, 11).expect("it is below the limit").is_some());
-        assert_eq!(oracle.take(1, 11, 11), Ok(None));
-        assert!(oracle.take(1, 10, 11).expect("a refused batch takes nothing").is_some());
+        assert_eq!(oracle.take(1, at(0), 10), Ok(None));
+        assert!(oracle.take(1, at(0), 11).expect("it is below the limit").is_some());
+        assert_eq!(oracle.take(1, at(11), 11), Ok(None));
+        assert!(oracle.take(1, at(10), 11).expect("a refused batch takes nothing").is_some());
     }
 
     #[test]
     fn a_mad_clock_is_not_believed() {
         let mut oracle = oracle(10);
-        let newest = oracle.take(1, u64::MAX, FAR).expect("not exhausted").expect("below the bound");
-        assert_eq!(newest.physical_ms, 10);
-        assert_eq!(oracle.bound_ahead(u64::MAX), 10 + BOUND_AHEAD_MS);
+        let newest = oracle.take(1, at(u64::MAX), FAR).expect("not exhausted").expect("below the bound");
+        assert_eq!(newest.physical_ms(), 10);
+        assert_eq!(oracle.bound_ahead(at(u64::MAX)), 10 + BOUND_AHEAD_MS);
     }
 
     #[test]
     fn the_end_is_an_error() {
         let mut oracle = oracle(MAX_PHYSICAL_MS);
-        assert!(oracle.take(MAX_TIMESTAMPS, 0, FAR).expect("the last batch").is_some());
-        assert_eq!(oracle.take(1, 0, FAR), Err(CoordinatorError::Exhausted { what: "timestamps" }));
-        assert_eq!(oracle.bound_ahead(0), FAR);
+        assert!(oracle.take(MAX_TIMESTAMPS, at(0), FAR).expect("the last batch").is_some());
+        assert_eq!(oracle.take(1, at(0), FAR), Err(CoordinatorError::Exhausted { what: "timestamps" }));
+        assert_eq!(oracle.bound_ahead(at(0)), FAR);
     }
 
     #[test]
-    fn one_number_orders_alike() {
-        let earlier = Timestamp { physical_ms: 3, logical: MAX_TIMESTAMPS };
-        let later = Timestamp { physical_ms: 4, logical: 1 };
-        assert!(earlier < later && earlier.get() + 2 == later.get());
+    fn time_goes_on_at_half_speed_until_the_clock_has_caught_up() {
+        let mut oracle = oracle(1000);
+        oracle.keep_pace(at(0));
+        let mut take = |micros: u64, unix_ms: u64| {
+            let at = Moment { now: Instant::ORIGIN + std::time::Duration::from_micros(micros), unix_ms };
+            oracle.take(1, at, FAR).expect("not exhausted").expect("below the bound").physical_ms()
+        };
+        // Ten requests in each millisecond, and a clock that begins one second behind.
+        for step in 0..=30_000 {
+            assert_eq!(take(step * 100, step / 10), (1000 + step / 20).max(step / 10), "step {step}");
+        }
+        assert_eq!(take(3_500_000, 0), 3250, "the clock is set back");
     }
 }

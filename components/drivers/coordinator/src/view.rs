@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use placement::{Drain, Placement, RegionCounts, RegionInfo, Route, Scheduler, StoreCounts};
-use types::{ClusterId, Instant, KeyRange, RegionId, StoreId, Term};
+use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::leader::Leader;
 use crate::pause::Pause;
+use crate::request::Moment;
 use crate::routing::{clamp_limit, scan_ranges};
-use crate::safe_point::{SafePoints, ServiceSafePoint};
+use crate::safe_point::Barrier;
 use crate::store_info::{StoreHealth, StoreRecord, StoreView};
 use crate::version::Version;
 
@@ -35,16 +36,22 @@ pub struct View<'a> {
     leader: &'a Leader,
     config: &'a CoordinatorConfig,
     now: Instant,
+    unix_ms: u64,
 }
 
 impl<'a> View<'a> {
-    pub(crate) fn new(leader: &'a Leader, config: &'a CoordinatorConfig, now: Instant) -> Self {
-        Self { leader, config, now }
+    pub(crate) fn new(leader: &'a Leader, config: &'a CoordinatorConfig, at: Moment) -> Self {
+        Self { leader, config, now: at.now, unix_ms: at.unix_ms }
     }
 
     /// The cluster.
     pub fn cluster_id(&self) -> ClusterId {
         self.leader.meta.cluster.id
+    }
+
+    /// What the cluster stores.
+    pub fn kind(&self) -> ClusterKind {
+        self.leader.meta.cluster.kind
     }
 
     /// The term of the leadership.
@@ -252,8 +259,13 @@ impl<'a> View<'a> {
         self.leader.meta.safe_points
     }
 
-    /// The services' safe points, expired ones included, by service id.
-    pub fn services(&self) -> impl Iterator<Item = (&'a Bytes, &'a ServiceSafePoint)> {
-        self.leader.meta.services.iter()
+    /// The barriers that have not expired, by name.
+    pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
+        self.leader.meta.live_barriers(self.unix_ms)
+    }
+
+    /// The time by the oracle, for the ages of timestamps. It is not given away: another caller may get the same.
+    pub fn present(&self) -> Timestamp {
+        self.leader.oracle.present(Moment { now: self.now, unix_ms: self.unix_ms })
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator::timestamp::MAX_TIMESTAMPS;
 use coordinator::{Change, CoordinatorError, LayoutAnswer, Reply, Request, Timestamp};
 use types::seed::Rng;
-use types::{InstanceId, RegionDescriptor, StoreId};
+use types::{ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
 use crate::common::{Bench, End, config, description};
 
@@ -23,7 +23,7 @@ struct History {
     handed: BTreeMap<StoreId, InstanceId>,
     parts: BTreeMap<StoreId, Vec<RegionDescriptor>>,
     confirmed: BTreeSet<StoreId>,
-    txn_safe_point: u64,
+    txn_safe_point: Timestamp,
     timestamps: u64,
 }
 
@@ -38,8 +38,8 @@ struct Given {
 
 impl History {
     fn timestamps(&mut self, count: u32, newest: Timestamp) {
-        assert!(newest.logical >= count, "a batch shares its physical part");
-        let oldest = Timestamp { logical: newest.logical - count + 1, ..newest };
+        assert!(newest.logical() >= count, "a batch shares its physical part");
+        let oldest = Timestamp(newest.get() - u64::from(count) + 1);
         assert!(oldest > self.newest, "{oldest:?} after {:?}", self.newest);
         self.newest = newest;
         self.timestamps += u64::from(count);
@@ -99,8 +99,8 @@ fn random_request(rng: &mut Rng, history: &Shared) -> Request {
             Change::AllocateIds { count, reply }.into()
         }
         6 | 7 => {
-            let reply = reply(history, |_, ()| {});
-            Change::PutStore { store: Box::new(description(store.0)), reply }.into()
+            let reply = reply(history, |_, _| {});
+            Change::PutStore { store: Box::new(description(store.0)), kind: ClusterKind::Raw, reply }.into()
         }
         8 | 9 => {
             let reply = reply(history, move |history, answer| history.layout(store, instance, answer));
@@ -118,7 +118,7 @@ fn random_request(rng: &mut Rng, history: &Shared) -> Request {
                 assert!(advance.new >= history.txn_safe_point, "the safe point went back");
                 history.txn_safe_point = advance.new;
             });
-            Change::AdvanceTxnSafePoint { target: rng.below(10_000), reply }.into()
+            Change::AdvanceTxnSafePoint { target: Timestamp(rng.below(10_000)), reply }.into()
         }
     }
 }

@@ -11,7 +11,7 @@ use coordinator::{Change, Coordinator, CoordinatorError, RegionReport, Reply, Re
 use observe::{CoordinatorMetrics, Registry};
 use placement::{Rates, Sample, Scheduler};
 use runtime::clock::{ManualClock, ManualWallClock};
-use types::{InstanceId, RequestError, StoreId, Term};
+use types::{ClusterKind, InstanceId, RequestError, StoreId, Term};
 
 use crate::common::{Outcomes, config, description, reply};
 use crate::scheduling::rule;
@@ -185,7 +185,11 @@ fn a_journal_that_refuses_at_once_neither_recurses_nor_spins() {
     bench.journal.0.lock().unwrap().refuses = true;
     let outcomes = Outcomes::default();
     for store in 1..=3 {
-        bench.coordinator.request(Change::PutStore { store: Box::new(description(store)), reply: reply(&outcomes) });
+        bench.coordinator.request(Change::PutStore {
+            store: Box::new(description(store)),
+            kind: ClusterKind::Raw,
+            reply: reply(&outcomes),
+        });
     }
     assert_eq!(outcomes.lock().unwrap().len(), 3);
 }
@@ -271,7 +275,7 @@ fn cluster() -> Bench {
     bench.coordinator.elected(Term(6));
     bench.ask(|reply| Change::AllocateIds { count: 4, reply });
     for store in 1..=4 {
-        bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), reply });
+        bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), kind: ClusterKind::Raw, reply });
         bench.ask(|reply| Change::GetLayout { store: StoreId(store), instance: InstanceId(10 + store), reply });
         bench.hear_store(store, |_| {});
     }

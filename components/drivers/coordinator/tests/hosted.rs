@@ -129,7 +129,9 @@ fn state_survives_crashes_and_timestamps_go_on() {
     let ids = bench.ask(|reply| Change::AllocateIds { count: 3, reply }).unwrap();
     assert_eq!(ids.last, 3);
     for store in 1..=3 {
-        bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), reply }).unwrap();
+        bench
+            .ask(|reply| Change::PutStore { store: Box::new(description(store)), kind: ClusterKind::Raw, reply })
+            .unwrap();
         bench.get_layout(store).unwrap();
     }
     let part = bench.get_layout(2).unwrap();

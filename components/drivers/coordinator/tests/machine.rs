@@ -10,7 +10,7 @@ use coordinator::{
     Change, CoordinatorConfig, CoordinatorError, IdBatch, LayoutAnswer, Machine, RegionReport, Request, StoreHealth,
     StoreStats, Timestamp,
 };
-use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term};
+use types::{ClusterKind, KeyRange, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId, Term};
 
 use crate::common::{Bench, End, Outcomes, Task, config, description, reply};
 
@@ -38,7 +38,11 @@ fn a_new_claim_waits_for_the_old_write_and_sees_it() {
     let mut bench = Bench::serving();
     bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap();
     let outcomes = Outcomes::default();
-    bench.request(Change::PutStore { store: Box::new(description(1)), reply: reply(&outcomes) });
+    bench.request(Change::PutStore {
+        store: Box::new(description(1)),
+        kind: ClusterKind::Raw,
+        reply: reply(&outcomes),
+    });
     bench.depose();
     bench.elect();
     assert_eq!(bench.tasks.len(), 1, "the claim waits for the write that is under way");
@@ -101,7 +105,11 @@ fn a_failed_write_shows_nothing_and_the_leadership_goes_on() {
     let mut bench = Bench::serving();
     bench.ask(|reply| Change::AllocateIds { count: 1, reply }).unwrap();
     let outcomes = Outcomes::default();
-    bench.request(Change::PutStore { store: Box::new(description(1)), reply: reply(&outcomes) });
+    bench.request(Change::PutStore {
+        store: Box::new(description(1)),
+        kind: ClusterKind::Raw,
+        reply: reply(&outcomes),
+    });
     assert!(outcomes.lock().unwrap().is_empty(), "not before it is durable");
     assert!(bench.machine.view(bench.at).unwrap().store(StoreId(1)).is_err(), "nor shown");
     bench.finish(End::Refused);
@@ -132,7 +140,11 @@ fn changes_that_wait_are_written_together() {
     bench.ask(|reply| Change::AllocateIds { count: 9, reply }).unwrap();
     let (before, outcomes) = (bench.writes, Outcomes::default());
     for store in 1..=9 {
-        bench.request(Change::PutStore { store: Box::new(description(store)), reply: reply(&outcomes) });
+        bench.request(Change::PutStore {
+            store: Box::new(description(store)),
+            kind: ClusterKind::Raw,
+            reply: reply(&outcomes),
+        });
     }
     bench.settle();
     assert_eq!((bench.writes - before, outcomes.lock().unwrap().len()), (2, 9));
@@ -147,7 +159,7 @@ fn timestamps_cost_no_write_until_the_bound_is_near() {
     for _ in 0..1400 {
         bench.pass(Duration::from_millis(1));
         let next = timestamps(&mut bench, 100).unwrap();
-        assert!(next > newest && next.physical_ms == bench.at.unix_ms);
+        assert!(next > newest && next.physical_ms() == bench.at.unix_ms);
         newest = next;
     }
     assert_eq!(bench.writes, before);
@@ -174,7 +186,7 @@ fn timestamps_beyond_the_bound_wait_for_it_in_order() {
     let given: Vec<_> = outcomes.lock().unwrap().iter().map(|outcome| outcome.clone().unwrap()).collect();
     assert_eq!(given.len(), 3);
     assert!(given.is_sorted_by(|earlier, later| earlier < later));
-    assert_eq!(given[0].physical_ms, bench.at.unix_ms);
+    assert_eq!(given[0].physical_ms(), bench.at.unix_ms);
 }
 
 #[test]
@@ -197,11 +209,11 @@ fn timestamps_go_on_above_the_bound_though_the_clock_went_back() {
     let before = timestamps(&mut bench, 5).unwrap();
     bench.at.unix_ms -= 1_000_000;
     let during = timestamps(&mut bench, 5).unwrap();
-    assert_eq!((during.physical_ms, during.logical), (before.physical_ms, before.logical + 5));
+    assert_eq!((during.physical_ms(), during.logical()), (before.physical_ms(), before.logical() + 5));
     bench.crash(false);
     bench.elect();
     bench.settle();
-    assert!(timestamps(&mut bench, 1).unwrap().physical_ms >= before.physical_ms + BOUND_AHEAD_MS);
+    assert!(timestamps(&mut bench, 1).unwrap().physical_ms() >= before.physical_ms() + BOUND_AHEAD_MS);
 }
 
 #[test]
@@ -456,38 +468,6 @@ fn health_is_the_silence_since_the_last_heartbeat_or_the_leadership() {
     bench.pass(Duration::from_secs(1780));
     assert_eq!((health(&bench, 1), health(&bench, 2)), (StoreHealth::Disconnected, StoreHealth::Down));
     assert_eq!(bench.machine.view(bench.at).unwrap().store(StoreId(1)).unwrap().stats, Some(&stats));
-}
-
-#[test]
-fn safe_points_advance_as_far_as_services_let_them() {
-    let mut bench = Bench::serving();
-    let advance = |bench: &mut Bench, target| bench.ask(|reply| Change::AdvanceTxnSafePoint { target, reply });
-    let hold = |bench: &mut Bench, service: &'static str, ttl_seconds, safe_point| {
-        let service = Bytes::from_static(service.as_bytes());
-        let make = |reply| Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply };
-        let answer = bench.ask(make).unwrap();
-        (answer.service, answer.ttl_seconds, answer.min_safe_point)
-    };
-    assert_eq!(advance(&mut bench, 10).unwrap().new, 10);
-    assert_eq!(hold(&mut bench, "backup", 60, 9), (Bytes::from_static(b"gc_worker"), i64::MAX, 10), "too late");
-    assert_eq!(hold(&mut bench, "backup", 60, 20), (Bytes::from_static(b"backup"), 60, 20));
-    assert_eq!(hold(&mut bench, "other", i64::MAX, 15), (Bytes::from_static(b"backup"), 60, 20), "behind the oldest");
-    let held = advance(&mut bench, 30).unwrap();
-    assert_eq!((held.old, held.new, held.blocker), (10, 20, Some(Bytes::from_static(b"backup"))));
-    assert_eq!(advance(&mut bench, 19), Err(CoordinatorError::SafePointBehind { target: 19, current: 20 }));
-    bench.pass(Duration::from_secs(61));
-    assert_eq!(advance(&mut bench, 30).unwrap().blocker, None, "the service's time is over");
-    assert_eq!(hold(&mut bench, "a", i64::MAX, 40), (Bytes::from_static(b"a"), i64::MAX, 40));
-    assert_eq!(hold(&mut bench, "a", 0, 0), (Bytes::from_static(b"gc_worker"), i64::MAX, 30));
-
-    assert_eq!(bench.ask(|reply| Change::AdvanceGcSafePoint { target: 35, reply }), Ok(35));
-    assert_eq!(bench.ask(|reply| Change::AdvanceGcSafePoint { target: 5, reply }), Ok(35));
-    bench.crash(false);
-    bench.elect();
-    bench.settle();
-    let points = bench.machine.view(bench.at).unwrap().safe_points();
-    assert_eq!((points.gc, points.txn), (35, 35));
-    assert_eq!(bench.machine.view(bench.at).unwrap().services().count(), 0, "lapsed and given up");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use coordinator::{
     StoreDescription, StoreState, StoreStats, StoreSurvey,
 };
 use engine::Told;
-use types::{Bounds, ClusterId, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, Term};
+use types::{Bounds, ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use crate::common::{Bench, config, description};
 
@@ -39,6 +39,7 @@ fn surveys(ids: u64) -> Vec<StoreSurvey> {
     let regions = vec![region(20, ("", "m"), 2, &[1, 2, 3]), region(21, ("m", ""), 2, &[1, 2, 3])];
     let survey = |store: u64| StoreSurvey {
         cluster: ClusterId(77),
+        kind: ClusterKind::Raw,
         description: description(store),
         instance: Some(InstanceId(10 + store)),
         told: told(ids, NOW_MS - 5),
@@ -83,7 +84,7 @@ fn the_cluster_is_the_one_that_it_was() {
     assert_eq!((first.instance, first.description.labels["zone"].as_str()), (Some(InstanceId(11)), "a"));
     assert!(view.store(StoreId(3)).unwrap().record.is_leaving() && first.state == StoreState::Up);
     assert_eq!(view.route_at(b"x").unwrap().descriptor().id.0, 21, "before any leader has reported");
-    assert_eq!((view.safe_points().gc, view.safe_points().txn), (0, 0));
+    assert_eq!((view.kind(), view.safe_points()), (ClusterKind::Raw, types::SafePoints::default()));
 
     // Stores that restart are who they were, and nothing is made twice: neither by them nor by one that is new.
     bench.put_store(description(1)).unwrap();
@@ -171,7 +172,7 @@ fn timestamps_go_on_above_the_clock_and_above_what_was_told() {
         bench.at.unix_ms = clock;
         let next = bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap();
         let highest = if clock == u64::MAX { told_ms } else { clock.max(told_ms) };
-        assert!((highest + 60_000..highest + 70_000).contains(&next.physical_ms), "{next:?} at {clock}");
+        assert!((highest + 60_000..highest + 70_000).contains(&next.physical_ms()), "{next:?} at {clock}");
     }
 }
 
@@ -298,4 +299,26 @@ fn no_region_loses_replicas_because_most_regions_have_fewer() {
     assert_eq!(recovered(&[1], &[1, 2, 3]), (1, true));
     assert_eq!(recovered(&[1, 2, 3], &[1]), (3, false));
     assert_eq!(recovered(&[1, 2, 3], &[1, 2, 3]), (3, false));
+}
+
+#[test]
+fn the_kind_is_the_one_that_any_store_has_learned() {
+    let of_kinds = |kinds: [ClusterKind; 3]| {
+        let surveys = surveys(1000).into_iter().zip(kinds).map(|(survey, kind)| StoreSurvey { kind, ..survey });
+        recover(surveys.collect(), NOW_MS, false)
+    };
+    let (open, raw, txn) = (ClusterKind::Open, ClusterKind::Raw, ClusterKind::TXN);
+    assert!(matches!(of_kinds([open, raw, txn]), Err(RecoveryError::TwoKinds { .. })));
+    for kind in [open, raw, txn] {
+        let recovery = of_kinds([open, kind, open]).unwrap();
+        let mut bench = Bench::fresh(crate::common::config_of(open));
+        bench.durable.extend(recovery.records);
+        bench.restart();
+        assert_eq!(bench.view().kind(), kind);
+        if kind != raw {
+            let safe_point = bench.view().safe_points().txn;
+            assert_eq!(safe_point.physical_ms(), recovery.bounds.timestamps_ms, "no earlier transaction may read");
+            assert!(bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap() > safe_point);
+        }
+    }
 }

@@ -8,7 +8,7 @@ use lease::Signal;
 use region::RegionMessage;
 use runtime::clock::Clock;
 use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
-use types::{ClusterId, InstanceId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use crate::calls::Answer;
 
@@ -28,6 +28,12 @@ pub trait Receiver: Send + Sync + 'static {
     /// A message for this store arrived. It is a raft message from the store that it names; whether it makes sense for
     /// its region is the receiver's to judge.
     fn receive(&self, message: RegionMessage);
+
+    /// The kind of the cluster, as far as this store knows it. Streams with a store of another kind are refused; open fits
+    /// every kind (T21).
+    fn kind(&self) -> ClusterKind {
+        ClusterKind::Open
+    }
 
     /// A liveness heartbeat or response for this store arrived.
     fn signal(&self, _: Signal) {}

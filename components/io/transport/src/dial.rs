@@ -11,7 +11,7 @@ use types::StoreId;
 
 use crate::collaborators::{InstanceError, ResolveError};
 use crate::frames::{Frames, Purpose};
-use crate::shared::Shared;
+use crate::shared::{OtherKind, Shared};
 use crate::wire;
 
 /// Why a stream to a store could not be opened, or ended.
@@ -29,6 +29,8 @@ pub(crate) enum DialError {
     Closed,
     #[error("store {found} answers at this address")]
     OtherStore { found: StoreId },
+    #[error(transparent)]
+    Kind(#[from] OtherKind),
     #[error(transparent)]
     Instance(#[from] InstanceError),
 }
@@ -87,6 +89,7 @@ impl Dial<'_> {
             to_store: self.store.0,
             version: wire::VERSION,
             features: self.shared.own_features(),
+            kind: self.shared.own_kind(),
         }
     }
 
@@ -95,9 +98,10 @@ impl Dial<'_> {
         if found == self.store { Ok(found) } else { Err(DialError::OtherStore { found }) }
     }
 
-    /// Whether the right store answered the Hello, with the right disk.
+    /// Whether the right store answered the Hello, with the right kind and disk.
     pub(crate) async fn check(&self, welcome: Welcome) -> Result<(), DialError> {
         let found = self.check_store(&welcome)?;
+        self.shared.check_kind(found, &welcome.kind)?;
         self.shared.check_instance(found, welcome.instance.into()).await?;
         self.shared.learn_features(found, welcome.features);
         Ok(())

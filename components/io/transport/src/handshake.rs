@@ -9,7 +9,7 @@ use tonic::Status;
 use types::{ClusterId, StoreId};
 
 use crate::collaborators::{InstanceError, StoreIdentity};
-use crate::shared::Shared;
+use crate::shared::{OtherKind, Shared};
 use crate::wire;
 
 /// Most streams whose Hello is being waited for or checked at a time: strangers cannot make this store keep more.
@@ -65,7 +65,12 @@ impl Handshakes {
     /// The answer to a good Hello.
     pub(crate) fn welcome(&self) -> Welcome {
         let own = &self.shared.identity;
-        Welcome { store_id: own.store.0, instance: own.instance.0, features: self.shared.own_features() }
+        Welcome {
+            store_id: own.store.0,
+            instance: own.instance.0,
+            features: self.shared.own_features(),
+            kind: self.shared.own_kind(),
+        }
     }
 
     /// Counts and logs a refusal, and gives it the form in which it is told.
@@ -92,7 +97,7 @@ impl Handshakes {
         if hello.from_store == own.store.0 || hello.from_store == 0 {
             return Err(Refused::Sender(hello.from_store));
         }
-        Ok(())
+        Ok(self.shared.check_kind(hello.from_store.into(), &hello.kind)?)
     }
 }
 
@@ -122,6 +127,8 @@ pub(crate) enum Refused {
     #[error("a stream to this store cannot come from store {0}")]
     Sender(u64),
     #[error(transparent)]
+    Kind(#[from] OtherKind),
+    #[error(transparent)]
     Instance(#[from] InstanceError),
 }
 
@@ -135,6 +142,7 @@ impl Refused {
             Self::Version(_) => "wrong_version",
             Self::Cluster { .. } => "wrong_cluster",
             Self::Store { .. } | Self::Sender(_) => "wrong_store",
+            Self::Kind(_) => "wrong_kind",
             Self::Instance(_) => "wrong_instance",
         }
     }
@@ -148,7 +156,9 @@ impl From<Refused> for Status {
             Refused::Silent => Self::deadline_exceeded(text),
             Refused::Stream(status) => status,
             Refused::NoHello | Refused::Sender(_) => Self::invalid_argument(text),
-            Refused::Version(_) | Refused::Cluster { .. } | Refused::Store { .. } => Self::failed_precondition(text),
+            Refused::Version(_) | Refused::Cluster { .. } | Refused::Store { .. } | Refused::Kind(_) => {
+                Self::failed_precondition(text)
+            }
             Refused::Instance(InstanceError::Changed { .. }) => Self::permission_denied(text),
             Refused::Instance(InstanceError::Unavailable { .. }) => Self::unavailable(text),
         }

@@ -7,7 +7,7 @@ use region::RegionMessage;
 use slog::{info, warn};
 use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
 use store::{Outbox, Shipment, Signal, SnapshotCarrier, StoreHandle, WeakStoreHandle};
-use types::{InstanceId, StoreId};
+use types::{ClusterKind, InstanceId, StoreId};
 
 use crate::collaborators::{InstanceCheck, InstanceError, Receiver};
 use crate::transport::Transport;
@@ -34,6 +34,10 @@ impl Receiver for LocalStore {
         if let Some(store) = self.get() {
             store.receive(message);
         }
+    }
+
+    fn kind(&self) -> ClusterKind {
+        self.get().map_or(ClusterKind::Open, |store| store.kind())
     }
 
     fn signal(&self, signal: Signal) {

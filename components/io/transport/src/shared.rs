@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use slog::Logger;
 use types::backoff::Backoff;
-use types::{InstanceId, StoreId};
+use types::{ClusterKind, InstanceId, StoreId};
 
 use crate::collaborators::{Collaborators, InstanceError, StoreIdentity};
 use crate::config::{Protocols, TransportConfig};
@@ -23,6 +23,19 @@ pub(crate) struct Shared {
     blocked: RwLock<BTreeSet<StoreId>>,
     /// What other stores understand, as each of them said last.
     features: RwLock<BTreeMap<StoreId, u64>>,
+}
+
+/// Two stores are of different kinds.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "store {store} is of kind {kind}, store {own_store} of kind {own}: a cluster has one kind, so replace the wrong store by \
+     an empty one with the right storage.api"
+)]
+pub(crate) struct OtherKind {
+    store: StoreId,
+    kind: String,
+    own_store: StoreId,
+    own: ClusterKind,
 }
 
 impl Shared {
@@ -72,6 +85,26 @@ impl Shared {
     pub(crate) fn own_features(&self) -> u64 {
         wire::MERGES
             | if self.config.protocols == Protocols::Grpc { 0 } else { wire::FRAMES | wire::LIVENESS | wire::URGENT }
+    }
+
+    /// The kind in this store's Hello and Welcome.
+    pub(crate) fn own_kind(&self) -> String {
+        match self.collaborators.receiver.kind() {
+            ClusterKind::Raw => String::new(),
+            kind => kind.to_string(),
+        }
+    }
+
+    /// Checks the kind in the Hello or Welcome of another store (T21).
+    pub(crate) fn check_kind(&self, store: StoreId, field: &str) -> Result<(), OtherKind> {
+        let own = self.collaborators.receiver.kind();
+        match ClusterKind::from_field(field) {
+            Some(kind) if kind.fits(own) => Ok(()),
+            kind => {
+                let kind = kind.map_or_else(|| "unknown".to_owned(), |kind| kind.to_string());
+                Err(OtherKind { store, kind, own_store: self.identity.store, own })
+            }
+        }
     }
 
     /// Whether a store is to be spoken to by frames, as far as this process has heard of it.

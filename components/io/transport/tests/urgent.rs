@@ -62,7 +62,7 @@ async fn accept(listener: &TcpListener, purpose: u8) -> Raw {
 
 async fn welcome(listener: &TcpListener, purpose: u8, features: u64) -> Raw {
     let mut raw = accept(listener, purpose).await;
-    raw.say(&[framed(&Welcome { store_id: 2, instance: instance(2), features })]).await;
+    raw.say(&[framed(&Welcome { store_id: 2, instance: instance(2), features, kind: String::new() })]).await;
     raw
 }
 

@@ -215,8 +215,12 @@ fn serve_store(coordinator: &Coordinator, attempt: Attempt, call: agent::Call) {
     let done = |()| Answer::Done;
     match call {
         agent::Call::PutStore { store, .. } => {
+            let kind = convert::kind(&store.kind).expect("a store names a kind");
             let store = Box::new(convert::store_description(*store));
-            coordinator.request(Change::PutStore { store, reply: attempt.reply(done) });
+            coordinator.request(Change::PutStore { store, kind, reply: attempt.reply(Answer::Kind) });
+        }
+        agent::Call::DecideKind(wish) => {
+            coordinator.request(Change::DecideKind { wish, reply: attempt.reply(Answer::Kind) });
         }
         agent::Call::GetLayout(store, instance) => {
             let reply = attempt.reply(|layout| match layout {

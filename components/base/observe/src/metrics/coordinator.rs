@@ -199,6 +199,14 @@ pub struct CoordinatorMetrics {
     pub timestamps: IntCounter,
     /// Writes of the bound that timestamps stay below (D16).
     pub timestamp_windows: IntCounter,
+    /// Seconds from the GC safe point to the present; zero while there is none.
+    pub gc_safe_point_age: IntGauge,
+    /// The same of the transaction safe point.
+    pub txn_safe_point_age: IntGauge,
+    /// Barriers that have not expired.
+    pub barriers: IntGauge,
+    /// Seconds from the oldest of them to the present; zero without one.
+    pub barrier_age: IntGauge,
     /// Ids handed out.
     pub ids: IntCounter,
     /// Regions that are known.
@@ -253,6 +261,12 @@ impl CoordinatorMetrics {
             failures: scope.counters("pd_request_fail_total", "Requests to the coordinator that failed."),
             timestamps: scope.counter("pd_timestamp_total", "Timestamps handed out."),
             timestamp_windows: scope.counter("pd_timestamp_window_total", "Extensions of the bound of timestamps."),
+            gc_safe_point_age: scope
+                .gauge("pd_gc_safe_point_age_seconds", "Age of the GC safe point; zero while there is none."),
+            txn_safe_point_age: scope
+                .gauge("pd_txn_safe_point_age_seconds", "Age of the transaction safe point; zero while there is none."),
+            barriers: scope.gauge("pd_gc_barriers", "Barriers that keep old versions."),
+            barrier_age: scope.gauge("pd_gc_barrier_age_seconds", "Age of the oldest barrier; zero without one."),
             ids: scope.counter("pd_id_total", "Ids handed out."),
             regions: scope.gauge("pd_regions", "Regions that the coordinator knows."),
             regions_with_leader: scope

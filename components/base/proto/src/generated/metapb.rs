@@ -35,6 +35,9 @@ pub struct Store {
     pub physically_destroyed: bool,
     #[prost(enumeration = "NodeState", tag = "13")]
     pub node_state: i32,
+    /// Only from a store: the kind of cluster that it has or asks for, or "open" for any. Empty, and so raw, in an earlier release.
+    #[prost(string, tag = "1000")]
+    pub kind: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreLabel {

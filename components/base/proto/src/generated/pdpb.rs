@@ -179,9 +179,13 @@ pub struct PutStoreRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutStoreResponse {
-    /// Not here, skipped when it comes: 2 replication_status.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
+    /// The kind of the cluster. Empty from pd-server and from an earlier release.
+    ///
+    /// Not here, skipped when it comes: 2 replication_status.
+    #[prost(string, tag = "1000")]
+    pub kind: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetAllStoresRequest {
@@ -1004,6 +1008,42 @@ pub struct AdvanceGcSafePointResponse {
     pub old_gc_safe_point: u64,
     #[prost(uint64, tag = "3")]
     pub new_gc_safe_point: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub barrier_ts: u64,
+    #[prost(int64, tag = "5")]
+    pub ttl_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub new_barrier_info: ::core::option::Option<GcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub deleted_barrier_info: ::core::option::Option<GcBarrierInfo>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMinTsRequest {
@@ -2069,6 +2109,48 @@ pub mod pd_client {
                 .insert(GrpcMethod::new("pdpb.PD", "AdvanceGCSafePoint"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn set_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetGcBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetGcBarrierResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/SetGCBarrier");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "SetGCBarrier"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGcBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGcBarrierResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/pdpb.PD/DeleteGCBarrier");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("pdpb.PD", "DeleteGCBarrier"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn report_min_resolved_ts(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportMinResolvedTsRequest>,
@@ -2414,6 +2496,24 @@ pub mod pd_server {
             request: tonic::Request<super::AdvanceGcSafePointRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AdvanceGcSafePointResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn set_gc_barrier(
+            &self,
+            request: tonic::Request<super::SetGcBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetGcBarrierResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn delete_gc_barrier(
+            &self,
+            request: tonic::Request<super::DeleteGcBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGcBarrierResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -3985,6 +4085,94 @@ pub mod pd_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AdvanceGCSafePointSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/pdpb.PD/SetGCBarrier" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetGCBarrierSvc<T: Pd>(pub Arc<T>);
+                    impl<T: Pd> tonic::server::UnaryService<super::SetGcBarrierRequest>
+                    for SetGCBarrierSvc<T> {
+                        type Response = super::SetGcBarrierResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetGcBarrierRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Pd>::set_gc_barrier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetGCBarrierSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/pdpb.PD/DeleteGCBarrier" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteGCBarrierSvc<T: Pd>(pub Arc<T>);
+                    impl<
+                        T: Pd,
+                    > tonic::server::UnaryService<super::DeleteGcBarrierRequest>
+                    for DeleteGCBarrierSvc<T> {
+                        type Response = super::DeleteGcBarrierResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteGcBarrierRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Pd>::delete_gc_barrier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteGCBarrierSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -34,6 +34,20 @@ pub struct ConfirmBootstrapRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmBootstrapResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecideKindRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    /// "raw" or "txn": the kind that an open cluster takes. "open" only asks.
+    #[prost(string, tag = "2")]
+    pub wish: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecideKindResponse {
+    /// The kind of the cluster afterwards. It is durable.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+}
 /// What a coordinator has given away lies within these. They only grow.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bounds {
@@ -64,7 +78,7 @@ pub struct TestifyRequest {}
 pub struct TestifyResponse {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    /// The store as it registers. Its state is what the coordinator told it last.
+    /// The store as it registers, with its kind. Its state is what the coordinator told it last.
     #[prost(message, optional, tag = "2")]
     pub store: ::core::option::Option<super::super::metapb::Store>,
     /// The store's instance id (D14).
@@ -232,6 +246,33 @@ pub mod coordinator_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Asked by a store that believes its cluster open (T21). Repeating it is harmless.
+        pub async fn decide_kind(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DecideKindRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecideKindResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/raftyard.coordinator.Coordinator/DecideKind",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("raftyard.coordinator.Coordinator", "DecideKind"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -264,6 +305,16 @@ pub mod coordinator_server {
             request: tonic::Request<super::ConfirmBootstrapRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ConfirmBootstrapResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Asked by a store that believes its cluster open (T21). Repeating it is harmless.
+        async fn decide_kind(
+            &self,
+            request: tonic::Request<super::DecideKindRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecideKindResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -420,6 +471,51 @@ pub mod coordinator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfirmBootstrapSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/raftyard.coordinator.Coordinator/DecideKind" => {
+                    #[allow(non_camel_case_types)]
+                    struct DecideKindSvc<T: Coordinator>(pub Arc<T>);
+                    impl<
+                        T: Coordinator,
+                    > tonic::server::UnaryService<super::DecideKindRequest>
+                    for DecideKindSvc<T> {
+                        type Response = super::DecideKindResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DecideKindRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Coordinator>::decide_kind(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DecideKindSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

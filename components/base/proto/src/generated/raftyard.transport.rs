@@ -15,7 +15,7 @@ pub mod frame {
     }
 }
 /// Who is speaking, and to whom it believes to speak.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
@@ -33,8 +33,11 @@ pub struct Hello {
     /// heartbeats. 8: urgent connections.
     #[prost(uint64, tag = "6")]
     pub features: u64,
+    /// The kind of the sender's cluster, as far as it knows; empty for raw. Stores of two kinds are refused (T21).
+    #[prost(string, tag = "7")]
+    pub kind: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Welcome {
     #[prost(uint64, tag = "1")]
     pub store_id: u64,
@@ -43,6 +46,8 @@ pub struct Welcome {
     /// The same of the receiver.
     #[prost(uint64, tag = "3")]
     pub features: u64,
+    #[prost(string, tag = "4")]
+    pub kind: ::prost::alloc::string::String,
 }
 /// A question, or the answer to the one with the same number. What is asked is the callers' own.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -10,7 +10,7 @@ use coordinator::record::RecordWrite;
 use coordinator::{
     Change, CoordinatorConfig, CoordinatorError, LayoutAnswer, Moment, Reply, Request, StoreDescription,
 };
-use types::{ClusterId, InstanceId, Instant, RegionId, RequestError, StoreId, Term};
+use types::{ClusterId, ClusterKind, InstanceId, Instant, RegionId, RequestError, StoreId, Term};
 
 /// How a write or a load ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,11 @@ pub fn config() -> CoordinatorConfig {
     CoordinatorConfig { split_keys, ..CoordinatorConfig::new(ClusterId(7)) }
 }
 
+/// With borders that every kind accepts.
+pub fn config_of(kind: ClusterKind) -> CoordinatorConfig {
+    CoordinatorConfig { kind, split_keys: coordinator::even_split_keys(2), ..config() }
+}
+
 pub fn description(store: u64) -> StoreDescription {
     StoreDescription {
         id: StoreId(store),
@@ -93,6 +98,13 @@ impl Bench {
         let mut bench = Self::fresh(config());
         bench.elect();
         bench.settle();
+        bench
+    }
+
+    /// A fresh coordinator that serves a cluster of this kind.
+    pub fn of_kind(kind: ClusterKind) -> Self {
+        let mut bench = Self::fresh(config_of(kind));
+        bench.restart();
         bench
     }
 
@@ -229,7 +241,7 @@ impl Bench {
     }
 
     pub fn put_store(&mut self, store: StoreDescription) -> Result<(), CoordinatorError> {
-        self.ask(|reply| Change::PutStore { store: Box::new(store), reply })
+        self.ask(|reply| Change::PutStore { store: Box::new(store), kind: ClusterKind::Raw, reply }).map(drop)
     }
 
     pub fn get_layout(&mut self, store: u64, instance: u64) -> Result<LayoutAnswer, CoordinatorError> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::metapb;
 use proto::pdpb::{ErrorType, SplitReason, StoreHeartbeatResponse, StoreReport, StoreStats};
-use types::{ClusterId, InstanceId, NewRegionIds, RegionDescriptor, RegionId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, NewRegionIds, RegionDescriptor, RegionId, StoreId};
 
 /// A call to the coordinator. The driver finds the coordinator's leader, may repeat the call, and gives exactly one [`Outcome`]
 /// within a bounded time.
@@ -15,7 +15,7 @@ use types::{ClusterId, InstanceId, NewRegionIds, RegionDescriptor, RegionId, Sto
 pub enum Call {
     /// Takes an id. Gives [`Answer::Id`].
     AllocId,
-    /// Registers a store. Gives [`Answer::Done`].
+    /// Registers a store. Gives [`Answer::Kind`], or [`Answer::Done`] if the coordinator knows no kinds.
     PutStore {
         /// The store.
         store: Box<metapb::Store>,
@@ -33,6 +33,8 @@ pub enum Call {
     GetLayout(StoreId, InstanceId),
     /// Says that the first regions of a store are durable. Gives [`Answer::Done`].
     ConfirmBootstrap(StoreId, InstanceId),
+    /// Gives an open cluster this kind; open only asks (T21). Gives [`Answer::Kind`].
+    DecideKind(ClusterKind),
     /// Reports the store. Gives [`Answer::StoreHeartbeat`].
     StoreHeartbeat {
         /// The store's figures.
@@ -67,6 +69,8 @@ pub enum Answer {
     Done,
     /// A new id.
     Id(u64),
+    /// The kind of the cluster.
+    Kind(ClusterKind),
     /// The regions that have a peer on the new store; none for a store that joins later.
     Layout(Vec<RegionDescriptor>),
     /// There is no layout yet. Both numbers are 0 when the coordinator does not tell them.
@@ -132,6 +136,7 @@ pub struct CallId(pub(super) Caller);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     Registration,
+    Kind,
     StoreReports,
     Orphans(RegionId),
     Operators(RegionId),

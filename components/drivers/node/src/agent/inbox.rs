@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use region::{Inconsistency, RegionStatus};
 use store::{RegionView, SplitIds, SplitIdsAnswer, StoreError, StoreObserver};
 use types::request::Unanswered;
-use types::{RegionDescriptor, RegionId, Responder};
+use types::{ClusterKind, RegionDescriptor, RegionId, Responder};
 
 use super::differing::Differing;
 use super::operators::Progress;
@@ -51,6 +51,10 @@ pub(super) enum Event {
     Operator(RegionId, Progress),
     /// The store wants ids for a split.
     IdsWanted(IdRequest),
+    /// A client's request, with its wish, waits for the kind of the cluster.
+    KindWanted(ClusterKind, Responder<Option<ClusterKind>>),
+    /// The kind is on disk; `None` if the write has failed.
+    KindWritten(Option<ClusterKind>),
 }
 
 impl Inbox {

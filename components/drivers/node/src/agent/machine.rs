@@ -11,6 +11,7 @@ use super::consistency::ConsistencyChecks;
 use super::contract::{Input, Output, Surroundings};
 use super::inbox::{Event, News};
 use super::join::Registration;
+use super::kind::{KindQuestions, Kinds};
 use super::operators::Operators;
 use super::orphans::Orphans;
 use super::reports::{RegionReports, StoreReports};
@@ -22,6 +23,7 @@ use super::splits::{IdCalls, SplitRequests};
 pub struct Agent {
     around: Surroundings,
     registration: Registration,
+    kind: KindQuestions,
     store_reports: StoreReports,
     region_reports: RegionReports,
     operators: Operators,
@@ -39,6 +41,7 @@ impl Agent {
         let requests = SplitRequests::default();
         Self {
             registration: Registration::new(now, unregistered, &around.logger),
+            kind: KindQuestions::new(now, &around.store),
             store_reports: StoreReports::new(now, config, &around.store),
             region_reports: RegionReports::new(now, config),
             operators: Operators::new(config.election_timeout(), requests.clone()),
@@ -54,10 +57,16 @@ impl Agent {
         self.id_calls.requests().clone()
     }
 
+    /// The way to the kind of the cluster, for the requests of clients.
+    pub fn kinds(&self) -> Kinds {
+        Kinds::new(&self.around)
+    }
+
     /// When the agent needs its next step if nothing else happens.
     pub fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.registration.deadline(),
+            self.kind.deadline(),
             Some(self.store_reports.deadline()),
             self.region_reports.deadline(),
             self.operators.deadline(),
@@ -71,7 +80,11 @@ impl Agent {
         match input {
             Input::Wake => {}
             Input::StreamOpened => self.region_reports.report_all(&self.around.store),
-            Input::OperatorStep(message) => self.operators.begin(&self.around, &message, out),
+            Input::OperatorStep(message) => {
+                if let Some(message) = self.kind.hold(&self.around.store, *message) {
+                    self.operators.begin(&self.around, &message, out);
+                }
+            }
             Input::Answer(id, outcome) => self.take_answer(now, id, outcome, out),
         }
         let News { changed, orphans, events } = self.around.inbox.take();
@@ -81,6 +94,9 @@ impl Agent {
         // After the answers and events: a part that they have freed begins its next work in this step.
         let (around, coordinator) = (&self.around, self.store_reports.coordinator());
         self.registration.advance(now, out);
+        for message in self.kind.advance(now, around, out) {
+            self.operators.begin(around, &message, out);
+        }
         self.store_reports.advance(now, around, out);
         self.operators.advance(now, around, coordinator, &changed);
         self.region_reports.advance(now, around, coordinator, changed);
@@ -92,6 +108,7 @@ impl Agent {
         let around = &self.around;
         match caller {
             Caller::Registration => self.registration.answered(now, outcome, &around.logger),
+            Caller::Kind => self.kind.answered(now, around, outcome, out),
             Caller::StoreReports => self.store_reports.answered(around, outcome, out),
             Caller::Orphans(region) => self.orphans.answered(around, region, outcome),
             Caller::Operators(region) => self.operators.answered(around, region, outcome, out),
@@ -107,6 +124,8 @@ impl Agent {
             Event::EnginesRead(figures) => self.store_reports.engines_read(figures),
             Event::Remembered => self.store_reports.remembered(),
             Event::Operator(region, progress) => self.operators.go_on(now, around, region, progress, out),
+            Event::KindWanted(wish, responder) => self.kind.wanted(wish, responder),
+            Event::KindWritten(kind) => self.kind.end(now, around, kind),
             Event::IdsWanted(request) => self.id_calls.ask(around, request, out),
         }
     }

@@ -13,8 +13,9 @@
 //! - The news that the store is slow does not wait for the disk (B7).
 //! - The rules B7 and C10 add nothing to the conversation with pd-server.
 //! - A store's id and instance are durable before the coordinator hears of them (D14).
+//! - A store of an open cluster acts only on a kind that the coordinator has decided, and that the store has on disk (T21).
 //!
-//! Reading order: `machine` with `contract` and `call`, `inbox`, `reports`, `operators`, `splits`, `orphans`, `consistency`, `join`.
+//! Reading order: `machine` with `contract` and `call`, `inbox`, `reports`, `operators`, `splits`, `kind`, `orphans`, `consistency`, `join`.
 
 mod call;
 mod config;
@@ -23,6 +24,7 @@ mod contract;
 mod differing;
 mod inbox;
 mod join;
+mod kind;
 mod machine;
 mod operators;
 mod orphans;
@@ -38,5 +40,6 @@ pub use contract::{Input, Job, Output, Surroundings};
 pub use differing::Differing;
 pub use inbox::Inbox;
 pub use join::{Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
+pub use kind::{Kinds, Purpose, Verdict};
 pub use machine::Agent;
 pub use splits::{RequestedSplit, SplitRequests};

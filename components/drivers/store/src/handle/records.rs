@@ -1,7 +1,8 @@
-//! What the store remembers for its caller, in the log engine: the disks of other stores (D14), and the coordinator's last state.
+//! What the store remembers for its caller, in the log engine: the disks of other stores (D14), the coordinator's last
+//! state, and the kind of the cluster (T21).
 
-use engine::{Durability, EngineError, LogBatch, LogOp, Told};
-use types::{InstanceId, StoreId, planted};
+use engine::{Durability, EngineError, LogBatch, LogOp, StoreIdent, Told};
+use types::{ClusterKind, InstanceId, StoreId, planted};
 
 use super::StoreHandle;
 use crate::error::StoreError;
@@ -60,6 +61,24 @@ impl StoreHandle {
             return Ok(());
         }
         self.write_log(LogOp::PutTold(told)).map_err(|error| self.fail_by_log(error))
+    }
+
+    /// Takes the kind that the coordinator has decided, if the store still believes its cluster open. Returns the store's
+    /// kind afterwards. Only one caller at a time.
+    ///
+    /// Blocks on the log engine when the kind is new.
+    ///
+    /// # Errors
+    /// The log engine's; the store fails by it as well.
+    pub fn decide_kind(&self, kind: ClusterKind) -> Result<ClusterKind, StoreError> {
+        let env = &self.shared.env;
+        if env.kind.get() == ClusterKind::Open && kind != ClusterKind::Open {
+            self.write_log(LogOp::PutIdent(StoreIdent { kind, ..env.ident }))
+                .map_err(|error| self.fail_by_log(error))?;
+            // After the write: a store that has served as one kind must never start open again (T21).
+            env.kind.set(kind);
+        }
+        Ok(env.kind.get())
     }
 
     fn write_log(&self, op: LogOp) -> Result<(), EngineError> {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use coordinator::CoordinatorError;
 use serde::{Deserialize, Serialize};
+use types::ClusterKind;
 
 use super::{ConfigError, paths};
 use crate::address;
@@ -23,6 +24,8 @@ pub struct CoordinatorConfig {
     pub advertise_status_addr: String,
     /// The data directory.
     pub data_dir: PathBuf,
+    /// The kind of a fresh or open cluster: `raw` or `txn`. Empty lets the first client decide, but means raw with `split-keys`.
+    pub api: String,
     /// Replicas of each region.
     pub replicas: u32,
     /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are replicas.
@@ -32,7 +35,7 @@ pub struct CoordinatorConfig {
     pub initial_regions: u32,
     /// Where a fresh cluster's regions are cut: ascending keys as text.
     pub split_keys: Vec<String>,
-    /// Whether the borders are the [encoded](coordinator::borders) forms of `split_keys`. For programs that choose the keys
+    /// Whether the borders are the [encoded](coordinator::kind) forms of `split_keys` in every kind. For programs that choose the keys
     /// by themselves; no setting.
     #[serde(skip)]
     pub encodes_split_keys: bool,
@@ -46,6 +49,7 @@ impl Default for CoordinatorConfig {
             status_addr: "127.0.0.1:2381".to_owned(),
             advertise_status_addr: String::new(),
             data_dir: PathBuf::from("data/coordinator"),
+            api: String::new(),
             replicas: 3,
             initial_stores: 0,
             initial_regions: 16,
@@ -66,18 +70,26 @@ impl CoordinatorConfig {
         address::advertised_status(&self.status_addr, &self.advertise_status_addr, self.advertised())
     }
 
+    /// The kind that a fresh cluster gets (T21).
+    pub fn kind(&self) -> ClusterKind {
+        let has_plain_borders = !self.split_keys.is_empty() && !self.encodes_split_keys;
+        let unset = if has_plain_borders { ClusterKind::Raw } else { ClusterKind::Open };
+        ClusterKind::from_name(&self.api).unwrap_or(unset)
+    }
+
     /// The settings as the coordinator takes them, for a cluster that would get the id `fresh`.
     pub fn coordinator_config(&self, fresh: types::ClusterId) -> coordinator::CoordinatorConfig {
-        let replicas = self.replicas as usize;
+        let (replicas, kind) = (self.replicas as usize, self.kind());
         let split_keys = if self.split_keys.is_empty() {
             coordinator::even_split_keys(self.initial_regions as usize)
-        } else if self.encodes_split_keys {
-            self.split_keys.iter().map(|key| coordinator::borders::encode(key.as_bytes())).collect()
+        } else if self.encodes_split_keys || kind == ClusterKind::TXN {
+            self.split_keys.iter().map(|key| mvcc::key::encode(key.as_bytes())).collect()
         } else {
             self.split_keys.iter().map(|key| bytes::Bytes::copy_from_slice(key.as_bytes())).collect()
         };
         let expected_stores = if self.initial_stores == 0 { replicas } else { self.initial_stores as usize };
         coordinator::CoordinatorConfig {
+            kind,
             replicas,
             split_keys,
             expected_stores,
@@ -88,6 +100,11 @@ impl CoordinatorConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         address::check("coordinator", [&self.addr, self.advertised(), &self.status_addr, &self.advertised_status()])?;
         paths::check_required("coordinator.data-dir", &self.data_dir)?;
+        if !["", "raw", "txn"].contains(&self.api.as_str()) {
+            let problem =
+                format!("is {:?}, must be \"raw\", \"txn\", or empty to let the first client decide", self.api);
+            return Err(ConfigError::Value { key: "coordinator.api".to_owned(), problem });
+        }
         let most = coordinator::config::MAX_INITIAL_REGIONS as u32;
         if !(1..=most).contains(&self.initial_regions) {
             let problem = format!("is {}, must be 1 to {most}", self.initial_regions);

@@ -6,7 +6,7 @@ use client::http::{Method, request};
 use client::{Layout, PdClient, PdError, RegionRoute};
 use node::agent::{Answer, Call, CallError, CallErrorKind, Outcome};
 use tokio::time::timeout;
-use types::RegionId;
+use types::{ClusterKind, RegionId};
 
 /// How long the coordinator may take for an answer over HTTP.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -14,13 +14,14 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Makes a call. The client finds the coordinator's leader, repeats the call, and bounds its time.
 pub(super) async fn call(pd: &PdClient, call: Call) -> Outcome {
     let done = |()| Answer::Done;
+    let registered = |kind: Option<ClusterKind>| kind.map_or(Answer::Done, Answer::Kind);
     let region = |route: Option<RegionRoute>| Answer::Region(route.map(|route| route.descriptor));
     let answer = match call {
         Call::AllocId => pd.alloc_id().await.map(Answer::Id),
-        Call::PutStore { store, timeout: None } => pd.put_store(&store).await.map(done),
+        Call::PutStore { store, timeout: None } => pd.put_store(&store).await.map(registered),
         Call::PutStore { store, timeout: Some(limit) } => {
             let answer = timeout(limit, pd.put_store(&store)).await;
-            answer.map_err(|elapsed| CallError::new(CallErrorKind::Unreachable, elapsed))?.map(done)
+            answer.map_err(|elapsed| CallError::new(CallErrorKind::Unreachable, elapsed))?.map(registered)
         }
         Call::Bootstrap { store, region } => pd.bootstrap(&store, &region).await.map(done),
         Call::GetLayout(store, instance) => pd.get_layout(store, instance).await.map(|layout| match layout {
@@ -28,6 +29,7 @@ pub(super) async fn call(pd: &PdClient, call: Call) -> Outcome {
             Layout::Waiting { joined, expected } => Answer::TooFewStores { joined, needed: expected },
         }),
         Call::ConfirmBootstrap(store, instance) => pd.confirm_bootstrap(store, instance).await.map(done),
+        Call::DecideKind(wish) => pd.decide_kind(wish).await.map(Answer::Kind),
         Call::StoreHeartbeat { stats, recovery } => {
             let answer = match recovery {
                 Some(report) => pd.answer_recovery(&stats, report).await,

@@ -7,7 +7,7 @@ use coordinator::{CoordinatorError, RecoveryError};
 use engine::EngineError;
 use net::SecurityError;
 use store::StoreError;
-use types::ErrorCode;
+use types::{ClusterKind, ErrorCode};
 
 use super::intent::IntentError;
 use super::role::RoleError;
@@ -92,6 +92,17 @@ pub enum NodeError {
         /// The coordinator's.
         expected: u64,
     },
+    /// The store's setting asks for another kind than its cluster has.
+    #[error(
+        "storage.api is {api}, but the store's cluster is of kind {kind} for life: remove the setting, or make a new cluster \
+         with --api {api}"
+    )]
+    OtherKind {
+        /// The setting.
+        api: ClusterKind,
+        /// The cluster's kind.
+        kind: ClusterKind,
+    },
     /// A server ended by itself.
     #[error("the server on {address} ended: {cause}")]
     Server {
@@ -122,6 +133,7 @@ impl NodeError {
             Self::NoSurvey { .. } => ErrorCode("RY-SERVER-008"),
             Self::CoordinatorExists { .. } => ErrorCode("RY-SERVER-009"),
             Self::DataDir { .. } => ErrorCode("RY-SERVER-011"),
+            Self::OtherKind { .. } => ErrorCode("RY-SERVER-012"),
         }
     }
 }

@@ -10,6 +10,7 @@ use runtime::clock::entropy_seed;
 use slog::{Logger, warn};
 use store::Engines;
 use tokio::time::sleep;
+use types::ClusterKind;
 
 use super::calls::call;
 use super::error::NodeError;
@@ -20,6 +21,7 @@ use crate::status::Starting;
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's id.
+/// `api` is the kind that the store's setting asks for.
 ///
 /// Blocks on the disk, so it must run on the thread that starts the node.
 pub(super) async fn join(
@@ -27,6 +29,7 @@ pub(super) async fn join(
     engines: &Engines,
     config: PdConfig,
     description: metapb::Store,
+    api: Option<ClusterKind>,
     starting: &Starting,
     logger: &Logger,
 ) -> Result<(PdClient, Membership), NodeError> {
@@ -37,7 +40,8 @@ pub(super) async fn join(
         Some(ident) => PdClient::of_cluster(config, ident.cluster, logger.clone()),
         None => connect(config, logger).await?,
     };
-    let mut join = Join::new(records, pd.cluster_id(), entropy_seed().into(), description, logger.clone());
+    let mut join =
+        Join::new(records, pd.cluster_id(), entropy_seed().into(), description, logger.clone()).with_api(api);
     let mut outcome = Ok(Answer::Done);
     loop {
         let output = join.step(outcome).map_err(|error| node_error(data_dir, error))?;
@@ -78,6 +82,7 @@ fn node_error(data_dir: &Path, error: JoinError) -> NodeError {
             found: store.0,
             expected: coordinator.0,
         },
+        JoinError::OtherKind { api, kind } => NodeError::OtherKind { api, kind },
         JoinError::Call(error) => {
             let error = error.cause.downcast_ref::<PdError>().expect("only the client's errors end a start");
             NodeError::Pd(error.clone())

@@ -16,7 +16,7 @@ use net::Security;
 use proto::coordinator::TestifyResponse;
 use slog::{Logger, info, warn};
 use tonic::{Code, Status};
-use types::StoreState;
+use types::{ClusterKind, StoreState};
 
 use super::error::NodeError;
 
@@ -92,6 +92,7 @@ fn survey(answer: TestifyResponse) -> Result<StoreSurvey, String> {
     let regions = answer.regions.into_iter().map(TryInto::try_into);
     Ok(StoreSurvey {
         cluster: answer.cluster_id.into(),
+        kind: ClusterKind::from_field(&store.kind).ok_or("its answer has an unknown kind")?,
         description: store_description(store),
         instance: Some(answer.instance.into()),
         told: answer.bounds.map(|bounds| Told { bounds: bounds.into(), state }),

@@ -77,7 +77,12 @@ impl SurveyService {
         let state = told.unwrap_or_default().state as i32;
         TestifyResponse {
             cluster_id: ident.cluster.0,
-            store: Some(metapb::Store { id: ident.store.0, state, ..self.description.clone() }),
+            store: Some(metapb::Store {
+                id: ident.store.0,
+                state,
+                kind: ident.kind.to_string(),
+                ..self.description.clone()
+            }),
             instance: ident.instance.0,
             bounds: told.map(|told| told.bounds.into()),
             largest_id,

@@ -10,7 +10,7 @@ use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
 use slog::Logger;
 use tokio::sync::{oneshot, watch};
-use types::{ClusterId, Instant};
+use types::{ClusterId, ClusterKind, Instant, SafePoints};
 
 use super::member::Member;
 
@@ -80,6 +80,16 @@ impl Bridge {
     /// The cluster, which only a coordinator that leads knows for sure.
     pub(super) async fn cluster(&self) -> Result<ClusterId, CoordinatorError> {
         self.query(|view| Ok(view.cluster_id())).await
+    }
+
+    /// What the cluster stores.
+    pub(super) async fn kind(&self) -> Result<ClusterKind, CoordinatorError> {
+        self.query(|view| Ok(view.kind())).await
+    }
+
+    /// The safe points, as sure as a timestamp (T17).
+    pub(super) async fn safe_points(&self) -> Result<SafePoints, CoordinatorError> {
+        self.ask(|reply| Request::SafePoints { reply }).await
     }
 
     /// Ends all streams, those to come included.

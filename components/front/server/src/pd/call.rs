@@ -62,7 +62,7 @@ request_messages! {
     AskSplitRequest, ReportSplitRequest, SplitAndScatterRegionsRequest, AskBatchSplitRequest, ReportBatchSplitRequest, ReportBucketsRequest, SplitRegionsRequest, ScatterRegionRequest,
     GetOperatorRequest, GetGcSafePointRequest, UpdateGcSafePointRequest, UpdateServiceGcSafePointRequest,
     GetGcStateRequest, AdvanceTxnSafePointRequest, AdvanceGcSafePointRequest, ReportMinResolvedTsRequest,
-    keyspacepb::LoadKeyspaceRequest,
+    SetGcBarrierRequest, DeleteGcBarrierRequest, keyspacepb::LoadKeyspaceRequest,
 }
 
 answered! {
@@ -73,7 +73,8 @@ answered! {
     SplitAndScatterRegionsResponse, AskBatchSplitResponse, ReportBatchSplitResponse,
     ReportBucketsResponse, SplitRegionsResponse, ScatterRegionResponse, GetOperatorResponse, GetGcSafePointResponse,
     UpdateGcSafePointResponse, UpdateServiceGcSafePointResponse, GetGcStateResponse, AdvanceTxnSafePointResponse,
-    AdvanceGcSafePointResponse, ReportMinResolvedTsResponse, keyspacepb::LoadKeyspaceResponse,
+    AdvanceGcSafePointResponse, ReportMinResolvedTsResponse, SetGcBarrierResponse, DeleteGcBarrierResponse,
+    keyspacepb::LoadKeyspaceResponse,
 }
 
 /// Refuses a request that is meant for another cluster.

@@ -103,9 +103,11 @@ impl Kv for EtcdService {
         let measure = self.0.measure(CoordinatorRequest::MetaStorage);
         let asked = holds_safe_point(request.get_ref());
         let service = Self(self.0.clone());
-        let query = move |view: View<'_>| Ok((service.header(&view), view.safe_points().txn));
-        let looked = self.0.query(query).await.inspect_err(|_| measure.failed());
-        let (header, safe_point) = looked.map_err(|error| status(&error))?;
+        let look = async {
+            let safe_point = self.0.safe_points().await?.txn.get();
+            self.0.query(move |view| Ok((service.header(&view), safe_point))).await
+        };
+        let (header, safe_point) = look.await.inspect_err(|_| measure.failed()).map_err(|error| status(&error))?;
         // As in etcd, what was never set is not there.
         let kvs: Vec<KeyValue> = (asked && safe_point > 0).then(|| key_value(safe_point)).into_iter().collect();
         Ok(Response::new(RangeResponse { header: Some(header), count: kvs.len() as i64, kvs, more: false }))

@@ -1,13 +1,16 @@
-//! How our stores are born (D14).
+//! How our stores are born (D14), and how they learn the kind of their cluster (T21).
 
 use coordinator::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::coordinator::coordinator_server::Coordinator;
-use proto::coordinator::{ConfirmBootstrapRequest, ConfirmBootstrapResponse, GetLayoutRequest, GetLayoutResponse};
+use proto::coordinator::{
+    ConfirmBootstrapRequest, ConfirmBootstrapResponse, DecideKindRequest, DecideKindResponse, GetLayoutRequest,
+    GetLayoutResponse,
+};
 use proto::metapb;
 use slog::info;
 use tonic::{Request, Response, Status};
-use types::{InstanceId, StoreId};
+use types::{ClusterKind, InstanceId, StoreId};
 
 use super::bridge::Bridge;
 use super::call::check_cluster_id;
@@ -46,6 +49,15 @@ impl LayoutService {
         info!(self.0.logger(), "store bootstrapped"; "store_id" => store.0, "instance" => instance.0);
         Ok(ConfirmBootstrapResponse {})
     }
+
+    async fn decide(&self, request: DecideKindRequest) -> Result<DecideKindResponse, Status> {
+        self.check_cluster(request.cluster_id).await?;
+        // A decision is for life, so an empty field must not stand for raw here.
+        let wish = ClusterKind::from_name(&request.wish);
+        let wish = wish.ok_or_else(|| Status::invalid_argument("the wish must be raw, txn or open"))?;
+        let kind = self.0.ask(|reply| Change::DecideKind { wish, reply }).await.map_err(|error| status(&error))?;
+        Ok(DecideKindResponse { kind: kind.to_string() })
+    }
 }
 
 #[tonic::async_trait]
@@ -53,6 +65,11 @@ impl Coordinator for LayoutService {
     async fn get_layout(&self, request: Request<GetLayoutRequest>) -> Result<Response<GetLayoutResponse>, Status> {
         let measure = self.0.measure(CoordinatorRequest::Bootstrap);
         self.layout(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
+    }
+
+    async fn decide_kind(&self, request: Request<DecideKindRequest>) -> Result<Response<DecideKindResponse>, Status> {
+        let measure = self.0.measure(CoordinatorRequest::Other);
+        self.decide(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
     }
 
     async fn confirm_bootstrap(

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordinator::kind::is_plain;
 use coordinator::{Change, CoordinatorError, Request, View};
 use placement::{AdminRequest, Ending, Operator, Origin, PlacementError, SplitPolicy, Step};
 use proto::metapb;
 use proto::pdpb::*;
 use slog::debug;
 use tokio::time::{Instant, sleep_until};
-use types::{NewRegionIds, RegionDescriptor, RegionId, limits};
+use types::{ClusterKind, NewRegionIds, RegionDescriptor, RegionId, limits};
 
 use super::bridge::Bridge;
 use super::refusal::Refusal;
@@ -156,6 +157,12 @@ pub(super) async fn submit(
     region: RegionId,
     admin_request: AdminRequest,
 ) -> Result<(), CoordinatorError> {
+    // Before the operator: the coordinator takes plain borders only in a cluster that is raw (T21).
+    if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = &admin_request
+        && keys.iter().any(|key| is_plain(key))
+    {
+        bridge.ask(|reply| Change::DecideKind { wish: ClusterKind::Raw, reply }).await?;
+    }
     let admin_request = Box::new(admin_request);
     bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await.map(drop)
 }

@@ -247,6 +247,20 @@ impl Pd for PdService {
         self.bridge.call(CoordinatorRequest::Other, request, safe_points::advance_gc).await
     }
 
+    async fn set_gc_barrier(
+        &self,
+        request: Request<SetGcBarrierRequest>,
+    ) -> Result<Response<SetGcBarrierResponse>, Status> {
+        self.bridge.call(CoordinatorRequest::Other, request, safe_points::set_barrier).await
+    }
+
+    async fn delete_gc_barrier(
+        &self,
+        request: Request<DeleteGcBarrierRequest>,
+    ) -> Result<Response<DeleteGcBarrierResponse>, Status> {
+        self.bridge.call(CoordinatorRequest::Other, request, safe_points::delete_barrier).await
+    }
+
     async fn report_min_resolved_ts(
         &self,
         request: Request<ReportMinResolvedTsRequest>,

@@ -68,6 +68,7 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::Invalid { .. }
         | E::Setting(_)
         | E::Rule(_)
+        | E::SafePointAhead { .. }
         | E::Placement(PlacementError::SplitKeys { .. }) => Status::invalid_argument(message),
         E::StoreTombstone { .. }
         | E::DuplicateAddress { .. }
@@ -88,6 +89,7 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::StaleRegion { .. }
         | E::TwoLeaders { .. }
         | E::RangeNotCovered
+        | E::WrongKind { .. }
         | E::SafePointBehind { .. } => Status::failed_precondition(message),
     }
 }

@@ -60,11 +60,12 @@ pub(super) async fn allocate_ids(bridge: Bridge, request: AllocIdRequest) -> Res
 
 pub(super) async fn put_store(bridge: Bridge, request: PutStoreRequest) -> Result<PutStoreResponse, Refusal> {
     let store = request.store.ok_or_else(|| Refusal::invalid("the request names no store"))?;
+    let kind = convert::kind(&store.kind)?;
     let store = Box::new(convert::store_description(store));
     let (id, address) = (store.id, store.address.clone());
-    bridge.ask(|reply| Change::PutStore { store, reply }).await?;
+    let kind = bridge.ask(|reply| Change::PutStore { store, kind, reply }).await?;
     info!(bridge.logger(), "store registered"; "store_id" => id.0, "address" => address);
-    Ok(PutStoreResponse::default())
+    Ok(PutStoreResponse { kind: kind.to_string(), ..Default::default() })
 }
 
 pub(super) async fn store(bridge: Bridge, request: GetStoreRequest) -> Result<GetStoreResponse, Refusal> {

@@ -163,10 +163,10 @@ impl Pd for Member {
         self.answer("PutStore", header, |state, header| {
             if state.first.is_none() {
                 let refusal = (ErrorType::NotBootstrapped, "cluster is not bootstrapped".to_owned());
-                return PutStoreResponse { header: header_of(state, Some(refusal)) };
+                return PutStoreResponse { header: header_of(state, Some(refusal)), kind: String::new() };
             }
             state.put_store(store.unwrap_or_default());
-            PutStoreResponse { header }
+            PutStoreResponse { header, kind: String::new() }
         })
     }
 

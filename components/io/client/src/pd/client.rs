@@ -7,14 +7,14 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use net::Security;
 use proto::coordinator::coordinator_client::CoordinatorClient;
-use proto::coordinator::{ConfirmBootstrapRequest, GetLayoutRequest};
+use proto::coordinator::{ConfirmBootstrapRequest, DecideKindRequest, GetLayoutRequest};
 use proto::pdpb::pd_client::PdClient as Stub;
 use proto::{metapb, pdpb};
 use routes::Seek;
 use slog::Logger;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use types::{ClusterId, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::MAX_ANSWER_BYTES;
 use crate::pd::answer::{Answer, checked};
@@ -145,12 +145,34 @@ impl PdClient {
     }
 
     /// Registers a store, or changes what is known of it.
-    pub async fn put_store(&self, store: &metapb::Store) -> Result<(), PdError> {
-        self.call("PutStore", |mut pd, header| async move {
-            pd.put_store(pdpb::PutStoreRequest { header: Some(header), store: Some(store.clone()) }).await
-        })
-        .await?;
-        Ok(())
+    ///
+    /// Returns the kind of the cluster; `None` from pd-server and from a coordinator of an earlier release.
+    pub async fn put_store(&self, store: &metapb::Store) -> Result<Option<ClusterKind>, PdError> {
+        const CALL: &str = "PutStore";
+        let answer = self
+            .call(CALL, |mut pd, header| async move {
+                pd.put_store(pdpb::PutStoreRequest { header: Some(header), store: Some(store.clone()) }).await
+            })
+            .await?;
+        (!answer.kind.is_empty()).then(|| cluster_kind(CALL, &answer.kind)).transpose()
+    }
+
+    /// Gives an open cluster a kind, and returns the kind of the cluster (T21). The wish for an open cluster only asks.
+    ///
+    /// # Errors
+    /// "Unimplemented" from pd-server and from a coordinator of an earlier release.
+    pub async fn decide_kind(&self, wish: ClusterKind) -> Result<ClusterKind, PdError> {
+        const CALL: &str = "DecideKind";
+        let cluster_id = self.caller.cluster_id();
+        let answer = self
+            .caller
+            .call(CALL, |channel| async move {
+                CoordinatorClient::new(channel)
+                    .decide_kind(DecideKindRequest { cluster_id, wish: wish.to_string() })
+                    .await
+            })
+            .await?;
+        cluster_kind(CALL, &answer.kind)
     }
 
     /// A store.
@@ -341,6 +363,10 @@ impl PdClient {
 
 fn by_key(header: pdpb::RequestHeader, key: &Bytes) -> pdpb::GetRegionRequest {
     pdpb::GetRegionRequest { header: Some(header), region_key: key.clone(), need_buckets: false }
+}
+
+fn cluster_kind(call: &'static str, name: &str) -> Result<ClusterKind, PdError> {
+    ClusterKind::from_name(name).ok_or_else(|| PdError::Answer { call, problem: "it names no kind".to_owned() })
 }
 
 fn descriptor(call: &'static str, region: metapb::Region) -> Result<RegionDescriptor, PdError> {

@@ -143,7 +143,7 @@ impl Pd for FakePd {
         self.check(request.header)?;
         let store = request.store.unwrap();
         self.state.lock().addresses.insert(store.id.into(), store.address);
-        Ok(Response::new(pdpb::PutStoreResponse { header: self.header(None) }))
+        Ok(Response::new(pdpb::PutStoreResponse { header: self.header(None), kind: String::new() }))
     }
 
     async fn get_store(

@@ -286,6 +286,7 @@ pub fn hello(from: u64, to: u64) -> Hello {
         to_store: to,
         version: 1,
         features: 0,
+        kind: String::new(),
     }
 }
 

@@ -264,7 +264,7 @@ impl Fake {
                     self.timestamp -= 1;
                 }
                 largest = largest.max(1);
-                Reply::Timestamps(Timestamp { physical_ms: largest >> 18, logical: (largest & ((1 << 18) - 1)) as u32 })
+                Reply::Timestamps(Timestamp(largest))
             }
             Call::Ids { count } => {
                 self.ids += u64::from(count);

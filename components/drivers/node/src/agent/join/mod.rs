@@ -4,6 +4,9 @@
 //! coordinator hears of them. The next start repeats all calls with the same intent. The intent goes when the store is bootstrapped
 //! and the coordinator has confirmed that.
 //!
+//! A new store learns the kind of the cluster when it registers, and is bootstrapped with that kind (T21). pd-server knows no
+//! kinds, so there the store's own setting counts.
+//!
 //! `founding` gives a cluster under pd-server its first region. `registration` is for stores that are members already.
 
 mod founding;
@@ -100,6 +103,14 @@ pub enum JoinError {
         /// The coordinator's cluster.
         coordinator: ClusterId,
     },
+    /// The store's setting asks for another kind than the store has, or than a coordinator of an earlier release serves.
+    #[error("the setting asks for kind {api}, the cluster is of kind {kind}")]
+    OtherKind {
+        /// The setting.
+        api: ClusterKind,
+        /// The kind of the store or of its cluster.
+        kind: ClusterKind,
+    },
 }
 
 /// One start of a store, until the store may open.
@@ -109,6 +120,10 @@ pub struct Join {
     cluster: ClusterId,
     /// The store's id is 0 until a new store has got its id.
     ident: StoreIdent,
+    /// The kind that the store's setting asks for.
+    api: Option<ClusterKind>,
+    /// The kind that the coordinator has named.
+    told_kind: Option<ClusterKind>,
     /// The store as the coordinator shall know it, without the id.
     description: metapb::Store,
     stage: Stage,
@@ -144,7 +159,24 @@ impl Join {
     ) -> Self {
         let ident = records.bootstrapped.or(records.intent);
         let ident = ident.unwrap_or(StoreIdent { cluster, store: StoreId(0), instance, kind: ClusterKind::Raw });
-        Self { records, cluster, ident, description, stage: Stage::Start, layout_calls: 0, stores: None, logger }
+        Self {
+            records,
+            cluster,
+            ident,
+            api: None,
+            told_kind: None,
+            description,
+            stage: Stage::Start,
+            layout_calls: 0,
+            stores: None,
+            logger,
+        }
+    }
+
+    /// The store joins only a cluster of this kind. An open cluster takes the kind.
+    #[must_use]
+    pub fn with_api(self, api: Option<ClusterKind>) -> Self {
+        Self { api, ..self }
     }
 
     /// What a store that joins waits for, in words for people.
@@ -161,6 +193,9 @@ impl Join {
     /// # Errors
     /// The start has failed. A later start goes on from the records.
     pub fn step(&mut self, outcome: Outcome) -> Result<JoinOutput, JoinError> {
+        if let Some(ident) = self.records.bootstrapped {
+            self.check_api(ident.kind)?;
+        }
         let (stage, output) = match std::mem::replace(&mut self.stage, Stage::Start) {
             Stage::Start if self.records.member().is_some() => {
                 (Stage::Rejoining, JoinOutput::Call(registration::call(self.store())))
@@ -175,7 +210,12 @@ impl Join {
             Stage::Start | Stage::WritingIntent => self.register()?,
             Stage::Registering => match outcome {
                 Err(error) if self.must_found(&error) => found(Founding::begin(self.store(), None)),
-                outcome => outcome.map(|_| self.registered(None))?,
+                outcome => {
+                    if let Answer::Kind(kind) = outcome? {
+                        self.told_kind = Some(kind);
+                    }
+                    self.registered(None)
+                }
             },
             Stage::Founding(founding) => match founding.step(outcome, &self.logger)? {
                 ControlFlow::Continue(next) => found(next),
@@ -202,7 +242,13 @@ impl Join {
     }
 
     fn store(&self) -> metapb::Store {
-        metapb::Store { id: self.ident.store.0, ..self.description.clone() }
+        let decided = self.records.bootstrapped.map(|ident| ident.kind).filter(|kind| *kind != ClusterKind::Open);
+        let kind = decided.or(self.api).unwrap_or(ClusterKind::Open).to_string();
+        metapb::Store { id: self.ident.store.0, kind, ..self.description.clone() }
+    }
+
+    fn check_api(&self, kind: ClusterKind) -> Result<(), JoinError> {
+        self.api.filter(|api| !api.fits(kind)).map_or(Ok(()), |api| Err(JoinError::OtherKind { api, kind }))
     }
 
     fn rejoined(&self, outcome: Outcome) -> Result<JoinOutput, JoinError> {
@@ -239,7 +285,7 @@ impl Join {
         error.kind == CallErrorKind::Refused(ErrorType::NotBootstrapped) && self.records.bootstrapped.is_none()
     }
 
-    fn registered(&self, first_region: Option<RegionDescriptor>) -> (Stage, JoinOutput) {
+    fn registered(&mut self, first_region: Option<RegionDescriptor>) -> (Stage, JoinOutput) {
         fail_point!("join-registered");
         match first_region {
             _ if self.records.bootstrapped.is_some() => self.confirm(),
@@ -252,14 +298,18 @@ impl Join {
         (Stage::AskingForLayout, JoinOutput::Call(Call::GetLayout(self.ident.store, self.ident.instance)))
     }
 
-    fn take_layout(&mut self, outcome: Outcome) -> Result<(Stage, JoinOutput), CallError> {
+    fn take_layout(&mut self, outcome: Outcome) -> Result<(Stage, JoinOutput), JoinError> {
+        // A coordinator that has a layout and names no kind is of an earlier release.
+        if outcome.is_ok() && self.told_kind.is_none() {
+            self.check_api(ClusterKind::Raw)?;
+        }
         let (joined, needed) = match outcome {
             Ok(Answer::Layout(regions)) => return Ok(self.bootstrap(regions)),
             Ok(Answer::TooFewStores { joined, needed }) => (joined, needed),
             Ok(other) => other.unexpected(),
             // pd-server gives no layout. It moves regions here when the store serves.
             Err(error) if error.kind == CallErrorKind::Unimplemented => return Ok(self.bootstrap(Vec::new())),
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         let is_news = self.stores.replace((joined, needed)).is_none_or(|(before, _)| before != joined);
         if is_news || self.layout_calls.is_multiple_of(LAYOUT_CALLS_PER_LINE) {
@@ -270,7 +320,8 @@ impl Join {
         Ok((Stage::Pausing, JoinOutput::Pause(LAYOUT_PAUSE)))
     }
 
-    fn bootstrap(&self, regions: Vec<RegionDescriptor>) -> (Stage, JoinOutput) {
+    fn bootstrap(&mut self, regions: Vec<RegionDescriptor>) -> (Stage, JoinOutput) {
+        self.ident.kind = self.told_kind.or(self.api).unwrap_or(ClusterKind::Raw);
         info!(self.logger, "the store gets its first regions"; "store_id" => self.ident.store.0, "regions" => regions.len());
         (Stage::Bootstrapping, JoinOutput::Write(JoinWrite::Bootstrap(self.ident, regions)))
     }

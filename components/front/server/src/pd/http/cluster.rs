@@ -19,8 +19,8 @@ fn shown(bridge: &Bridge) -> Value {
 }
 
 pub(super) async fn cluster(State(bridge): State<Bridge>) -> Answer {
-    let (id, replicas) = bridge.query(|view| Ok((view.cluster_id(), view.replicas()))).await?;
-    Ok(Json(json!({ "id": id.0, "max_peer_count": replicas })))
+    let (id, replicas, kind) = bridge.query(|view| Ok((view.cluster_id(), view.replicas(), view.kind()))).await?;
+    Ok(Json(json!({ "id": id.0, "max_peer_count": replicas, "kind": kind.name() })))
 }
 
 pub(super) async fn status(State(bridge): State<Bridge>) -> Answer {

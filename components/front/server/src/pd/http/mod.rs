@@ -18,6 +18,7 @@
 //! | `/operators/records` | GET | what has ended, the newest last; `?from=` in seconds since the Unix epoch |
 //! | `/operators/{region}` | GET, DELETE | a region's operator: its status, its end |
 //! | `/config`, `/config/replicate`, `/config/schedule` | GET, POST | how regions are placed |
+//! | `/gc/safepoint`, `/gc/safepoint/{name}` | GET; DELETE | the safe points and the barriers; removes a barrier |
 //! | `/balance` | GET | what the schedulers do, the stores' scores, and the rules |
 //! | `/balance/pauses/{scheduler}`, `/balance/evictions/{store}` | POST, DELETE | begins or ends a pause, or an eviction |
 //! | `/balance/rules`, `/balance/rules/{id}` | GET, POST; DELETE | rules for ranges of keys |
@@ -28,6 +29,8 @@
 //!
 //! Outside of that prefix are `/health`, `/ping`, `/version`, the process's `/status` and Prometheus' `/metrics`.
 //!
+//! A cluster for transactions takes plain keys too, and answers with [encoded borders](coordinator::kind::border).
+//!
 //! Keys are upper-case hex in answers. Errors are a JSON string that says what is wrong.
 
 mod balance;
@@ -37,6 +40,7 @@ mod hot;
 mod operators;
 mod regions;
 mod rules;
+mod safe_points;
 mod schedulers;
 mod stores;
 
@@ -91,6 +95,8 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/config", get(config::all).post(config::set))
         .route("/config/replicate", get(config::replication).post(config::set_replication))
         .route("/config/schedule", get(config::schedule).post(config::set_schedule))
+        .route("/gc/safepoint", get(safe_points::show))
+        .route("/gc/safepoint/{name}", delete(safe_points::delete))
         .merge(balancing())
         .merge(left_to_pd_server())
         .fallback(async || no_path())

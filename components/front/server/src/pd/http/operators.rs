@@ -5,13 +5,14 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
+use coordinator::kind::border;
 use coordinator::{Request, View};
 use placement::{AdminRequest, Operator, OperatorRecord, SplitPolicy, Step};
 use proto::pdpb::OperatorStatus;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use slog::info;
-use types::{Peer, RegionId, StoreId};
+use types::{ClusterKind, Peer, RegionId, StoreId};
 
 use super::{Answer, Refused, bad, from_hex, refuse};
 use crate::pd::bridge::Bridge;
@@ -110,7 +111,8 @@ pub(super) async fn add(State(bridge): State<Bridge>, body: Result<Json<Operator
         return scatter(&bridge, body).await;
     }
     let (name, region) = (body.name.clone(), RegionId(body.source_region_id.unwrap_or(body.region_id)));
-    submit(&bridge, region, admin_request(body)?).await?;
+    let admin_request = admin_request(bridge.kind().await?, body)?;
+    submit(&bridge, region, admin_request).await?;
     info!(bridge.logger(), "operator asked for"; "name" => name, "region_id" => region.0);
     Ok(Json(json!("The operator is created.")))
 }
@@ -126,7 +128,7 @@ async fn scatter(bridge: &Bridge, body: OperatorBody) -> Answer {
     Ok(Json(json!({ "processed-percentage": done, "failed-regions": failed })))
 }
 
-fn admin_request(body: OperatorBody) -> Result<AdminRequest, Refused> {
+fn admin_request(cluster: ClusterKind, body: OperatorBody) -> Result<AdminRequest, Refused> {
     let needs = |field: Option<u64>, name: &str| {
         field.map(StoreId).ok_or_else(|| bad(format!("{} needs a number {name}", body.name)))
     };
@@ -142,7 +144,7 @@ fn admin_request(body: OperatorBody) -> Result<AdminRequest, Refused> {
             to: needs(body.to_store_id, "to_store_id")?,
         },
         "split-region" | "split" => {
-            AdminRequest::Split { policy: policy(body.policy.as_deref(), body.keys.as_deref())? }
+            AdminRequest::Split { policy: policy(cluster, body.policy.as_deref(), body.keys.as_deref())? }
         }
         "merge-region" | "merge" => {
             let into = body.target_region_id.map(RegionId);
@@ -158,13 +160,13 @@ fn admin_request(body: OperatorBody) -> Result<AdminRequest, Refused> {
     })
 }
 
-fn policy(policy: Option<&str>, keys: Option<&[String]>) -> Result<SplitPolicy, Refused> {
+fn policy(cluster: ClusterKind, policy: Option<&str>, keys: Option<&[String]>) -> Result<SplitPolicy, Refused> {
     match policy.unwrap_or(if keys.is_some() { "usekey" } else { "approximate" }).to_ascii_lowercase().as_str() {
         "scan" => Ok(SplitPolicy::Scan),
         "approximate" => Ok(SplitPolicy::Approximate),
         "usekey" => {
             let keys = keys.ok_or_else(|| bad("policy usekey needs keys, in hex"))?;
-            let keys = keys.iter().map(|key| from_hex(key).map(Bytes::from));
+            let keys = keys.iter().map(|key| from_hex(key).map(|key| border(cluster, Bytes::from(key))));
             Ok(SplitPolicy::Keys(keys.collect::<Result<_, _>>()?))
         }
         other => Err(bad(format!("there is no policy {other:?}: give scan, approximate or usekey"))),

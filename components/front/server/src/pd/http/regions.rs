@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::Uri;
+use coordinator::kind::border;
 use coordinator::{CoordinatorError, DownPeer, RegionInfo, View};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -34,6 +35,8 @@ fn many(found: &[RegionInfo]) -> Answer {
 }
 
 async fn scan(bridge: &Bridge, range: KeyRange, limit: usize) -> Result<Vec<RegionInfo>, CoordinatorError> {
+    let kind = bridge.kind().await?;
+    let range = KeyRange { start: border(kind, range.start), end: border(kind, range.end) };
     scan_all(bridge, vec![range], limit, |view, ranges, limit| Ok(view.scan_regions(&ranges[0], limit))).await
 }
 
@@ -121,7 +124,7 @@ pub(super) async fn by_key(
     let key = last_segment(uri.path());
     let is_hex = format?.0.format.as_deref() == Some("hex");
     let key = if is_hex { from_hex(&String::from_utf8_lossy(&key))? } else { key };
-    let found = bridge.query(move |view| Ok(view.region_at(&key).cloned())).await?;
+    let found = bridge.query(move |view| Ok(view.region_at(&border(view.kind(), key.into())).cloned())).await?;
     Ok(Json(found.as_ref().map_or(Value::Null, to_json)))
 }
 

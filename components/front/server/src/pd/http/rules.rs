@@ -3,13 +3,14 @@
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
+use coordinator::kind::border;
 use coordinator::{Change, View};
 use overview::answers::HexBytes;
 use overview::balance::{self, Constraint, Op};
 use placement::{LabelConstraint, LabelOp, Rule};
 use serde::Deserialize;
 use serde_json::json;
-use types::KeyRange;
+use types::{ClusterKind, KeyRange};
 
 use super::{Answer, done};
 use crate::pd::bridge::Bridge;
@@ -38,7 +39,8 @@ pub(super) async fn list(State(bridge): State<Bridge>) -> Answer {
 }
 
 pub(super) async fn set(State(bridge): State<Bridge>, body: Result<Json<Vec<RuleBody>>, JsonRejection>) -> Answer {
-    let rules = body?.0.into_iter().map(rule).collect();
+    let (bodies, kind) = (body?.0, bridge.kind().await?);
+    let rules = bodies.into_iter().map(|body| rule(kind, body)).collect();
     bridge.ask(|reply| Change::SetRules { rules, reply }).await?;
     Ok(done("The rules are set."))
 }
@@ -56,7 +58,7 @@ pub(super) fn all(view: &View<'_>) -> Vec<balance::Rule> {
     rules
 }
 
-fn rule(body: RuleBody) -> Rule {
+fn rule(kind: ClusterKind, body: RuleBody) -> Rule {
     let constraint = |Constraint { key, op, values }| {
         let op = match op {
             Op::In => LabelOp::In,
@@ -68,7 +70,7 @@ fn rule(body: RuleBody) -> Rule {
     };
     Rule {
         id: body.id,
-        range: KeyRange::new(body.start_key.0, body.end_key.0),
+        range: KeyRange::new(border(kind, body.start_key.0), border(kind, body.end_key.0)),
         replicas: body.replicas,
         constraints: body.label_constraints.into_iter().map(constraint).collect(),
         leader_constraints: body.leader_constraints.into_iter().map(constraint).collect(),

@@ -1,27 +1,27 @@
 //! Changes of the durable state: each is worked out on a copy, and gives the records to write.
 
+mod kind;
+mod safe_points;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use placement::config::SETTINGS;
-use placement::{Members, Placement, PlacementError};
-use types::{InstanceId, Instant, NewRegionIds, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
+use placement::{Members, Placement, PlacementError, Rule};
+use types::{ClusterKind, InstanceId, Instant, NewRegionIds, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
 use crate::ids::{IdAllocator, MAX_IDS, RESERVE_STEP};
+use crate::kind::{check_borders, is_plain};
 use crate::layout::{Layout, LayoutAnswer};
 use crate::machine::Totals;
 use crate::meta::Meta;
-use crate::record::{Record, RecordWrite, service_key};
+use crate::record::{Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment};
-use crate::safe_point::{COLLECTOR, MAX_SERVICE_ID_BYTES, MAX_SERVICES, ServiceAnswer, ServiceSafePoint, TxnAdvance};
 use crate::store_info::{StoreDescription, StoreRecord, StoreState};
+use crate::timestamp::TimestampOracle;
 use crate::version::Version;
-
-/// Most services whose lapsed wishes one update forgets, so that a write stays small.
-const EXPIRE_AT_ONCE: usize = 64;
 
 /// Most regions that one split makes.
 const MAX_SPLIT_REGIONS: u32 = 1024;
@@ -39,6 +39,7 @@ pub(crate) struct MetaUpdate<'a> {
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.
     pub(crate) id_ceiling: u64,
+    pub(crate) oracle: &'a mut TimestampOracle,
     pub(crate) placement: &'a Placement,
     /// The state after the changes.
     pub(crate) meta: Meta,
@@ -53,7 +54,8 @@ impl MetaUpdate<'_> {
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
-            Change::PutStore { store, reply } => reply.hold(self.put_store(*store)),
+            Change::PutStore { store, kind, reply } => reply.hold(self.put_store(*store, kind)),
+            Change::DecideKind { wish, reply } => reply.hold(self.kind_after(wish).map(|kind| self.set_kind(kind))),
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
             Change::BuryStore { store, reply } => reply.hold(self.bury_store(at.now, store)),
@@ -68,15 +70,17 @@ impl MetaUpdate<'_> {
             }
             Change::EvictStore { store, reply } => reply.hold(self.evict_store(at.now, store)),
             Change::UnevictStore { store, reply } => reply.hold(self.unevict_store(store)),
-            Change::SetRules { rules, reply } => {
-                reply.hold(self.meta.scheduling.set_rules(rules, self.placement, &mut self.writes))
-            }
+            Change::SetRules { rules, reply } => reply.hold(self.set_rules(rules)),
             Change::RemoveRule { id, reply } => reply.hold(self.meta.scheduling.remove_rule(id, &mut self.writes)),
             Change::AskSplit { region, count, reply } => reply.hold(self.ask_split(&region, count)),
             Change::GetLayout { store, instance, reply } => reply.hold(self.get_layout(store, instance)),
             Change::ConfirmBootstrap { store, instance, reply } => reply.hold(self.confirm_bootstrap(store, instance)),
-            Change::AdvanceGcSafePoint { target, reply } => reply.hold(Ok(self.advance_gc(target))),
+            Change::AdvanceGcSafePoint { target, reply } => reply.hold(self.advance_gc(at, target)),
             Change::AdvanceTxnSafePoint { target, reply } => reply.hold(self.advance_txn(at, target)),
+            Change::SetBarrier { name, at: timestamp, ttl, reply } => {
+                reply.hold(self.set_barrier(at, name, timestamp, ttl))
+            }
+            Change::DeleteBarrier { name, reply } => reply.hold(Ok(self.delete_barrier(&name))),
             Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply } => {
                 reply.hold(self.update_service(at, service, ttl_seconds, safe_point))
             }
@@ -134,7 +138,7 @@ impl MetaUpdate<'_> {
         }
     }
 
-    fn put_store(&mut self, description: StoreDescription) -> Result<(), CoordinatorError> {
+    fn put_store(&mut self, description: StoreDescription, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
         let id = description.id;
         let version = description.validate().map_err(|reason| CoordinatorError::InvalidStore { store: id, reason })?;
         let known = self.meta.stores.get(&id).cloned();
@@ -146,6 +150,7 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::InvalidStore { store: id, reason });
         }
         self.check_version(id, &version)?;
+        let kind = self.kind_with(id, wish)?;
         let replaced = self.holder_of_address(&description)?;
         let mut record = known.map(|known| (*known).clone()).unwrap_or_default();
         let mut labels = std::mem::take(&mut record.description.labels);
@@ -157,7 +162,7 @@ impl MetaUpdate<'_> {
             self.set_store(StoreRecord { state: StoreState::Tombstone, ..replaced });
         }
         self.set_store(record);
-        Ok(())
+        Ok(self.set_kind(kind))
     }
 
     fn check_version(&self, store: StoreId, version: &Version) -> Result<(), CoordinatorError> {
@@ -292,6 +297,17 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
+    /// Regions are split at the borders of rules, so a plain border makes an open cluster raw (T21).
+    fn set_rules(&mut self, rules: Vec<Rule>) -> Result<(), CoordinatorError> {
+        let borders = || rules.iter().flat_map(|rule| [&rule.range.start, &rule.range.end]);
+        let wish = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
+        let kind = self.kind_after(wish)?;
+        check_borders(kind, borders())?;
+        self.meta.scheduling.set_rules(rules, self.placement, &mut self.writes)?;
+        self.set_kind(kind);
+        Ok(())
+    }
+
     fn configure(&mut self, settings: Vec<(String, String)>) -> Result<(), CoordinatorError> {
         let mut placement = self.meta.placement(self.config)?;
         for (name, value) in &settings {
@@ -379,6 +395,8 @@ impl MetaUpdate<'_> {
     }
 
     fn lay_out(&mut self, joined: BTreeMap<StoreId, InstanceId>) -> Result<(), CoordinatorError> {
+        // The configuration may have changed since the kind was written down.
+        check_borders(self.meta.cluster.kind, &self.config.split_keys)?;
         let replicas = self.meta.cluster.replicas as usize;
         let needed = Layout::ids_needed(self.config.split_keys.len() + 1, replicas);
         let first_id = self.take_ids(needed)? + 1 - needed;
@@ -401,101 +419,6 @@ impl MetaUpdate<'_> {
         }
         self.set_store(StoreRecord { bootstrapped: true, instance: Some(instance), ..record });
         Ok(())
-    }
-
-    /// What may be collected must not be read any more: the transaction safe point comes along.
-    fn advance_gc(&mut self, target: u64) -> u64 {
-        let points = &mut self.meta.safe_points;
-        if target > points.gc {
-            points.gc = target;
-            points.txn = points.txn.max(target);
-            let record = Record::SafePoints(*points);
-            self.write(&record);
-        }
-        self.meta.safe_points.gc
-    }
-
-    fn advance_txn(&mut self, at: Moment, target: u64) -> Result<TxnAdvance, CoordinatorError> {
-        let old = self.meta.safe_points.txn;
-        if target < old {
-            return Err(CoordinatorError::SafePointBehind { target, current: old });
-        }
-        let blocker = self.oldest_service(at).filter(|(_, point)| point.safe_point < target);
-        let blocker = blocker.map(|(service, point)| (service.clone(), point.safe_point));
-        let new = blocker.as_ref().map_or(target, |(_, held)| *held).max(old);
-        if new > old {
-            self.meta.safe_points.txn = new;
-            let record = Record::SafePoints(self.meta.safe_points);
-            self.write(&record);
-        }
-        Ok(TxnAdvance { old, new, blocker: blocker.map(|(service, _)| service) })
-    }
-
-    fn oldest_service(&self, at: Moment) -> Option<(&Bytes, &ServiceSafePoint)> {
-        let live = self.meta.services.iter().filter(|(_, point)| !point.is_expired(at.unix_ms));
-        live.min_by_key(|(_, point)| point.safe_point)
-    }
-
-    /// A safe point behind the oldest one is not taken over: the collector may have begun to act by what it was told.
-    fn update_service(
-        &mut self,
-        at: Moment,
-        service: Bytes,
-        ttl_seconds: i64,
-        safe_point: u64,
-    ) -> Result<ServiceAnswer, CoordinatorError> {
-        if service.is_empty() || service.len() > MAX_SERVICE_ID_BYTES {
-            let reason = format!("a service id must have 1 to {MAX_SERVICE_ID_BYTES} bytes");
-            return Err(CoordinatorError::Invalid { reason });
-        }
-        self.forget_expired(at);
-        let floor = self.oldest_service(at).map_or(0, |(_, point)| point.safe_point).max(self.meta.safe_points.txn);
-        if ttl_seconds <= 0 {
-            if self.meta.services.remove(&service).is_some() {
-                self.writes.push(RecordWrite::Delete(service_key(&service)));
-            }
-        } else if safe_point >= floor {
-            self.set_service(at, service, ttl_seconds, safe_point)?;
-        }
-        Ok(match self.oldest_service(at) {
-            Some((service, point)) => ServiceAnswer {
-                service: service.clone(),
-                ttl_seconds: point.ttl_seconds(at.unix_ms),
-                min_safe_point: point.safe_point,
-            },
-            None => ServiceAnswer {
-                service: Bytes::from_static(COLLECTOR),
-                ttl_seconds: i64::MAX,
-                min_safe_point: self.meta.safe_points.txn,
-            },
-        })
-    }
-
-    fn set_service(
-        &mut self,
-        at: Moment,
-        service: Bytes,
-        ttl_seconds: i64,
-        safe_point: u64,
-    ) -> Result<(), CoordinatorError> {
-        if self.meta.services.len() >= MAX_SERVICES && !self.meta.services.contains_key(&service) {
-            return Err(CoordinatorError::Busy { queue: "the list of services that hold safe points" });
-        }
-        let ttl_ms = ttl_seconds.cast_unsigned().saturating_mul(1000);
-        let expires_unix_ms = if ttl_seconds == i64::MAX { u64::MAX } else { at.unix_ms.saturating_add(ttl_ms) };
-        let point = ServiceSafePoint { safe_point, expires_unix_ms };
-        self.write(&Record::Service(service.clone(), point));
-        self.meta.services.insert(service, point);
-        Ok(())
-    }
-
-    fn forget_expired(&mut self, at: Moment) {
-        let expired = self.meta.services.iter().filter(|(_, point)| point.is_expired(at.unix_ms));
-        let expired: Vec<Bytes> = expired.map(|(service, _)| service.clone()).take(EXPIRE_AT_ONCE).collect();
-        for service in expired {
-            self.meta.services.remove(&service);
-            self.writes.push(RecordWrite::Delete(service_key(&service)));
-        }
     }
 }
 

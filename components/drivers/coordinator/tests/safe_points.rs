@@ -1,0 +1,142 @@
+//! Safe points, barriers, and the time by which they are judged (T17 to T19).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinator::safe_point::MAX_BARRIERS;
+use coordinator::{Barrier, Change, CoordinatorError, Request, TxnAdvance};
+use types::{ClusterKind, SafePoints, Timestamp};
+
+use crate::common::{Bench, End, Outcomes, reply};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn advance_txn(bench: &mut Bench, target: u64) -> Result<TxnAdvance, CoordinatorError> {
+    bench.ask(|reply| Change::AdvanceTxnSafePoint { target: Timestamp(target), reply })
+}
+
+fn advance_gc(bench: &mut Bench, target: u64) -> Result<u64, CoordinatorError> {
+    bench.ask(|reply| Change::AdvanceGcSafePoint { target: Timestamp(target), reply }).map(Timestamp::get)
+}
+
+fn set_barrier(bench: &mut Bench, name: &str, at: u64) -> Result<Barrier, CoordinatorError> {
+    let name = Bytes::copy_from_slice(name.as_bytes());
+    bench.ask(|reply| Change::SetBarrier { name, at: Timestamp(at), ttl: MINUTE, reply })
+}
+
+fn safe_points(bench: &mut Bench) -> Result<(u64, u64), CoordinatorError> {
+    bench.ask(|reply| Request::SafePoints { reply }).map(|SafePoints { gc, txn }| (gc.get(), txn.get()))
+}
+
+fn timestamp(bench: &mut Bench) -> Timestamp {
+    bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap()
+}
+
+#[test]
+fn safe_points_advance_as_far_as_services_let_them() {
+    let mut bench = Bench::serving();
+    let hold = |bench: &mut Bench, service: &'static str, ttl_seconds, safe_point| {
+        let (service, safe_point) = (Bytes::from_static(service.as_bytes()), Timestamp(safe_point));
+        let answer =
+            bench.ask(|reply| Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply }).unwrap();
+        (answer.service, answer.ttl_seconds, answer.min_safe_point.get())
+    };
+    assert_eq!(advance_txn(&mut bench, 10).unwrap().new, Timestamp(10));
+    assert_eq!(hold(&mut bench, "backup", 60, 9), (Bytes::from_static(b"gc_worker"), i64::MAX, 10), "too late");
+    assert_eq!(hold(&mut bench, "backup", 60, 20), (Bytes::from_static(b"backup"), 60, 20));
+    assert_eq!(
+        hold(&mut bench, "other", 5, 15),
+        (Bytes::from_static(b"other"), 5, 15),
+        "behind the oldest, and in time"
+    );
+    assert_eq!(hold(&mut bench, "other", 0, 0), (Bytes::from_static(b"backup"), 60, 20));
+    let held = advance_txn(&mut bench, 30).unwrap();
+    assert_eq!((held.old.get(), held.new.get(), held.blocker), (10, 20, Some(Bytes::from_static(b"backup"))));
+    let behind = CoordinatorError::SafePointBehind { target: Timestamp(19), current: Timestamp(20) };
+    assert_eq!(advance_txn(&mut bench, 19), Err(behind));
+    bench.pass(Duration::from_secs(61));
+    assert_eq!(advance_txn(&mut bench, 30).unwrap().blocker, None, "the service's time is over");
+    assert_eq!(hold(&mut bench, "a", i64::MAX, 40), (Bytes::from_static(b"a"), i64::MAX, 40));
+    assert_eq!(hold(&mut bench, "a", 0, 0), (Bytes::from_static(b"gc_worker"), i64::MAX, 30));
+
+    assert_eq!((advance_gc(&mut bench, 35), advance_gc(&mut bench, 5)), (Ok(35), Ok(35)));
+    bench.restart();
+    assert_eq!(safe_points(&mut bench), Ok((35, 35)));
+    assert!(bench.durable.keys().all(|key| key[0] != 0x09), "lapsed and given up");
+}
+
+#[test]
+fn a_late_barrier_holds_both_safe_points_where_they_are() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    advance_txn(&mut bench, 20).unwrap();
+    assert_eq!(set_barrier(&mut bench, "export", 10).unwrap().at, Timestamp(20));
+    bench.restart();
+    assert_eq!(advance_txn(&mut bench, 30).unwrap().new, Timestamp(20));
+    assert_eq!((advance_gc(&mut bench, 30), safe_points(&mut bench)), (Ok(20), Ok((20, 20))));
+    let deleted = bench.ask(|reply| Change::DeleteBarrier { name: "export".into(), reply }).unwrap();
+    assert_eq!((deleted.map(|barrier| barrier.at), advance_gc(&mut bench, 30)), (Some(Timestamp(20)), Ok(30)));
+}
+
+#[test]
+fn a_target_behind_gets_the_safe_point_where_stores_collect_too() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    advance_txn(&mut bench, 20).unwrap();
+    assert_eq!(advance_txn(&mut bench, 10), Ok(TxnAdvance { old: Timestamp(20), new: Timestamp(20), blocker: None }));
+}
+
+#[test]
+fn every_later_timestamp_lies_above_the_safe_points() {
+    for restarts in [false, true] {
+        let mut bench = Bench::of_kind(ClusterKind::TXN);
+        bench.pass(MINUTE);
+        let present = Timestamp::from_parts(bench.at.unix_ms, 0);
+        let is_ahead = |error| matches!(error, CoordinatorError::SafePointAhead { .. });
+        assert!(is_ahead(advance_txn(&mut bench, present.get() + 1).unwrap_err()));
+        assert!(is_ahead(advance_gc(&mut bench, u64::MAX).unwrap_err()));
+        bench.request(Change::AdvanceGcSafePoint { target: present, reply: reply(&Outcomes::default()) });
+        bench.finish(End::Applied);
+        bench.at.unix_ms -= 3_600_000;
+        if restarts {
+            bench.restart();
+        }
+        assert!(timestamp(&mut bench) > present);
+        assert_eq!(safe_points(&mut bench), Ok((present.get(), present.get())));
+    }
+}
+
+#[test]
+fn only_a_coordinator_that_serves_gives_safe_points() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    advance_gc(&mut bench, 20).unwrap();
+    bench.depose();
+    assert_eq!(safe_points(&mut bench), Err(CoordinatorError::NotLeader));
+}
+
+#[test]
+fn locks_expire_while_the_clock_is_behind() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    let first = timestamp(&mut bench);
+    bench.at.unix_ms -= 3_600_000;
+    bench.pass(MINUTE);
+    assert_eq!(timestamp(&mut bench).since(first), MINUTE / 2);
+    bench.restart();
+    let resumed = timestamp(&mut bench);
+    bench.pass(MINUTE);
+    assert_eq!(timestamp(&mut bench).since(resumed), MINUTE / 2);
+}
+
+#[test]
+fn barriers_are_bounded_and_expired_ones_make_room() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 1000 };
+    let records =
+        (1..MAX_BARRIERS).map(|store| coordinator::record::Record::Barrier(format!("store-{store}").into(), barrier));
+    bench.durable.extend(records.map(|record| (record.key(), record.encode())));
+    bench.restart();
+    set_barrier(&mut bench, "last", 7).unwrap();
+    assert!(matches!(set_barrier(&mut bench, "one more", 7), Err(CoordinatorError::Busy { .. })));
+    set_barrier(&mut bench, "store-1", 7).unwrap();
+    bench.pass(Duration::from_secs(1));
+    set_barrier(&mut bench, "one more", 7).unwrap();
+    assert_eq!(bench.view().barriers().count(), 3);
+}

@@ -1,0 +1,48 @@
+//! Safe points and barriers over HTTP.
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use bytes::Bytes;
+use coordinator::{Barrier, Change, View};
+use serde_json::json;
+use slog::info;
+
+use super::{Answer, refuse};
+use crate::pd::bridge::Bridge;
+use crate::pd::safe_points::barriers;
+
+/// Barriers stand under PD's older name, the oldest first.
+pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
+    let query = |view: View<'_>| Ok((view.kind(), view.present(), view.safe_points(), barriers(&view)));
+    let (kind, present, points, mut barriers) = bridge.query(query).await?;
+    barriers.sort_by_key(|(_, barrier)| barrier.at);
+    let shown = |(name, barrier): &(Bytes, Barrier)| {
+        let expired_at = match barrier.expires_unix_ms {
+            u64::MAX => i64::MAX.cast_unsigned(),
+            unix_ms => unix_ms.div_ceil(1000),
+        };
+        json!({ "service_id": String::from_utf8_lossy(name), "safe_point": barrier.at.get(), "expired_at": expired_at })
+    };
+    Ok(Json(json!({
+        "kind": kind.name(),
+        "present": present.get(),
+        "gc_safe_point": points.gc.get(),
+        "txn_safe_point": points.txn.get(),
+        "min_service_gc_safe_point": barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
+        "service_gc_safe_points": barriers.iter().map(shown).collect::<Vec<_>>(),
+    })))
+}
+
+pub(super) async fn delete(State(bridge): State<Bridge>, name: Result<Path<String>, PathRejection>) -> Answer {
+    let name = name?.0;
+    if bridge.ask(|reply| Change::DeleteBarrier { name: name.clone().into(), reply }).await?.is_none() {
+        return Err(refuse(
+            StatusCode::NOT_FOUND,
+            format!("there is no barrier {name:?}: /gc/safepoint lists the barriers"),
+        ));
+    }
+    info!(bridge.logger(), "barrier deleted"; "name" => name);
+    Ok(Json(json!("The barrier is deleted.")))
+}
