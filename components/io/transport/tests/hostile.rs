@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 use transport::TransportConfig;
+use types::ClusterKind;
 use types::seed::Rng;
 
 use crate::common::{Addresses, Node, RawStream, batch, hello, open, open_with, quick, soon, travelling};
@@ -44,6 +45,26 @@ async fn a_stream_that_is_not_meant_for_this_store_is_refused() {
     }
     let counted = ["wrong_cluster", "wrong_store", "wrong_version"].map(|why| node.transport.metrics().refused(why));
     assert_eq!(counted, [1, 3, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_another_kind_is_refused() {
+    let node = Node::start(2, &Addresses::default()).await;
+    // An earlier release names no kind.
+    let fields = ["", "open", "txn", "queue", "No Name"];
+    for (own, welcome) in [
+        (ClusterKind::Raw, [true, true, false, false, false]),
+        (ClusterKind::TXN, [false, true, true, false, false]),
+        (ClusterKind::Open, [true, true, true, true, false]),
+    ] {
+        *node.inbox.kind.lock() = own;
+        for (field, is_welcome) in fields.into_iter().zip(welcome) {
+            let refused = soon(open_with(&node.address, Hello { kind: field.to_owned(), ..hello(1, 2) })).await.err();
+            assert_eq!(refused.is_none(), is_welcome, "{field:?} at {own}");
+            assert!(refused.is_none_or(|status| status.message().contains(&format!("store 2 of kind {own}"))));
+        }
+    }
+    assert_eq!(node.transport.metrics().refused("wrong_kind"), 7);
 }
 
 #[tokio::test(flavor = "multi_thread")]

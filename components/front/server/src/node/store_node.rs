@@ -162,7 +162,7 @@ async fn start(
     starting.wait_for("the store looks for the coordinator");
     let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
     let (pd, Membership { ident, unregistered }) =
-        join(&server.data_dir, &engines, pd_config, description, None, &starting, logger).await?;
+        join(&server.data_dir, &engines, pd_config, description, api, &starting, logger).await?;
     drop(alone);
 
     // The store adds its id to its own lines.

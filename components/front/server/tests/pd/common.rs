@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 use tonic::Streaming;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
-use types::{ClusterId, RequestError, Term};
+use types::{ClusterId, ClusterKind, RequestError, Term};
 
 pub const CLUSTER: u64 = 7;
 pub const START_MS: u64 = 1_700_000_000_000;
@@ -177,8 +177,25 @@ impl Port {
         port
     }
 
+    /// A cluster of this kind, with three stores and two regions. The border is the encoded key `80`.
+    pub async fn of_kind(kind: ClusterKind) -> Self {
+        let config = CoordinatorConfig { kind, split_keys: coordinator::even_split_keys(2), ..config() };
+        let port = Self::configured(config, MemJournal::default(), |services| services).await;
+        port.elect();
+        port.lay_out().await;
+        port
+    }
+
     /// A coordinator that does not lead yet.
     pub async fn idle(journal: MemJournal, adjust: impl FnOnce(PdServices) -> PdServices) -> Self {
+        Self::configured(config(), journal, adjust).await
+    }
+
+    async fn configured(
+        config: CoordinatorConfig,
+        journal: MemJournal,
+        adjust: impl FnOnce(PdServices) -> PdServices,
+    ) -> Self {
         let (clock, wall, registry) = (ManualClock::new(), ManualWallClock::new(START_MS), Registry::new());
         let around = Surroundings {
             clock: Arc::new(clock.clone()),
@@ -186,7 +203,7 @@ impl Port {
             metrics: Arc::new(CoordinatorMetrics::new(&registry)),
             logger: discard_logger(),
         };
-        let coordinator = Coordinator::new(config(), journal.clone(), around.clone()).unwrap();
+        let coordinator = Coordinator::new(config, journal.clone(), around.clone()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let member = Member::new(NonZeroU64::new(77).unwrap(), "pd-1", &address).unwrap();
@@ -233,7 +250,7 @@ impl Port {
         let ids = AllocIdRequest { header: header(), count: 3 };
         assert_eq!(soon(client.alloc_id(ids)).await.unwrap().into_inner().id, 3);
         for id in 1..=3 {
-            put_store(&mut client, store(id)).await.unwrap();
+            put_store(&mut client, metapb::Store { kind: "open".to_owned(), ..store(id) }).await.unwrap();
             soon(births.get_layout(get_layout(id))).await.unwrap();
         }
         for store_id in 1..=3 {

@@ -71,6 +71,8 @@ pub async fn make(client: &mut PdClient<Channel>, header: Option<RequestHeader>)
         get_gc_state: GetGcStateRequest,
         advance_txn_safe_point: AdvanceTxnSafePointRequest,
         advance_gc_safe_point: AdvanceGcSafePointRequest,
+        set_gc_barrier: SetGcBarrierRequest,
+        delete_gc_barrier: DeleteGcBarrierRequest,
         report_min_resolved_ts: ReportMinResolvedTsRequest,
     }
     streaming! { client, header, endings,

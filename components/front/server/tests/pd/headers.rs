@@ -61,9 +61,9 @@ async fn a_cluster_without_a_layout_is_not_bootstrapped() {
         assert_eq!(header.cluster_id, CLUSTER);
         let expected = match call {
             "get_members" | "get_cluster_info" | "get_min_ts" | "is_bootstrapped" | "alloc_id" | "tso" => "",
-            "get_gc_state" | "advance_txn_safe_point" | "advance_gc_safe_point" => "",
+            "get_gc_state" | "advance_txn_safe_point" | "advance_gc_safe_point" | "delete_gc_barrier" => "",
             "report_min_resolved_ts" | "report_buckets" => "",
-            "put_store" | "store_heartbeat" | "region_heartbeat" => "INVALID_VALUE",
+            "put_store" | "store_heartbeat" | "region_heartbeat" | "set_gc_barrier" => "INVALID_VALUE",
             _ => "NOT_BOOTSTRAPPED",
         };
         assert_eq!(words(&header), expected, "{call}: {header:?}");
@@ -88,6 +88,7 @@ async fn a_success_has_no_error() {
         ("scatter_region", "REGION_NOT_FOUND"),
         ("get_operator", "REGION_NOT_FOUND"),
         ("update_service_gc_safe_point", "INVALID_VALUE"),
+        ("set_gc_barrier", "INVALID_VALUE"),
     ]);
     for (call, ending) in every_call::make(&mut client, header()).await {
         let header = ending.unwrap();

@@ -9,6 +9,7 @@ mod headers;
 mod heartbeats;
 mod hostile;
 mod http;
+mod kinds;
 mod operators;
 mod regions;
 mod safe_points;

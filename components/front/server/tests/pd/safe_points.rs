@@ -5,9 +5,12 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
+use serde_json::json;
 use tonic::transport::Channel;
+use types::{ClusterKind, Timestamp};
 
-use super::common::{Port, header, outcome, refused_as, soon};
+use super::common::{Port, START_MS, header, outcome, refused_as, soon};
+use super::http::{call, get};
 
 type Client = PdClient<Channel>;
 
@@ -123,4 +126,55 @@ async fn etcd_shows_the_transactions_safe_point() {
     advance_txn(&mut client, 12345).await;
     assert_eq!(ask(&mut etcd, key).await, ["12345"]);
     assert_eq!(ask(&mut etcd, "/other").await, [""; 0]);
+}
+
+async fn set_barrier(client: &mut Client, name: &str, barrier_ts: u64, ttl_seconds: i64) -> SetGcBarrierResponse {
+    let request = SetGcBarrierRequest {
+        header: header(),
+        barrier_id: name.to_owned(),
+        barrier_ts,
+        ttl_seconds,
+        keyspace_scope: None,
+    };
+    soon(client.set_gc_barrier(request)).await.unwrap().into_inner()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn barriers_are_set_shown_and_deleted() {
+    let port = Port::of_kind(ClusterKind::TXN).await;
+    let mut client = port.client().await;
+    for (name, ttl_seconds) in [("", 1), ("gc_worker", 1), ("a", 0), (&"a".repeat(257), 1)] {
+        assert_eq!(refused_as(set_barrier(&mut client, name, 1, ttl_seconds).await.header), ErrorType::InvalidValue);
+    }
+    advance_txn(&mut client, 50).await;
+    let late = GcBarrierInfo { barrier_id: "late".to_owned(), barrier_ts: 50, ttl_seconds: 10 };
+    assert_eq!(set_barrier(&mut client, "late", 40, 10).await.new_barrier_info.as_ref(), Some(&late));
+    set_barrier(&mut client, "export", 70, i64::MAX).await;
+    assert_eq!(update_gc(&mut client, 100).await, 50);
+    let shown = get(&port, "/gc/safepoint").await;
+    let barriers = json!([
+        { "service_id": "late", "safe_point": 50, "expired_at": START_MS / 1000 + 10 },
+        { "service_id": "export", "safe_point": 70, "expired_at": i64::MAX },
+    ]);
+    assert_eq!(shown["service_gc_safe_points"], barriers);
+    assert_eq!([&shown["gc_safe_point"], &shown["present"]], [50, Timestamp::from_parts(START_MS, 0).get()]);
+
+    let request = DeleteGcBarrierRequest { header: header(), barrier_id: "late".to_owned(), keyspace_scope: None };
+    assert_eq!(soon(client.delete_gc_barrier(request)).await.unwrap().into_inner().deleted_barrier_info, Some(late));
+    assert_eq!(update_gc(&mut client, 100).await, 70);
+    for status in [200, 404] {
+        assert_eq!(call(&port, "DELETE", "/gc/safepoint/export", "").await.0, status);
+    }
+    assert_eq!(update_gc(&mut client, 100).await, 100);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_application_collects_beside_the_stores() {
+    let port = Port::of_kind(ClusterKind::TXN).await;
+    let mut client = port.client().await;
+    update_gc(&mut client, 100).await;
+    assert_eq!(advance_txn(&mut client, 50).await.new_txn_safe_point, 100);
+    assert_eq!(advance_gc(&mut client, 50).await.new_gc_safe_point, 100);
+    let future = Timestamp::from_parts(START_MS + 1, 0).get();
+    assert_eq!(refused_as(advance_txn(&mut client, future).await.header), ErrorType::InvalidValue);
 }

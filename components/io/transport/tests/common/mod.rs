@@ -28,7 +28,7 @@ use transport::{
     AddressResolver, Collaborators, InstanceCheck, InstanceError, Receiver, ResolveError, StoreIdentity, Transport,
     TransportConfig, TransportMetrics,
 };
-use types::{InstanceId, Instant, Peer, StoreId};
+use types::{ClusterKind, InstanceId, Instant, Peer, StoreId};
 
 use self::snapshots::Snapshots;
 
@@ -70,6 +70,7 @@ pub struct Inbox {
     pub unreachable: Mutex<Vec<StoreId>>,
     /// What the transport logged as errors.
     pub errors: Mutex<Vec<String>>,
+    pub kind: Mutex<ClusterKind>,
     /// Set for a store that takes snapshots.
     snapshots: OnceLock<Snapshots>,
 }
@@ -84,6 +85,10 @@ impl Inbox {
 impl Receiver for Inbox {
     fn receive(&self, message: RegionMessage) {
         self.messages.lock().push(message);
+    }
+
+    fn kind(&self) -> ClusterKind {
+        *self.kind.lock()
     }
 
     fn signal(&self, signal: Signal) {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod kinds;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,16 +52,26 @@ struct Bench {
     /// The second and the flag of each store heartbeat.
     store_heartbeats: Vec<(u64, bool)>,
     heartbeats: Vec<RegionHeartbeatRequest>,
+    /// Questions for the kind, with their wishes. The tests answer them.
+    questions: Vec<(CallId, ClusterKind)>,
+    /// How often the store has asked for the ids of a split.
+    splits_asked: usize,
+    disk: MemDisk,
 }
 
 impl Bench {
     /// Ten seconds after the start. Regular heartbeats of regions are too rare to be seen.
     fn new(bounds: Option<Bounds>) -> Self {
+        Self::of_kind(bounds, ClusterKind::Raw)
+    }
+
+    fn of_kind(bounds: Option<Bounds>, kind: ClusterKind) -> Self {
+        let disk = MemDisk::default();
         let (id, config, inbox) = (StoreId(1), StoreConfig::default(), Inbox::new(|| {}));
         let (clock, wall_clock) = (ManualClock::new(), ManualWallClock::new(START_UNIX_MS));
-        let engines = Engines::in_memory(&MemDisk::default()).unwrap();
+        let engines = Engines::in_memory(&disk).unwrap();
         let regions = store::layout::static_regions(&[id], &["m".into()]).unwrap();
-        let ident = StoreIdent { cluster: ClusterId(7), store: id, instance: InstanceId(9), kind: ClusterKind::Raw };
+        let ident = StoreIdent { cluster: ClusterId(7), store: id, instance: InstanceId(9), kind };
         store::bootstrap(&engines, ident, &regions).unwrap();
         let metrics = Arc::new(StoreMetrics::new(&Registry::new(), id));
         let agent_config = AgentConfig {
@@ -102,6 +114,9 @@ impl Bench {
             jobs: Vec::new(),
             store_heartbeats: Vec::new(),
             heartbeats: Vec::new(),
+            questions: Vec::new(),
+            splits_asked: 0,
+            disk,
         };
         bench.settle(Input::Wake);
         bench.pass(10, 0);
@@ -151,6 +166,8 @@ impl Bench {
                     outcome.ok_or_else(|| CallError::new(CallErrorKind::Unreachable, "cut")),
                 ));
             }
+            Output::Call(id, Call::DecideKind(wish)) => self.questions.push((id, wish)),
+            Output::Call(_, Call::AskSplit { .. }) => self.splits_asked += 1,
             Output::Call(_, call) => panic!("{call:?}"),
         }
         None
