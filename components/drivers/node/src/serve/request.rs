@@ -95,9 +95,6 @@ pub enum RegionResponse {
 /// Bytes of keys and values with which the answer to a [`RegionRequest::Scan`] ends; one pair comes at least.
 pub const MAX_SCAN_BYTES: usize = 4 << 20;
 
-/// The longest time that a store believes of another member's caller.
-const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
-
 /// Gets the result of a request.
 pub type RegionResponder = Responder<Result<RegionResponse, RequestError>>;
 
@@ -110,7 +107,7 @@ pub(crate) fn header(view: &RegionView, leader: Peer) -> RequestHeader {
 /// [`StoreHandle::query`].
 pub fn execute(store: &StoreHandle, header: RequestHeader, request: RegionRequest, responder: RegionResponder) {
     let deadline = match request {
-        RegionRequest::Layer { timeout: Some(timeout), .. } => Some(store.now() + timeout.min(MAX_TIMEOUT)),
+        RegionRequest::Layer { timeout: Some(timeout), .. } => Some(store.now() + timeout),
         _ => None,
     };
     execute_call(store, Call { deadline, ..Call::new(header, request.into()) }, responder);
