@@ -34,6 +34,7 @@ pub fn scenario(
     // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
     shape.store.reads.max_inline_keys = 0;
     shape.balances = false;
+    shape.kind = guests.kind();
     let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
     let simulation = Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose);
     caught(settings, simulation, |simulation| {
@@ -126,7 +127,8 @@ impl Cluster<'_> {
         self.simulation.heal();
     }
 
-    /// Lets time pass until every region has a leader that serves.
+    /// Lets time pass until every region has a leader that serves. The requests of a guest's layer are unknown here, so a leader
+    /// is enough then.
     ///
     /// # Errors
     /// When one does not within two simulated minutes, or when something happened that must not.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use node::serve::{Request, Response};
 use store::{Found, Query, ReadAnswer};
-use types::{ColumnFamily, RegionDescriptor, RequestHeader};
+use types::{ClusterKind, ColumnFamily, RegionDescriptor, RequestHeader};
 
 use crate::call::{Call, CallId, Reply};
 use crate::run::LIVENESS_BOUND;
@@ -47,7 +47,11 @@ impl Simulation {
                 // A split or merge that was ordered before the healing may end only now.
                 probes = self.probes_for_regions(&probes)?;
                 for (region, probe, asked) in &mut probes {
-                    if let Some(call) = self.probe_call(region, *probe) {
+                    let Some(call) = self.probe_call(region, *probe) else { continue };
+                    if self.shape.kind != ClusterKind::Raw {
+                        // A store with a layer refuses raw requests.
+                        *probe = Probe::Done;
+                    } else {
                         *asked = FIRST_PROBE + self.recorder.number_request();
                         self.send_call(CallId(*asked), call);
                     }

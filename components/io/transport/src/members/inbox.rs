@@ -37,6 +37,11 @@ impl Receiver for Inbox {
         }
     }
 
+    /// Members compare their kinds by their cards, so that both sides can say what differs.
+    fn kind(&self) -> ClusterKind {
+        ClusterKind::Open
+    }
+
     fn call(&self, from: StoreIdentity, question: Bytes, answer: Answer) {
         // The kind is on the card. A member of another kind is never met, so none of its requests opens.
         let from =
