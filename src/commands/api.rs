@@ -21,3 +21,12 @@ impl Api {
         }
     }
 }
+
+impl From<Api> for server::config::Api {
+    fn from(api: Api) -> Self {
+        match api {
+            Api::Raw => Self::Raw,
+            Api::Txn => Self::Txn,
+        }
+    }
+}

@@ -56,7 +56,7 @@ impl CoordinatorArgs {
             advertise_status_addr: &mut coordinator.advertise_status_addr,
             data_dir: &mut coordinator.data_dir,
         });
-        set(&mut coordinator.api, &self.api.map(|api| api.kind().to_string()));
+        set(&mut coordinator.api, &self.api.map(Into::into));
         set(&mut coordinator.replicas, &self.replicas);
         set(&mut coordinator.initial_stores, &self.initial_stores);
         if self.initial_regions.is_some() {
@@ -124,7 +124,7 @@ mod tests {
         let coordinator = &config.coordinator;
         assert_eq!((coordinator.addr.as_str(), coordinator.replicas, coordinator.initial_stores), ("a:1", 1, 2));
         assert_eq!(coordinator.split_keys, ["g", "p"]);
-        assert_eq!(coordinator.api, "txn");
+        assert_eq!(coordinator.api, server::config::Api::Txn);
         assert_eq!(config.server.addr, Config::default().server.addr, "the store's address is left alone");
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use observe::Registry;
-use server::config::{self, Config};
+use server::config::Config;
 use server::node::StoreNode;
 use server::node::role::NodeRole;
 use slog::{Logger, error, info};
@@ -55,11 +55,7 @@ impl ServerArgs {
         set(&mut server.pd_endpoints, &self.pd_endpoints);
         let labels = self.labels.as_ref().map(|labels| labels.iter().cloned().collect::<BTreeMap<_, _>>());
         set(&mut server.labels, &labels);
-        let api = self.api.map(|api| match api {
-            Api::Raw => config::Api::Raw,
-            Api::Txn => config::Api::Txn,
-        });
-        set(&mut config.storage.api, &api);
+        set(&mut config.storage.api, &self.api.map(Into::into));
     }
 }
 
@@ -149,7 +145,7 @@ mod tests {
     #[test]
     fn the_flag_chooses_the_kind() {
         let api = |flags| resolve("[storage]\napi = 'raw'", &[], flags).unwrap().storage.api;
-        assert_eq!((api(&[]), api(&["--api", "txn"])), (config::Api::Raw, config::Api::Txn));
+        assert_eq!((api(&[]), api(&["--api", "txn"])), (server::config::Api::Raw, server::config::Api::Txn));
     }
 
     #[test]

@@ -319,7 +319,7 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     ports::COORDINATOR.clone_into(&mut coordinator.addr);
     ports::COORDINATOR_STATUS.clone_into(&mut coordinator.status_addr);
     coordinator.data_dir = plan.data_dir.join("coordinator");
-    coordinator.api = plan.kind.map(|kind| kind.to_string()).unwrap_or_default();
+    coordinator.api = plan.kind.and_then(|kind| kind.name().parse().ok()).unwrap_or_default();
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
     coordinator.split_keys = keys::split_keys(plan.regions);

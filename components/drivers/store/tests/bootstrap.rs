@@ -105,6 +105,26 @@ fn a_bootstrap_survives_any_crash_behind_it() {
 }
 
 #[test]
+fn a_kind_is_decided_once_and_survives_any_crash() {
+    let open = |disk: &MemDisk| crate::support::lone::open(engines(disk), store::StoreConfig::default());
+    for (kind, other) in [(ClusterKind::Raw, ClusterKind::TXN), (ClusterKind::TXN, ClusterKind::Raw)] {
+        let disk = MemDisk::default();
+        store::bootstrap(&engines(&disk), StoreIdent { kind: ClusterKind::Open, ..ident(1) }, &layout(1)).unwrap();
+        let store = open(&disk);
+        let handle = store.handle();
+        assert_eq!(
+            [ClusterKind::Open, kind, other].map(|wish| handle.decide_kind(wish).unwrap()),
+            [ClusterKind::Open, kind, kind]
+        );
+        disk.crash_at(CrashPoint::OLDEST);
+        drop((store, handle));
+        assert_eq!(open(&disk).handle().kind(), kind);
+        let copy = meta::read_ident(&*engines(&disk).state).unwrap();
+        assert_eq!(copy, Some(ident(1)), "an earlier release compares the copy with the ident of a raw store");
+    }
+}
+
+#[test]
 fn a_store_that_has_lost_its_log_is_not_bootstrapped_anew() {
     let mut cluster = Cluster::new(1, 2);
     cluster.elect_all();

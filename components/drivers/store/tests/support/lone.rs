@@ -40,6 +40,12 @@ pub fn lone(engines: Engines, config: StoreConfig) -> (Store, RequestHeader) {
     let ident =
         StoreIdent { cluster: ClusterId(1), store: StoreId(1), instance: InstanceId(1), kind: ClusterKind::Raw };
     store::bootstrap(&engines, ident, &regions).unwrap();
+    let header = RequestHeader { region_id: regions[0].id, epoch: regions[0].epoch, ..RequestHeader::default() };
+    (open(engines, config), header)
+}
+
+/// Opens a store that is bootstrapped.
+pub fn open(engines: Engines, config: StoreConfig) -> Store {
     let around = Surroundings {
         outbox: Arc::new(Silent),
         carrier: Arc::new(NoCarrier),
@@ -48,8 +54,7 @@ pub fn lone(engines: Engines, config: StoreConfig) -> (Store, RequestHeader) {
         metrics: Arc::new(StoreMetrics::new(&Registry::new(), StoreId(1))),
         logger: observe::discard_logger(),
     };
-    let header = RequestHeader { region_id: regions[0].id, epoch: regions[0].epoch, ..RequestHeader::default() };
-    (Store::open(config, engines, around).unwrap(), header)
+    Store::open(config, engines, around).unwrap()
 }
 
 pub fn write(handle: &StoreHandle, header: RequestHeader, operations: Vec<proto::log::Operation>) -> Receiver<()> {

@@ -6,6 +6,7 @@ use coordinator::CoordinatorError;
 use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
+use super::storage::Api;
 use super::{ConfigError, paths};
 use crate::address;
 
@@ -24,8 +25,8 @@ pub struct CoordinatorConfig {
     pub advertise_status_addr: String,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The kind of a fresh or open cluster: `raw` or `txn`. Empty lets the first client decide, but means raw with `split-keys`.
-    pub api: String,
+    /// The kind of a fresh or open cluster. `auto` lets the first client decide, but means raw with `split-keys`.
+    pub api: Api,
     /// Replicas of each region.
     pub replicas: u32,
     /// Stores that must have joined before a fresh cluster's regions are laid out; 0 for as many as there are replicas.
@@ -49,7 +50,7 @@ impl Default for CoordinatorConfig {
             status_addr: "127.0.0.1:2381".to_owned(),
             advertise_status_addr: String::new(),
             data_dir: PathBuf::from("data/coordinator"),
-            api: String::new(),
+            api: Api::Auto,
             replicas: 3,
             initial_stores: 0,
             initial_regions: 16,
@@ -74,7 +75,7 @@ impl CoordinatorConfig {
     pub fn kind(&self) -> ClusterKind {
         let has_plain_borders = !self.split_keys.is_empty() && !self.encodes_split_keys;
         let unset = if has_plain_borders { ClusterKind::Raw } else { ClusterKind::Open };
-        ClusterKind::from_name(&self.api).unwrap_or(unset)
+        self.api.kind().unwrap_or(unset)
     }
 
     /// The settings as the coordinator takes them, for a cluster that would get the id `fresh`.
@@ -100,11 +101,6 @@ impl CoordinatorConfig {
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         address::check("coordinator", [&self.addr, self.advertised(), &self.status_addr, &self.advertised_status()])?;
         paths::check_required("coordinator.data-dir", &self.data_dir)?;
-        if !["", "raw", "txn"].contains(&self.api.as_str()) {
-            let problem =
-                format!("is {:?}, must be \"raw\", \"txn\", or empty to let the first client decide", self.api);
-            return Err(ConfigError::Value { key: "coordinator.api".to_owned(), problem });
-        }
         let most = coordinator::config::MAX_INITIAL_REGIONS as u32;
         if !(1..=most).contains(&self.initial_regions) {
             let problem = format!("is {}, must be 1 to {most}", self.initial_regions);
@@ -124,5 +120,27 @@ impl CoordinatorConfig {
             return Err(ConfigError::Value { key: format!("coordinator.{key}"), problem });
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn split_keys_are_plain_in_every_kind() {
+        let (plain, encoded) = (bytes::Bytes::from("m"), mvcc::key::encode(b"m"));
+        for (api, encodes_split_keys, kind, border) in [
+            (Api::Auto, false, ClusterKind::Raw, &plain),
+            (Api::Raw, false, ClusterKind::Raw, &plain),
+            (Api::Txn, false, ClusterKind::TXN, &encoded),
+            (Api::Auto, true, ClusterKind::Open, &encoded),
+        ] {
+            let config =
+                CoordinatorConfig { api, encodes_split_keys, split_keys: vec!["m".to_owned()], ..Default::default() };
+            let made = config.coordinator_config(types::ClusterId(1));
+            assert_eq!((made.kind, &made.split_keys[0], made.validate()), (kind, border, Ok(())));
+        }
+        assert_eq!(CoordinatorConfig::default().kind(), ClusterKind::Open);
     }
 }
