@@ -1,1 +1,37 @@
-//! Transactions as futures over a host and an oracle.
+//! Transactions as futures: reads, commits, the resolution of locks, and the collection of old versions.
+//!
+//! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the [`Oracle`].
+//! A [`Client`] runs [`Transaction`]s. [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
+//! `docs/design/transactions.md` has the rules T9 to T24.
+//!
+//! Invariants:
+//! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).
+//! - A commit ends in one of three ways: committed, certainly not committed, or [`Error::Undetermined`] (T23).
+//! - Every timestamp that this crate sends to a store comes from the oracle, or follows such a timestamp directly (T11).
+//!
+//! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` gives it time, tasks and
+//! the way to the regions, so the same code runs in servers, in tools and in the simulator.
+//!
+//! Reading order: `client`, `transaction`, `snapshot`, `resolver`, `tasks`; below them `cluster` and `oracle`.
+
+mod client;
+mod cluster;
+mod error;
+mod gate;
+mod oracle;
+mod patience;
+mod resolver;
+mod snapshot;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod walk;
+
+pub use client::{Client, HeldLock};
+pub use error::Error;
+pub use gate::{Gate, Refusal};
+pub use oracle::Oracle;
+pub use snapshot::Snapshot;
+pub use tasks::{GcConfig, GcStatus, Tasks, start};
+pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Transaction, TxnOptions};

@@ -103,6 +103,11 @@ const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash"
 const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview"];
 const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
+/// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of the store's
+/// inner crates.
+const ON_THE_SEAM: &[&str] = &["mvcc", "txn"];
+const BEHIND_THE_SEAM: &[&str] = &["region", "apply", "snapshot", "store"];
+
 /// Crates in which threads start.
 const THREADED: &[&str] = &["runtime", "transport", "server", "tools"];
 
@@ -262,6 +267,7 @@ fn faults(graph: &Graph) -> Vec<String> {
     faults.extend(graph.edges.iter().filter_map(upward_edge));
     faults.extend(graph.edges.iter().flat_map(reserved_edge));
     faults.extend(graph.edges.iter().filter_map(undetermined_edge));
+    faults.extend(graph.edges.iter().filter_map(edge_past_the_seam));
     faults.extend(network_below_embed(graph));
     faults.extend(graph.edges.iter().flat_map(test_feature_edge));
     faults.extend(graph.features.iter().flat_map(hidden_test_feature));
@@ -320,6 +326,11 @@ fn undetermined_edge(edge: &Edge) -> Option<String> {
     let performs_io = is(SANS_IO, &edge.from) && is(IO, &edge.to);
     (!edge.test && (undetermined || performs_io))
         .then(|| format!("{} is a pure machine and must not depend on {}", edge.from, edge.to))
+}
+
+fn edge_past_the_seam(Edge { from, to, .. }: &Edge) -> Option<String> {
+    let is_past = ON_THE_SEAM.contains(&from.as_str()) && BEHIND_THE_SEAM.contains(&to.as_str());
+    is_past.then(|| format!("{from} names {to}, which lies behind the seam: use `layer`"))
 }
 
 /// A program that embeds a store links no server: what `embed` is built from names no gRPC, and asks `proto` for no services, which
@@ -443,6 +454,9 @@ fn each_bad_edge_is_a_fault() {
         ("snapshot ~> engine_rocks", "snapshot names engine_rocks"),
         ("store -> testkit", "store names testkit"),
         ("store -> client", "store names client"),
+        ("txn -> region", "txn names region, which lies behind the seam"),
+        ("txn -> store", "txn names store, which lies behind the seam"),
+        ("mvcc ~> region", "mvcc names region, which lies behind the seam"),
         ("region -> rand", "region is a pure machine and must not depend on rand"),
         ("apply -> runtime", "apply is a pure machine and must not depend on runtime"),
     ] {

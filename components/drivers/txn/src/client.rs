@@ -1,0 +1,191 @@
+//! The way in: transactions, snapshots, and the operations of tools.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::Host;
+use mvcc::Mvcc;
+use proto::kvrpcpb::{DeleteRangeRequest, LockInfo};
+use proto::txn::WaitsRequest;
+use types::{KeyRange, SafePoints, Timestamp};
+
+use crate::cluster::{Cluster, Direction};
+use crate::error::Error;
+use crate::oracle::Oracle;
+use crate::snapshot::Snapshot;
+use crate::transaction::{Transaction, TxnOptions};
+use crate::walk::{old_locks, walk};
+
+/// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of regions.
+///
+/// All keys and ranges are plain. An empty end of a range means "no end".
+#[derive(Clone)]
+pub struct Client {
+    cluster: Cluster,
+}
+
+/// A lock, and the transactions that wait for it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HeldLock {
+    /// The lock.
+    pub lock: LockInfo,
+    /// The time since the start of its transaction.
+    pub age: Duration,
+    /// The start timestamps of the waiting transactions, the oldest first.
+    pub waiters: Vec<Timestamp>,
+}
+
+impl Client {
+    /// A client with a timeout of 10 s.
+    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
+        Self { cluster: Cluster::new(host, oracle) }
+    }
+
+    /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the time in which
+    /// [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large commit, may take longer.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { cluster: self.cluster.with_timeout(timeout) }
+    }
+
+    /// The client's host.
+    pub fn host(&self) -> &Host<Mvcc> {
+        self.cluster.host()
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// A new timestamp. A snapshot at it has every transaction whose commit has returned before this call.
+    ///
+    /// # Errors
+    /// When the oracle gives none within the timeout.
+    pub async fn timestamp(&self) -> Result<Timestamp, Error> {
+        self.cluster.timestamp().await
+    }
+
+    /// The cluster's safe points.
+    ///
+    /// # Errors
+    /// When the oracle does not answer within the timeout.
+    pub async fn safe_points(&self) -> Result<SafePoints, Error> {
+        self.cluster.safe_points().await
+    }
+
+    /// The data at a timestamp that the oracle has given (T11). At [`Timestamp::MAX`] each key shows its newest value: that saves
+    /// the question to the oracle, but several keys may show a part of a transaction.
+    pub fn snapshot(&self, timestamp: Timestamp) -> Snapshot {
+        Snapshot::new(self.cluster.clone(), timestamp)
+    }
+
+    /// Begins a transaction, whose snapshot is the data at this moment.
+    ///
+    /// # Errors
+    /// When the oracle gives no timestamp within the timeout.
+    pub async fn begin(&self, options: TxnOptions) -> Result<Transaction, Error> {
+        let start_ts = self.timestamp().await?;
+        Ok(Transaction::new(self.cluster.clone(), options, Some(start_ts)))
+    }
+
+    /// Runs `body` in a serializable transaction, and commits the transaction if `body` succeeds. After a conflict or a deadlock
+    /// `body` runs again in a new transaction, so it should have no other effect.
+    ///
+    /// # Errors
+    /// The error of `body` or of the commit; a conflict only after the timeout. Only [`Error::Undetermined`] may have had an effect.
+    pub async fn transact<T, E, F>(&self, body: impl FnMut(Transaction) -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
+        self.transact_with(TxnOptions::default(), body).await
+    }
+
+    /// [`transact`](Self::transact) with options.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn transact_with<T, E, F>(
+        &self,
+        options: TxnOptions,
+        mut body: impl FnMut(Transaction) -> F,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: From<Error>,
+    {
+        let mut patience = self.cluster.patience();
+        loop {
+            let txn = Transaction::new(self.cluster.clone(), options.clone(), None);
+            let error = match body(txn.clone()).await {
+                Ok(result) => match txn.clone().commit().await {
+                    Ok(_) => return Ok(result),
+                    Err(error) => E::from(error),
+                },
+                Err(error) => error,
+            };
+            // The transaction knows of its conflict, even if `body` has wrapped the error.
+            let has_lost = txn.has_lost();
+            txn.rollback().await;
+            if !has_lost || !patience.pause().await {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Deletes all versions and locks of a range, region by region (T15). This is no transaction: snapshots lose the keys too, and a
+    /// transaction whose primary key is destroyed loses its unresolved writes elsewhere.
+    ///
+    /// # Errors
+    /// When a region does not answer within the timeout. A part of the range may be gone then; call again.
+    pub async fn destroy_range(&self, range: KeyRange) -> Result<(), Error> {
+        let request =
+            |part: KeyRange| DeleteRangeRequest { start_key: part.start, end_key: part.end, ..Default::default() };
+        let mut rest = (!range.is_empty()).then_some(range);
+        while let Some(range) = rest {
+            let (response, beyond) =
+                self.cluster.call_range::<DeleteRangeRequest>(&range, Direction::Forward, &request).await?;
+            if !response.error.is_empty() {
+                return Err(Error::aborted(response.error));
+            }
+            rest = beyond;
+        }
+        Ok(())
+    }
+
+    /// The first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their keys. Wakes no region.
+    ///
+    /// # Errors
+    /// When a region or the oracle does not answer within the timeout.
+    pub async fn locks(&self, range: KeyRange, min_age: Duration, limit: usize) -> Result<Vec<HeldLock>, Error> {
+        let cluster = self.cluster.in_background();
+        let now = cluster.timestamp().await?;
+        let (mut locks, mut rest) = (Vec::<LockInfo>::new(), (!range.is_empty()).then_some(range));
+        while let Some(range) = rest.filter(|_| locks.len() < limit) {
+            let (page, behind) = old_locks(&cluster, &range, now.minus(min_age), limit - locks.len()).await?;
+            locks.extend(page);
+            rest = behind;
+        }
+        let keys: Vec<Bytes> = locks.iter().map(|lock| lock.key.clone()).collect();
+        let responses = cluster.call_all::<WaitsRequest>(&keys, &|_| WaitsRequest {}).await?;
+        let waits: BTreeSet<(Bytes, u64)> =
+            responses.into_iter().flat_map(|response| response.waits).map(|wait| (wait.key, wait.txn)).collect();
+        let held = |lock: LockInfo| {
+            let waiters = waits.range((lock.key.clone(), 0)..=(lock.key.clone(), u64::MAX));
+            let waiters = waiters.map(|(_, waiter)| Timestamp(*waiter)).collect();
+            HeldLock { age: now.since(Timestamp(lock.lock_version)), waiters, lock }
+        };
+        Ok(locks.into_iter().map(held).collect())
+    }
+
+    /// Gives up the versions that were overwritten at or before a timestamp, as far as barriers allow, and ends the transactions
+    /// that began by then (T19). Returns the present safe points. The stores delete the versions later.
+    ///
+    /// # Errors
+    /// When a region or the oracle does not answer within the timeout, or the oracle refuses a timestamp in the future.
+    pub async fn collect(&self, safe_point: Timestamp) -> Result<SafePoints, Error> {
+        walk(&self.cluster, safe_point, Duration::ZERO).await
+    }
+}

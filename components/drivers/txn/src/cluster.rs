@@ -1,0 +1,259 @@
+//! Sends commands to the regions of plain keys and ranges, in bounded batches.
+//!
+//! Every command of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must know of such a
+//! try pass a [`Doubt`].
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream};
+use layer::{BoxFuture, Host, Target};
+use mvcc::{Answer, Command, Mvcc, Request, key};
+use types::range::HexKey;
+use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
+
+use crate::error::Error;
+use crate::oracle::{Oracle, SharedOracle};
+use crate::patience::Patience;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
+const MIN_TRY: Duration = Duration::from_secs(2);
+/// No try begins with less time: it would end without an answer, and turn a certain refusal into doubt.
+const LAST_TRY: Duration = Duration::from_millis(500);
+/// The bounds of one request. A single larger value goes alone.
+const MAX_BATCH_KEYS: usize = 512;
+const MAX_BATCH_BYTES: usize = 256 << 10;
+/// The most requests that one operation has in flight.
+const MAX_PARALLEL: usize = 16;
+
+/// Makes a command for its region as it is known at each try.
+type Build<'a, In, Out> = &'a (dyn Fn(In) -> Out + Send + Sync);
+type BuildRequest<'a> = &'a (dyn Fn(&RegionDescriptor) -> Option<Request> + Send + Sync);
+type Answered<T> = Result<(Arc<RegionDescriptor>, Option<T>), Error>;
+
+/// Records that a try has ended without an answer. That copy of the request may have been served, or may still come.
+#[derive(Default)]
+pub struct Doubt(AtomicBool);
+
+impl Doubt {
+    pub fn is_raised(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Which end of a range comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    Forward,
+    Backward,
+}
+
+/// The regions and the oracle, with a caller's conditions.
+#[derive(Clone)]
+pub struct Cluster {
+    host: Host<Mvcc>,
+    oracle: Arc<SharedOracle>,
+    timeout: Duration,
+    is_background: bool,
+}
+
+impl Cluster {
+    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
+        Self { oracle: SharedOracle::new(host.clone(), oracle), host, timeout: DEFAULT_TIMEOUT, is_background: false }
+    }
+
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    /// For upkeep, which is no traffic (T6) and sets no barrier (T19).
+    pub fn in_background(&self) -> Self {
+        Self { is_background: true, ..self.clone() }
+    }
+
+    pub fn host(&self) -> &Host<Mvcc> {
+        &self.host
+    }
+
+    pub fn oracle(&self) -> &Arc<SharedOracle> {
+        &self.oracle
+    }
+
+    /// The end of an operation that begins now.
+    pub fn deadline(&self) -> Instant {
+        self.host.now() + self.timeout
+    }
+
+    pub fn patience(&self) -> Patience<'_> {
+        Patience::until(&**self.host.executor(), self.deadline())
+    }
+
+    pub fn timestamp(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        Box::pin(async move { Ok(self.oracle.timestamp(self.deadline()).await?) })
+    }
+
+    pub fn safe_points(&self) -> BoxFuture<'_, Result<SafePoints, Error>> {
+        Box::pin(async move { Ok(self.oracle.safe_points(self.deadline()).await?) })
+    }
+
+    /// Sends a command to the region of a plain key.
+    pub async fn call<C: Command>(&self, key: &[u8], command: C) -> Result<C::Response, Error> {
+        Ok(self.call_stored(key::encode(key), &Doubt::default(), command).await?.1)
+    }
+
+    /// Sends a command to the region of a stored key.
+    pub async fn call_stored<C: Command>(
+        &self,
+        stored_key: Bytes,
+        doubt: &Doubt,
+        command: C,
+    ) -> Result<(Arc<RegionDescriptor>, C::Response), Error> {
+        let (region, answer) =
+            self.send(stored_key, Direction::Forward, doubt, &|_| Some(command.clone().into())).await?;
+        Ok((region, response::<C>(answer)?))
+    }
+
+    /// Sends a command for the first of the sorted keys, and those that share its region. `build` gets their number, and may decline.
+    /// Returns that number too.
+    pub async fn call_first<C: Command>(
+        &self,
+        keys: &[Bytes],
+        doubt: &Doubt,
+        build: Build<'_, usize, Option<C>>,
+    ) -> Result<(usize, Option<C::Response>), Error> {
+        let request = |region: &RegionDescriptor| -> Option<Request> { build(count_in(region, keys)).map(Into::into) };
+        let (region, answer) = self.send(key::encode(&keys[0]), Direction::Forward, doubt, &request).await?;
+        let response = if answer.is_some() { Some(response::<C>(answer)?) } else { None };
+        Ok((count_in(&region, keys), response))
+    }
+
+    /// Sends commands for all sorted keys. A batch that fails does not stop the other batches.
+    pub async fn call_all<C: Command>(
+        &self,
+        keys: &[Bytes],
+        build: Build<'_, Vec<Bytes>, C>,
+    ) -> Result<Vec<C::Response>, Error> {
+        let mut calls = Vec::new();
+        for batch in self.batches(keys, &|at| keys[at].len()).await? {
+            calls.push(self.call_batch(&keys[batch], build).boxed());
+        }
+        let responses: Result<Vec<_>, Error> = in_parallel(calls).await.into_iter().collect();
+        Ok(responses?.into_iter().flatten().collect())
+    }
+
+    /// One command, or several if the region has split.
+    async fn call_batch<C: Command>(
+        &self,
+        mut keys: &[Bytes],
+        build: Build<'_, Vec<Bytes>, C>,
+    ) -> Result<Vec<C::Response>, Error> {
+        let mut responses = Vec::new();
+        while !keys.is_empty() {
+            let command = move |count: usize| Some(build(keys[..count].to_vec()));
+            let (count, response) = self.call_first::<C>(keys, &Doubt::default(), &command).await?;
+            responses.extend(response);
+            keys = &keys[count..];
+        }
+        Ok(responses)
+    }
+
+    /// Sends a command for one region's part of a plain range that is not empty. Returns the rest of the range too, if there is any.
+    pub async fn call_range<C: Command>(
+        &self,
+        range: &KeyRange,
+        direction: Direction,
+        build: Build<'_, KeyRange, C>,
+    ) -> Result<(C::Response, Option<KeyRange>), Error> {
+        let stored_key = match direction {
+            Direction::Forward => key::encode(&range.start),
+            Direction::Backward => key::encode_range(&range.start, &range.end).end,
+        };
+        // With a border that is no row, the store's refusal names the kind of the cluster.
+        let part = |region: &RegionDescriptor| plain(region).map_or_else(|_| range.clone(), |own| own.intersect(range));
+        let request = |region: &RegionDescriptor| -> Option<Request> { Some(build(part(region)).into()) };
+        let (region, answer) = self.send(stored_key, direction, &Doubt::default(), &request).await?;
+        let own = plain(&region)?;
+        let rest = match direction {
+            Direction::Forward => (!own.end.is_empty()).then(|| KeyRange::new(own.end, range.end.clone())),
+            Direction::Backward => (!own.start.is_empty()).then(|| KeyRange::new(range.start.clone(), own.start)),
+        };
+        Ok((response::<C>(answer)?, rest.filter(|rest| !rest.is_empty())))
+    }
+
+    /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the key at an index.
+    pub async fn batches(&self, keys: &[Bytes], bytes: Build<'_, usize, usize>) -> Result<Vec<Range<usize>>, Error> {
+        let (mut batches, mut start) = (Vec::new(), 0);
+        while start < keys.len() {
+            let mut end = start + 1;
+            if end < keys.len() {
+                let region = self.host.locate(&Target::at(key::encode(&keys[start]), self.deadline())).await?;
+                let limit = start + count_in(&region, &keys[start..]).min(MAX_BATCH_KEYS);
+                let mut size = bytes(start);
+                while end < limit && size + bytes(end) <= MAX_BATCH_BYTES {
+                    size += bytes(end);
+                    end += 1;
+                }
+            }
+            batches.push(start..end);
+            start = end;
+        }
+        Ok(batches)
+    }
+
+    fn send<'a>(
+        &'a self,
+        stored_key: Bytes,
+        direction: Direction,
+        doubt: &'a Doubt,
+        build: BuildRequest<'a>,
+    ) -> BoxFuture<'a, Answered<Answer>> {
+        Box::pin(async move {
+            let mut patience = self.patience();
+            loop {
+                let deadline = self.host.now() + patience.left().min(MIN_TRY.max(self.timeout / 3));
+                let target = match direction {
+                    Direction::Forward => Target::at(stored_key.clone(), deadline),
+                    Direction::Backward => Target::before(stored_key.clone(), deadline),
+                };
+                let error = match self.host.call(target.in_background(self.is_background), build).await {
+                    Ok(answered) => return Ok(answered),
+                    Err(error) => error,
+                };
+                let is_unknown = matches!(error, RequestError::Undetermined { .. });
+                doubt.0.fetch_or(is_unknown, Ordering::Relaxed);
+                let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
+                if !may_pass || patience.left() < LAST_TRY || !patience.pause().await {
+                    return Err(error.into());
+                }
+            }
+        })
+    }
+}
+
+/// The results of all futures, in any order. They start in their order, a bounded number at a time.
+pub fn in_parallel<'a, T: Send + 'a>(futures: Vec<BoxFuture<'a, T>>) -> BoxFuture<'a, Vec<T>> {
+    Box::pin(stream::iter(futures).buffer_unordered(MAX_PARALLEL).collect())
+}
+
+fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error> {
+    answer.and_then(C::response).ok_or_else(|| Error::aborted("a store gave the answer to another kind of request"))
+}
+
+/// How many of the sorted keys lie in the region of the first one.
+fn count_in(region: &RegionDescriptor, keys: &[Bytes]) -> usize {
+    1 + keys[1..].partition_point(|plain| region.range.is_below_end(&key::encode(plain)))
+}
+
+/// The plain keys of a region. Every border is a row (T7).
+fn plain(region: &RegionDescriptor) -> Result<KeyRange, Error> {
+    let decode = |border: &Bytes| match key::decode(border) {
+        Some(plain) => Ok(plain),
+        None if border.is_empty() => Ok(Bytes::new()),
+        None => Err(Error::aborted(format!("the border {} is no encoded key: is the cluster raw?", HexKey(border)))),
+    };
+    Ok(KeyRange::new(decode(&region.range.start)?, decode(&region.range.end)?))
+}

@@ -1,0 +1,123 @@
+//! Why an operation of a transaction has failed.
+
+use bytes::Bytes;
+use proto::deadlock::WaitForEntry;
+use proto::kvrpcpb::{KeyError, LockInfo};
+use types::range::HexKey;
+use types::{ErrorCode, RequestError, Timestamp};
+
+/// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the transaction
+/// is not committed and never will be.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Another transaction has written or locked a key that this one needs, or has rolled this one back after its locks expired.
+    #[error("another transaction came first at key {}: run the transaction again", HexKey(.key))]
+    Conflict {
+        /// The key.
+        key: Bytes,
+    },
+    /// The wait for a lock would never end. The transaction is rolled back, so the other ones can go on.
+    #[error("the wait for key {} closes a cycle of {} transactions: run the transaction again", HexKey(.key), .cycle.len())]
+    Deadlock {
+        /// The key.
+        key: Bytes,
+        /// The waits of the cycle.
+        cycle: Vec<WaitForEntry>,
+    },
+    /// An inserted key has a value.
+    #[error("key {} exists already: use put to replace its value", HexKey(.key))]
+    AlreadyExists {
+        /// The key.
+        key: Bytes,
+    },
+    /// A running transaction has held a lock for longer than the timeout.
+    #[error("key {} is still locked by transaction {holder}: try again later; `ctl locks` lists old locks", HexKey(.key))]
+    Locked {
+        /// The key.
+        key: Bytes,
+        /// The start timestamp of the lock's transaction.
+        holder: Timestamp,
+    },
+    /// The transaction has passed a limit, is older than the safe point, or was used after its end.
+    #[error("transaction aborted: {reason}")]
+    Aborted {
+        /// The cause, and the way out.
+        reason: String,
+    },
+    /// A region or the oracle has refused a request, or has not answered in time. Never [`RequestError::Undetermined`].
+    #[error(transparent)]
+    Request(RequestError),
+    /// The transaction may be committed, now or later.
+    #[error("the outcome of the commit is unknown; read before you write again: {reason}")]
+    Undetermined {
+        /// Why the outcome is unknown.
+        reason: String,
+    },
+}
+
+impl Error {
+    /// The error's stable code.
+    pub const fn code(&self) -> ErrorCode {
+        ErrorCode(match self {
+            Self::Conflict { .. } => "RY-TXN-001",
+            Self::Deadlock { .. } => "RY-TXN-002",
+            Self::AlreadyExists { .. } => "RY-TXN-003",
+            Self::Locked { .. } => "RY-TXN-004",
+            Self::Aborted { .. } => "RY-TXN-005",
+            Self::Undetermined { .. } => "RY-TXN-006",
+            Self::Request(error) => return error.code(),
+        })
+    }
+
+    /// Whether the transaction has lost against another one, so that a new run may succeed.
+    pub const fn is_conflict(&self) -> bool {
+        matches!(self, Self::Conflict { .. } | Self::Deadlock { .. })
+    }
+
+    /// Whether the transaction may be committed in spite of the error.
+    pub const fn is_undetermined(&self) -> bool {
+        matches!(self, Self::Undetermined { .. })
+    }
+
+    pub(crate) fn aborted(reason: impl Into<String>) -> Self {
+        Self::Aborted { reason: reason.into() }
+    }
+
+    pub(crate) fn locked(lock: &LockInfo) -> Self {
+        Self::Locked { key: lock.key.clone(), holder: Timestamp(lock.lock_version) }
+    }
+
+    /// The meaning of a store's error for a caller that does not wait for locks.
+    pub(crate) fn of_key(error: KeyError) -> Self {
+        match error {
+            KeyError { locked: Some(lock), .. } => Self::Conflict { key: lock.key },
+            KeyError { conflict: Some(conflict), .. } => Self::Conflict { key: conflict.key },
+            KeyError { txn_lock_not_found: Some(lost), .. } => Self::Conflict { key: lost.key },
+            KeyError { commit_ts_expired: Some(pushed), .. } => Self::Conflict { key: pushed.key },
+            KeyError { already_exist: Some(present), .. } => Self::AlreadyExists { key: present.key },
+            KeyError { deadlock: Some(found), .. } => Self::Deadlock { key: found.lock_key, cycle: found.wait_chain },
+            KeyError { abort, .. } if !abort.is_empty() => Self::aborted(abort),
+            other => Self::aborted(format!("a store gave an unexpected answer: {other:?}")),
+        }
+    }
+
+    /// Fails with the error of a response, if it has one.
+    pub(crate) fn check(error: Option<Box<KeyError>>) -> Result<(), Self> {
+        error.map_or(Ok(()), |error| Err(Self::of_key(*error)))
+    }
+
+    /// The lock that has stopped a request. Any other error of the store is a failure.
+    pub(crate) fn lock_in(mut error: KeyError) -> Result<LockInfo, Self> {
+        error.locked.take().map(|lock| *lock).ok_or_else(|| Self::of_key(error))
+    }
+}
+
+impl From<RequestError> for Error {
+    /// One request without an answer does not make a transaction undetermined. The commit judges that (T23).
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Undetermined { reason } => Self::Request(RequestError::ServerIsBusy { reason }),
+            refusal => Self::Request(refusal),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The source of timestamps and safe points, and how callers share their questions to it (T17).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use layer::{Host, Reply};
+use mvcc::Mvcc;
+use parking_lot::Mutex;
+use types::{Instant, RequestError, SafePoints, Timestamp, planted};
+
+use crate::patience::Patience;
+
+/// The most callers that share one question.
+const MAX_SHARERS: usize = 1024;
+/// The longest wait for one answer. All later callers wait behind this question.
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
+const SILENT: RequestError = RequestError::ServerIsBusy { reason: "the coordinator has not answered in time" };
+
+/// The source of timestamps and safe points: our coordinator, or pd-server.
+///
+/// Each call sends one new question, and the answers are linearizable (T17). This crate shares questions among callers, sets
+/// deadlines, and asks again after every error but `Invalid`.
+pub trait Oracle: Send + Sync + 'static {
+    /// The last of `count` consecutive timestamps, all above every timestamp that was given before. `count` is 1 to 1,024.
+    fn timestamps(&self, count: u32) -> Reply<Timestamp>;
+
+    /// The cluster's safe points.
+    fn safe_points(&self) -> Reply<SafePoints>;
+
+    /// Raises each safe point that is lower than in `to`, and answers with the present ones. Barriers limit `txn`.
+    fn advance(&self, to: SafePoints) -> Reply<SafePoints>;
+
+    /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays where it is.
+    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
+}
+
+/// An oracle with at most one question of each kind in flight.
+pub struct SharedOracle {
+    oracle: Arc<dyn Oracle>,
+    host: Host<Mvcc>,
+    timestamps: Queue<Timestamp>,
+    safe_points: Queue<SafePoints>,
+    /// The last timestamp, and when it came.
+    last: Mutex<Option<(Timestamp, Instant)>>,
+}
+
+/// The callers that wait for the next question. `None` while no task asks.
+type Queue<T> = Mutex<Option<VecDeque<oneshot::Sender<Result<T, RequestError>>>>>;
+
+/// An answer that several callers can share.
+trait Shareable: Copy + Send + 'static {
+    fn queue(shared: &SharedOracle) -> &Queue<Self>;
+    fn ask(oracle: &dyn Oracle, callers: u32) -> Reply<Self>;
+    fn note(self, _shared: &SharedOracle) {}
+    /// The part of one caller, who has so many callers behind it.
+    fn share(self, _behind: u64) -> Self {
+        self
+    }
+}
+
+impl Shareable for Timestamp {
+    fn queue(shared: &SharedOracle) -> &Queue<Self> {
+        &shared.timestamps
+    }
+
+    fn ask(oracle: &dyn Oracle, callers: u32) -> Reply<Self> {
+        oracle.timestamps(callers)
+    }
+
+    fn note(self, shared: &SharedOracle) {
+        *shared.last.lock() = Some((self, shared.host.now()));
+    }
+
+    /// A start timestamp names its transaction, so each caller gets its own.
+    fn share(self, behind: u64) -> Self {
+        Self(self.0.saturating_sub(behind))
+    }
+}
+
+impl Shareable for SafePoints {
+    fn queue(shared: &SharedOracle) -> &Queue<Self> {
+        &shared.safe_points
+    }
+
+    fn ask(oracle: &dyn Oracle, _callers: u32) -> Reply<Self> {
+        oracle.safe_points()
+    }
+}
+
+impl SharedOracle {
+    pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Arc<Self> {
+        let (timestamps, safe_points, last) = Default::default();
+        Arc::new(Self { oracle, host, timestamps, safe_points, last })
+    }
+
+    /// A new timestamp, from a question that leaves after this call.
+    pub async fn timestamp(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
+        self.answer(deadline).await
+    }
+
+    /// The safe points, from a question that leaves after this call.
+    pub async fn safe_points(self: &Arc<Self>, deadline: Instant) -> Result<SafePoints, RequestError> {
+        self.answer(deadline).await
+    }
+
+    /// See [`Oracle::advance`].
+    pub async fn advance(&self, to: SafePoints, deadline: Instant) -> Result<SafePoints, RequestError> {
+        self.insist(deadline, &|| self.oracle.advance(to)).await
+    }
+
+    /// See [`Oracle::barrier`].
+    pub async fn barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), RequestError> {
+        self.insist(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
+    }
+
+    /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's timestamp (T11).
+    pub fn estimate(&self) -> Option<Timestamp> {
+        let (timestamp, came) = (*self.last.lock())?;
+        Some(timestamp.plus(self.host.now().since(came)))
+    }
+
+    async fn answer<T: Shareable>(self: &Arc<Self>, deadline: Instant) -> Result<T, RequestError> {
+        self.insist(deadline, &|| self.join::<T>()).await
+    }
+
+    /// Asks until an answer comes.
+    async fn insist<T>(&self, deadline: Instant, ask: &(dyn Fn() -> Reply<T> + Sync)) -> Result<T, RequestError> {
+        let mut patience = Patience::until(&**self.host.executor(), deadline);
+        loop {
+            let error = match self.host.before(deadline, ask()).await.unwrap_or(Err(SILENT)) {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            if matches!(error, RequestError::Invalid { .. }) || !patience.pause().await {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Joins the next question. A task asks it, so that a caller that is slow or gone stops no other caller.
+    fn join<T: Shareable>(self: &Arc<Self>) -> Reply<T> {
+        let (sender, receiver) = oneshot::channel();
+        let mut queue = T::queue(self).lock();
+        let is_first = queue.is_none();
+        queue.get_or_insert_default().push_back(sender);
+        drop(queue);
+        if is_first {
+            self.host.spawn(Arc::clone(self).serve::<T>());
+        }
+        Box::pin(async move { receiver.await.unwrap_or(Err(SILENT)) })
+    }
+
+    async fn serve<T: Shareable>(self: Arc<Self>) {
+        // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
+        while let Some(mut callers) = self.next_callers::<T>() {
+            let count = if planted!("shared-timestamp") { MAX_SHARERS } else { callers.len() };
+            let question = T::ask(&*self.oracle, count as u32);
+            let answer = self.host.before(self.host.now() + QUESTION_TIMEOUT, question).await.unwrap_or(Err(SILENT));
+            if let Ok(answer) = &answer {
+                answer.note(&self);
+            }
+            if planted!("shared-timestamp")
+                && let Some(late) = T::queue(&self).lock().as_mut()
+            {
+                callers.extend(late.drain(..late.len().min(count - callers.len())));
+            }
+            for (behind, caller) in (0..callers.len() as u64).rev().zip(callers) {
+                let _ = caller.send(answer.clone().map(|answer| answer.share(behind)));
+            }
+        }
+    }
+
+    /// The callers of the next question. Without any, the task must end.
+    fn next_callers<T: Shareable>(&self) -> Option<Vec<oneshot::Sender<Result<T, RequestError>>>> {
+        let mut queue = T::queue(self).lock();
+        let waiting = queue.as_mut()?;
+        waiting.retain(|caller| !caller.is_canceled());
+        if waiting.is_empty() {
+            *queue = None;
+            return None;
+        }
+        Some(waiting.drain(..waiting.len().min(MAX_SHARERS)).collect())
+    }
+}

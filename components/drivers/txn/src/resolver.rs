@@ -1,0 +1,241 @@
+//! Finds out how another transaction has ended, ends it if its client is gone, and removes its locks (T14).
+//!
+//! Only the primary key says how a transaction has ended. The keys of an async commit say how it *should* end, and the resolver then
+//! asks the primary key to end so. Readers, writers, walks, a client in doubt and the store's chores all use this one resolver.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::BoxFuture;
+use mvcc::Outcome;
+use proto::kvrpcpb::{
+    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, LockInfo, Op, PessimisticRollbackRequest,
+    ResolveLockRequest,
+};
+use types::{Timestamp, planted};
+
+use crate::cluster::Cluster;
+use crate::error::Error;
+
+/// How long a lock lives without a heartbeat, unless its transaction says otherwise.
+pub const DEFAULT_LOCK_TTL: Duration = Duration::from_secs(3);
+
+/// A lock whose transaction still runs.
+pub struct LiveLock {
+    pub lock: LockInfo,
+    /// The transaction can commit only above the reader's timestamp, so the reader may pass its locks.
+    pub is_pushed: bool,
+}
+
+/// What the primary key knows of a transaction.
+enum Status {
+    Ended(Outcome),
+    Running {
+        is_pushed: bool,
+    },
+    /// The primary key has no pessimistic lock, so the other pessimistic locks may go. The transaction may still prewrite.
+    Unlocked,
+}
+
+/// One transaction, as the resolver names it.
+pub struct Resolver<'a> {
+    pub cluster: &'a Cluster,
+    pub primary: &'a Bytes,
+    pub start_ts: Timestamp,
+}
+
+/// Removes those of the locks whose transactions have ended or expired. Returns one lock for each transaction that still runs.
+/// `reader` is the timestamp of a read that wants to pass such locks, or zero.
+pub async fn resolve(cluster: &Cluster, locks: Vec<LockInfo>, reader: Timestamp) -> Result<Vec<LiveLock>, Error> {
+    let now = cluster.timestamp().await?;
+    resolve_at(cluster, locks, reader, now).await
+}
+
+/// The same with the time given. At [`Timestamp::MAX`] all locks have expired.
+pub fn resolve_at(
+    cluster: &Cluster,
+    locks: Vec<LockInfo>,
+    reader: Timestamp,
+    now: Timestamp,
+) -> BoxFuture<'_, Result<Vec<LiveLock>, Error>> {
+    // Pessimistic locks of one transaction may name different primary keys.
+    let mut groups: BTreeMap<(u64, Bytes, bool), (LockInfo, Vec<Bytes>)> = BTreeMap::new();
+    for lock in locks {
+        let (group, key) = ((lock.lock_version, lock.primary_lock.clone(), is_pessimistic(&lock)), lock.key.clone());
+        groups.entry(group).or_insert((lock, Vec::new())).1.push(key);
+    }
+    let groups: Vec<(LockInfo, Vec<Bytes>)> = groups.into_values().collect();
+    Box::pin(async move {
+        let mut live = Vec::new();
+        for (lock, mut keys) in groups {
+            keys.sort();
+            keys.dedup();
+            let resolver = Resolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
+            match resolver.status(&lock, reader, now).await? {
+                Status::Running { is_pushed } => live.push(LiveLock { lock, is_pushed }),
+                Status::Ended(Outcome::RolledBack) if lock.use_async_commit && planted!("met-lock-left") => {}
+                Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
+                Status::Unlocked => resolver.unlock(&keys).await?,
+            }
+        }
+        Ok(live)
+    })
+}
+
+/// Whether a lock has no prewrite yet.
+pub fn is_pessimistic(lock: &LockInfo) -> bool {
+    lock.lock_type == Op::PessimisticLock as i32
+}
+
+fn has_expired(lock: &LockInfo, now: Timestamp) -> bool {
+    // A store hides the time to live from the prewrite of a pessimistic transaction.
+    let ttl = if lock.lock_ttl == 0 { DEFAULT_LOCK_TTL } else { Duration::from_millis(lock.lock_ttl) };
+    !now.is_finite() || now.since(Timestamp(lock.lock_version)) > ttl
+}
+
+impl Resolver<'_> {
+    /// Ends the transaction now. An async commit with all its locks is committed, and any other running transaction is rolled back.
+    pub async fn decide(&self) -> Result<Outcome, Error> {
+        self.outcome(self.ask(self.last_question()).await?)
+    }
+
+    /// Rolls the primary key back, even with an async lock, unless the key is committed.
+    pub fn roll_back(&self) -> BoxFuture<'_, Result<Outcome, Error>> {
+        let question = CheckTxnStatusRequest { force_sync_commit: true, ..self.last_question() };
+        Box::pin(async move { self.outcome(self.ask(question).await?) })
+    }
+
+    /// Ends an async commit by the locks of its sorted keys, at `floor` or later. A key without a lock gets a rollback, so a late
+    /// prewrite cannot change the result. `None` if a lock is not async: then the transaction commits in two phases.
+    pub async fn decide_by(&self, keys: &[Bytes], floor: Timestamp) -> Result<Option<Outcome>, Error> {
+        let start_version = self.start_ts.get();
+        let check = |keys: Vec<Bytes>| CheckSecondaryLocksRequest { keys, start_version, ..Default::default() };
+        let (mut locks, mut committed) = (Vec::<LockInfo>::new(), None);
+        for response in self.cluster.call_all::<CheckSecondaryLocksRequest>(keys, &check).await? {
+            Error::check(response.error)?;
+            committed = committed.or((response.commit_ts != 0).then_some(Timestamp(response.commit_ts)));
+            locks.extend(response.locks);
+        }
+        let commit_ts = match committed {
+            Some(commit_ts) => commit_ts,
+            None if locks.len() < keys.len() => return self.roll_back().await.map(Some),
+            None if locks.iter().any(|lock| !lock.use_async_commit) && !planted!("fallback-ignored") => {
+                return Ok(None);
+            }
+            None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
+        };
+        if planted!("resolver-skips-primary") {
+            return Ok(Some(Outcome::Committed(commit_ts)));
+        }
+        // A client in doubt may roll the primary key back at this moment. So that key comes first, and its answer counts.
+        match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
+            None => Ok(Some(Outcome::Committed(commit_ts))),
+            Some(_) => self.roll_back().await.map(Some),
+        }
+    }
+
+    /// The request that commits keys.
+    pub fn commit(&self, keys: Vec<Bytes>, commit_ts: Timestamp) -> CommitRequest {
+        CommitRequest {
+            keys,
+            start_version: self.start_ts.get(),
+            commit_version: commit_ts.get(),
+            ..Default::default()
+        }
+    }
+
+    /// Commits or rolls back the locks that the transaction still has on these sorted keys. The outcome must be final.
+    pub async fn finish(&self, keys: &[Bytes], outcome: Outcome) -> Result<(), Error> {
+        let start_version = self.start_ts.get();
+        let commit_version = match outcome {
+            Outcome::Committed(commit_ts) => commit_ts.get(),
+            Outcome::RolledBack => 0,
+        };
+        let request =
+            |keys: Vec<Bytes>| ResolveLockRequest { keys, start_version, commit_version, ..Default::default() };
+        let responses = self.cluster.call_all::<ResolveLockRequest>(keys, &request).await?;
+        responses.into_iter().try_for_each(|response| Error::check(response.error))
+    }
+
+    /// Removes the transaction's pessimistic locks from these sorted keys.
+    pub async fn unlock(&self, keys: &[Bytes]) -> Result<(), Error> {
+        let (start_version, for_update_ts) = (self.start_ts.get(), Timestamp::MAX.get());
+        let request =
+            |keys: Vec<Bytes>| PessimisticRollbackRequest { keys, start_version, for_update_ts, ..Default::default() };
+        let responses = self.cluster.call_all::<PessimisticRollbackRequest>(keys, &request).await?;
+        let error = responses.into_iter().flat_map(|response| response.errors).next();
+        error.map_or(Ok(()), |error| Err(Error::of_key(error)))
+    }
+
+    /// The status of the transaction of a lock that a request has met.
+    async fn status(&self, met: &LockInfo, reader: Timestamp, now: Timestamp) -> Result<Status, Error> {
+        if !now.is_finite() && planted!("walk-skips-status") {
+            return Ok(Status::Ended(Outcome::RolledBack));
+        }
+        // Heartbeats reach only the primary lock. The met lock's time counts only while the primary key has no lock.
+        let is_old = has_expired(met, now);
+        let now = if is_old && planted!("secondary-ttl-counts") { Timestamp::MAX } else { now };
+        let question = CheckTxnStatusRequest {
+            caller_start_ts: reader.get(),
+            current_ts: now.get(),
+            rollback_if_not_exist: is_old,
+            resolving_pessimistic_lock: is_pessimistic(met),
+            ..self.last_question()
+        };
+        self.ask(question).await
+    }
+
+    /// The question after which the transaction does not run.
+    fn last_question(&self) -> CheckTxnStatusRequest {
+        CheckTxnStatusRequest {
+            primary_key: self.primary.clone(),
+            lock_ts: self.start_ts.get(),
+            current_ts: Timestamp::MAX.get(),
+            rollback_if_not_exist: true,
+            verify_is_primary: !planted!("primary-unverified"),
+            ..Default::default()
+        }
+    }
+
+    fn ask(&self, mut question: CheckTxnStatusRequest) -> BoxFuture<'_, Result<Status, Error>> {
+        Box::pin(async move {
+            loop {
+                let response = self.cluster.call(self.primary, question.clone()).await?;
+                let action = response.action();
+                match response.error {
+                    Some(error) if error.txn_not_found.is_some() => return Ok(Status::Running { is_pushed: false }),
+                    Some(error) if error.primary_mismatch.is_some() && question.resolving_pessimistic_lock => {
+                        return Ok(Status::Unlocked);
+                    }
+                    error => Error::check(error)?,
+                }
+                let Some(lock) = response.lock_info else {
+                    return Ok(match (action, response.commit_version) {
+                        (Action::TtlExpirePessimisticRollback | Action::LockNotExistDoNothing, _) => Status::Unlocked,
+                        (_, 0) => Status::Ended(Outcome::RolledBack),
+                        (_, commit_ts) => Status::Ended(Outcome::Committed(Timestamp(commit_ts))),
+                    });
+                };
+                let is_async = lock.use_async_commit && !question.force_sync_commit;
+                if !is_async || !has_expired(&lock, Timestamp(question.current_ts)) {
+                    return Ok(Status::Running { is_pushed: action == Action::MinCommitTsPushed });
+                }
+                let LockInfo { mut secondaries, min_commit_ts, .. } = *lock;
+                secondaries.sort();
+                secondaries.dedup();
+                match self.decide_by(&secondaries, Timestamp(min_commit_ts)).await? {
+                    Some(outcome) => return Ok(Status::Ended(outcome)),
+                    None => question.force_sync_commit = true,
+                }
+            }
+        })
+    }
+
+    fn outcome(&self, status: Status) -> Result<Outcome, Error> {
+        match status {
+            Status::Ended(outcome) => Ok(outcome),
+            _ => Err(Error::Locked { key: self.primary.clone(), holder: self.start_ts }),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14) and edges of waits (T16).
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::channel::oneshot;
+use futures::future::try_join;
+use mvcc::{Chore, Chores, Goal, Outcome, Resolve};
+use parking_lot::Mutex;
+use proto::deadlock::WaitForEntry;
+use proto::txn::DetectRequest;
+use types::{Responder, SafePoints, Timestamp};
+
+use crate::cluster::{Cluster, Doubt};
+use crate::resolver::Resolver;
+
+/// The most running chores of one kind, so that no kind stops another. A further chore is dropped, and the layer asks again.
+const MAX_RUNNING: usize = 4096;
+/// The most requests that wait for the end of one transaction.
+const MAX_RESPONDERS: usize = 1024;
+/// An edge expires after this time, so a later answer is of no use.
+const DETECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The transactions that the resolver works on, each with the requests that wait for it.
+type Resolving = Arc<Mutex<BTreeMap<(Timestamp, Bytes), Vec<Responder<Option<Outcome>>>>>>;
+
+/// Counts the running chores of one kind: each holds a clone.
+#[derive(Clone, Default)]
+struct Slots(Arc<()>);
+
+impl Slots {
+    fn take(&self) -> Option<Self> {
+        (Arc::strong_count(&self.0) <= MAX_RUNNING).then(|| self.clone())
+    }
+}
+
+pub async fn run(cluster: Cluster, mut chores: Chores) {
+    let (syncs, detects, resolving) = (Slots::default(), Slots::default(), Resolving::default());
+    let host = cluster.host();
+    while let Some(chore) = chores.next().await {
+        match chore {
+            Chore::Sync(responder) => {
+                if let Some(slot) = syncs.take() {
+                    host.spawn(sync(cluster.clone(), responder, slot));
+                }
+            }
+            Chore::Resolve(wish, responder) => {
+                if is_first(&resolving, &wish, responder) {
+                    host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
+                }
+            }
+            Chore::Detect { edge, responder, ended } => {
+                if let Some(slot) = detects.take() {
+                    host.spawn(detect(cluster.with_timeout(DETECT_TIMEOUT), edge, responder, ended, slot));
+                }
+            }
+        }
+    }
+}
+
+async fn sync(cluster: Cluster, responder: Responder<Option<(Timestamp, SafePoints)>>, _slot: Slots) {
+    responder.respond(try_join(cluster.timestamp(), cluster.safe_points()).await.ok());
+}
+
+/// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share a run.
+fn is_first(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
+    let mut resolving = resolving.lock();
+    let has_room = resolving.len() < MAX_RUNNING;
+    match resolving.entry((wish.start_ts, wish.primary.clone())) {
+        Entry::Vacant(entry) if has_room => {
+            entry.insert(vec![responder]);
+            return true;
+        }
+        Entry::Occupied(mut entry) if entry.get().len() < MAX_RESPONDERS => entry.get_mut().push(responder),
+        _ => {}
+    }
+    false
+}
+
+async fn resolve(cluster: Cluster, wish: Resolve, resolving: Resolving) {
+    let resolver = Resolver { cluster: &cluster, primary: &wish.primary, start_ts: wish.start_ts };
+    let outcome = match wish.goal {
+        Goal::RollBack => resolver.roll_back().await.ok(),
+        Goal::Decide => resolver.decide().await.ok(),
+    };
+    let responders = resolving.lock().remove(&(wish.start_ts, wish.primary.clone()));
+    responders.into_iter().flatten().for_each(|responder| responder.respond(outcome));
+}
+
+async fn detect(
+    cluster: Cluster,
+    edge: WaitForEntry,
+    responder: Responder<Option<Vec<WaitForEntry>>>,
+    mut ended: oneshot::Receiver<()>,
+    _slot: Slots,
+) {
+    if ended.try_recv().is_err() {
+        return;
+    }
+    let (request, doubt) = (DetectRequest { edge: Some(edge), withdraw: false }, Doubt::default());
+    let answer = cluster.call_stored(Bytes::new(), &doubt, request.clone()).await;
+    let cycle = answer.ok().map(|(_, response)| response.cycle);
+    // The graph does not keep an edge that closes a cycle.
+    let may_be_kept = cycle.as_ref().is_none_or(Vec::is_empty);
+    responder.respond(cycle);
+    if may_be_kept {
+        let _ = ended.await;
+        let _ = cluster.call_stored(Bytes::new(), &doubt, DetectRequest { withdraw: true, ..request }).await;
+    }
+}

@@ -1,0 +1,147 @@
+//! Knows which of a store's regions may have garbage, from the numbers of written keys alone (T20).
+//!
+//! A write is *ripe* when the GC safe point has passed it. Only then can a sweep delete the version that the write has replaced.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use layer::Led;
+use types::{RegionDescriptor, RegionId, Timestamp};
+
+/// A region with few writes waits one life time for so many keys between two sweeps: a day for a million keys, by default.
+const KEYS_PER_LIFE: f64 = 7000.0;
+/// After so many life times under other leaders, a region counts as unknown again.
+const LIVES_REMEMBERED: u32 = 16;
+
+/// The accounts of the regions that the store leads, or has led lately.
+pub struct Ledger {
+    life_time: Duration,
+    accounts: BTreeMap<RegionId, Account>,
+}
+
+/// A region that should be swept.
+#[derive(Clone, Debug)]
+pub struct Due {
+    pub region: Arc<RegionDescriptor>,
+    /// A quarter of the region's keys may be garbage.
+    pub is_urgent: bool,
+}
+
+/// A count of writes, all of them committed at or before a timestamp.
+#[derive(Clone, Copy)]
+struct Mark {
+    writes: u64,
+    at: Timestamp,
+}
+
+struct Account {
+    led: Led,
+    seen_at: Timestamp,
+    /// The last measurement, less the deletes of sweeps since.
+    keys: u64,
+    /// Deletes of sweeps that `Led::written_keys` does not show yet. They make no garbage.
+    own_writes: u64,
+    latest: Mark,
+    /// The next mark that becomes ripe. It stays while more writes come, or a busy region would never be ripe.
+    next: Mark,
+    ripe_writes: u64,
+    swept_writes: u64,
+    swept_at: Option<Timestamp>,
+    tried_at: Option<Timestamp>,
+}
+
+impl Ledger {
+    pub fn new(life_time: Duration) -> Self {
+        Self { life_time, accounts: BTreeMap::new() }
+    }
+
+    /// Notes regions that the store leads. `now` must have been taken after they were listed.
+    pub fn note(&mut self, regions: Vec<Led>, now: Timestamp) {
+        for led in regions {
+            self.accounts.entry(led.region.id).or_insert_with(|| Account::new(led.clone(), now)).note(led, now);
+        }
+    }
+
+    /// The due regions among those that were noted at `now`. Urgent ones come first, and a region that fails does not stay in front.
+    /// Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
+    pub fn due(&mut self, now: Timestamp, safe_point: Timestamp) -> Vec<Due> {
+        let life_time = self.life_time;
+        self.accounts.retain(|_, account| now.since(account.seen_at) <= life_time.saturating_mul(LIVES_REMEMBERED));
+        let mut due = Vec::new();
+        for account in self.accounts.values_mut().filter(|account| account.seen_at == now) {
+            account.ripen(safe_point);
+            let writes = account.ripe_writes - account.swept_writes;
+            let is_urgent = writes.saturating_mul(4) >= account.keys;
+            let rest = account.keys as f64 / KEYS_PER_LIFE * life_time.as_secs_f64();
+            let has_rested = account.swept_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
+            if writes > 0 && (is_urgent || has_rested) {
+                due.push((account.tried_at, Due { region: Arc::clone(&account.led.region), is_urgent }));
+            }
+        }
+        due.sort_by_key(|(tried_at, due)| (!due.is_urgent, *tried_at, Reverse(due.region.id)));
+        due.into_iter().map(|(_, due)| due).collect()
+    }
+
+    /// Notes a sweep of a due region, which may have stopped before the region's end.
+    pub fn note_sweep(&mut self, region: RegionId, deleted_keys: u64, is_complete: bool) {
+        let Some(account) = self.accounts.get_mut(&region) else { return };
+        account.own_writes += deleted_keys;
+        account.keys = account.keys.saturating_sub(deleted_keys);
+        account.tried_at = Some(account.seen_at);
+        if is_complete {
+            (account.swept_writes, account.swept_at) = (account.ripe_writes, account.tried_at);
+        }
+    }
+}
+
+impl Account {
+    /// The region may have garbage from before the peer's start. That counts as one write.
+    fn new(led: Led, now: Timestamp) -> Self {
+        let mark = Mark { writes: led.written_keys + 1, at: now };
+        Self {
+            keys: led.keys,
+            led,
+            seen_at: now,
+            own_writes: 0,
+            latest: mark,
+            next: mark,
+            ripe_writes: 0,
+            swept_writes: 0,
+            swept_at: None,
+            tried_at: None,
+        }
+    }
+
+    fn note(&mut self, led: Led, now: Timestamp) {
+        if led.keys != self.led.keys {
+            self.keys = led.keys;
+        }
+        let written = led.written_keys.checked_sub(self.led.written_keys);
+        let writes = match written.filter(|_| led.region.epoch.version == self.led.region.epoch.version) {
+            Some(written) => {
+                let own = written.min(self.own_writes);
+                self.own_writes -= own;
+                written - own
+            }
+            // A merge brings the garbage of another region, and a new peer has not counted all writes.
+            None => {
+                self.own_writes = 0;
+                self.keys + 1
+            }
+        };
+        if writes > 0 {
+            self.latest = Mark { writes: self.latest.writes + writes, at: now };
+        }
+        (self.led, self.seen_at) = (led, now);
+    }
+
+    fn ripen(&mut self, safe_point: Timestamp) {
+        for mark in [self.next, self.latest] {
+            if mark.at <= safe_point {
+                (self.ripe_writes, self.next) = (mark.writes, self.latest);
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The tasks of a store: the chores of its layer, the safe points with the store's barrier, walks and sweeps.
+//!
+//! Invariants: all their requests are in the background, so they keep no region from merging and set no barrier. Without old locks
+//! and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of them may stop at any step.
+
+mod chores;
+mod config;
+mod ledger;
+mod safe_points;
+mod status;
+mod sweeps;
+mod walks;
+
+use std::sync::Arc;
+
+use mvcc::{Chores, Mvcc};
+use slog::Logger;
+use types::{StoreId, Timestamp};
+
+pub use self::config::GcConfig;
+pub use self::status::GcStatus;
+use self::status::Reports;
+use crate::client::Client;
+use crate::gate::Gate;
+
+/// The running tasks of a store. Dropping this handle does not stop them.
+#[derive(Clone)]
+pub struct Tasks {
+    client: Client,
+    gate: Gate,
+    mvcc: Mvcc,
+    reports: Arc<Reports>,
+}
+
+/// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them.
+pub fn start(client: &Client, store: StoreId, mvcc: Mvcc, chores: Chores, config: GcConfig, logger: &Logger) -> Tasks {
+    let (host, cluster) = (client.host(), client.cluster().in_background());
+    let reports = Arc::new(Reports::new(logger.clone()));
+    host.spawn(chores::run(cluster.clone(), chores));
+    host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
+    if config.walks {
+        host.spawn(walks::run(client.cluster().clone(), config.clone(), Arc::clone(&reports)));
+    }
+    host.spawn(sweeps::run(cluster, mvcc.clone(), config, Arc::clone(&reports)));
+    Tasks { client: client.clone(), gate: Gate::new(client), mvcc, reports }
+}
+
+impl Tasks {
+    /// The gate for requests from outside. The tasks keep its time fresh.
+    pub fn gate(&self) -> &Gate {
+        &self.gate
+    }
+
+    /// What the store knows of the collection of old versions.
+    pub fn gc_status(&self) -> GcStatus {
+        let (safe_points, now) = (self.mvcc.safe_points(), self.client.cluster().oracle().estimate());
+        let last_walk = *self.reports.last_walk.lock();
+        GcStatus {
+            safe_points,
+            age: now.filter(|_| safe_points.gc != Timestamp::ZERO).map(|now| now.since(safe_points.gc)),
+            last_walk: last_walk.map(|at| self.client.host().now().since(at)),
+            trouble: self.reports.trouble(),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Deletes the old versions of the regions that the store leads (T20).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use layer::Led;
+use mvcc::Mvcc;
+use proto::txn::SweepRequest;
+use types::{Timestamp, successor};
+
+use super::config::GcConfig;
+use super::ledger::{Due, Ledger};
+use super::status::{Reports, Task};
+use crate::cluster::{Cluster, Doubt};
+use crate::error::Error;
+
+/// The regions are listed in pages, with a pause between them.
+const PAGE_REGIONS: usize = 1024;
+const PAGE_PAUSE: Duration = Duration::from_millis(1);
+/// How fast a sweep reads, in bytes per second, while it expects or finds garbage.
+const FAST_RATE: f64 = (64 << 20) as f64;
+/// Otherwise it reads at this rate, or faster if the life time is shorter than the default.
+const SLOW_RATE: f64 = (4 << 20) as f64;
+
+pub async fn run(cluster: Cluster, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
+    let (host, mut ledger) = (cluster.host(), Ledger::new(config.lives(1)));
+    let haste = GcConfig::default().lives(1).div_duration_f64(config.lives(1));
+    let slow_rate = (SLOW_RATE * haste).clamp(SLOW_RATE, FAST_RATE);
+    let mut next_round = host.now() + config.look_period();
+    loop {
+        host.executor().sleep_until(next_round).await;
+        let regions = led(&cluster).await;
+        let now = cluster.timestamp().await;
+        next_round = host.now() + config.look_period();
+        let Ok(now) = now else { continue };
+        ledger.note(regions, now);
+        let (safe_point, mut trouble) = (mvcc.safe_points().gc, None);
+        for due in ledger.due(now, safe_point) {
+            let (id, mut deleted_keys) = (due.region.id, 0);
+            let rate = if due.is_urgent { FAST_RATE } else { slow_rate };
+            let result = sweep(&cluster, &due, safe_point, rate, &mut deleted_keys).await;
+            ledger.note_sweep(id, deleted_keys, matches!(result, Ok(true)));
+            trouble = trouble.or(result.err().map(|error| format!("the sweep of region {id} has stopped: {error}")));
+            // A long list of slow sweeps must not keep an urgent one waiting.
+            if host.now() >= next_round {
+                break;
+            }
+        }
+        reports.report(Task::Sweep, trouble);
+    }
+}
+
+async fn led(cluster: &Cluster) -> Vec<Led> {
+    let mut regions: Vec<Led> = Vec::new();
+    loop {
+        let from = regions.last().map(|last| successor(&last.region.range.start)).unwrap_or_default();
+        let page = cluster.host().led(&from, PAGE_REGIONS);
+        let is_last = page.len() < PAGE_REGIONS;
+        regions.extend(page);
+        if is_last {
+            return regions;
+        }
+        cluster.host().sleep(PAGE_PAUSE).await;
+    }
+}
+
+/// Sweeps the range that a region had when it was listed, also across a split or a change of leader. False if a new leader knows
+/// only an older safe point.
+async fn sweep(
+    cluster: &Cluster,
+    due: &Due,
+    safe_point: Timestamp,
+    rate: f64,
+    deleted_keys: &mut u64,
+) -> Result<bool, Error> {
+    let (range, doubt) = (&due.region.range, Doubt::default());
+    let mut row = range.start.clone();
+    loop {
+        let (region, response) = cluster.call_stored(row.clone(), &doubt, SweepRequest { start_row: row }).await?;
+        *deleted_keys += response.deleted_keys;
+        if response.safe_point < safe_point.get() {
+            return Ok(false);
+        }
+        let rate = if response.deleted_keys > 0 { FAST_RATE } else { rate };
+        cluster.host().sleep(Duration::from_secs_f64(response.read_bytes as f64 / rate)).await;
+        row = response.next_row.unwrap_or_else(|| region.range.end.clone());
+        if row.is_empty() || !range.is_below_end(&row) {
+            return Ok(true);
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Starts a walk when the GC safe point has become old (T19).
+
+use std::sync::Arc;
+
+use futures::future::try_join;
+use slog::debug;
+use types::planted;
+
+use super::config::GcConfig;
+use super::status::{Reports, Task};
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::walk::walk;
+
+/// The pauses of a walk over 100,000 regions add up to a sixth of a life time.
+const PAUSES_PER_LIFE: u32 = 10_000;
+
+pub async fn run(cluster: Cluster, config: GcConfig, reports: Arc<Reports>) {
+    let host = cluster.host();
+    let mut followed = host.now();
+    loop {
+        host.sleep(config.look_period()).await;
+        let leads = host.led(&[], 1).first().is_some_and(|led| led.region.range.start.is_empty());
+        if !leads {
+            followed = host.now();
+        }
+        // The safe point's age is the timer. A timer in the leader would begin again with each election.
+        let is_held = planted!("walk-timer-in-tenure") && host.now().since(followed) < config.lives(8);
+        let result = if leads && !is_held { look(&cluster, &config, &reports).await } else { Ok(None) };
+        let stopped = |error| Some(format!("the walk that advances the safe point has stopped: {error}"));
+        reports.report(Task::Walk, result.unwrap_or_else(stopped));
+    }
+}
+
+/// Walks if a walk is due. Says what holds the safe point back, if it is far behind.
+async fn look(cluster: &Cluster, config: &GcConfig, reports: &Reports) -> Result<Option<String>, Error> {
+    let (now, before) = try_join(cluster.timestamp(), cluster.safe_points()).await?;
+    if now.since(before.gc) < config.lives(2) {
+        return Ok(None);
+    }
+    let after = walk(cluster, now.minus(config.lives(1)), config.lives(1) / PAUSES_PER_LIFE).await?;
+    if after.gc > before.gc {
+        *reports.last_walk.lock() = Some(cluster.host().now());
+        debug!(reports.logger, "a walk has advanced the safe point"; "safe_point" => after.gc.get());
+    }
+    Ok((now.since(after.gc) > config.lives(3)).then(|| {
+        let point = after.txn;
+        format!("a barrier holds the safe point at {point}: end the long reader, transaction or backup that has set it")
+    }))
+}

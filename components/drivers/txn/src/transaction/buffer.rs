@@ -1,0 +1,184 @@
+//! The writes, locks and reads of a transaction, until its commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use bytes::Bytes;
+use mvcc::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::{Mutation, Op};
+use types::{KeyRange, successor};
+
+use crate::cluster::Direction;
+use crate::error::Error;
+
+/// The most bytes of keys and values that one transaction may write.
+pub const MAX_TRANSACTION_BYTES: usize = 1 << 30;
+
+/// A buffered write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Write {
+    Put(Bytes),
+    /// A put of a key that must have no value.
+    Insert(Bytes),
+    Delete,
+}
+
+/// A key that the transaction has written or locked. At least one field is set.
+#[derive(Default)]
+struct Entry {
+    write: Option<Write>,
+    /// The key's newest value when it got its pessimistic lock.
+    locked: Option<Option<Bytes>>,
+}
+
+/// What a transaction has done so far.
+#[derive(Default)]
+pub struct Buffer {
+    entries: BTreeMap<Bytes, Entry>,
+    read_keys: BTreeSet<Bytes>,
+    read_ranges: Vec<KeyRange>,
+    bytes: usize,
+}
+
+impl Write {
+    fn value(&self) -> Option<&Bytes> {
+        match self {
+            Self::Put(value) | Self::Insert(value) => Some(value),
+            Self::Delete => None,
+        }
+    }
+}
+
+impl Entry {
+    /// The value that the transaction sees.
+    fn value(&self) -> Option<Bytes> {
+        match &self.write {
+            Some(write) => write.value().cloned(),
+            None => self.locked.clone().flatten(),
+        }
+    }
+}
+
+impl Buffer {
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The value of a key that the transaction has written or locked; `None` for other keys.
+    pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.entries.get(key).map(Entry::value)
+    }
+
+    /// The written and locked keys of a range in a scan's order, up to the `limit`th one that has a value.
+    pub fn scan(&self, range: &KeyRange, limit: usize, direction: Direction) -> Vec<(Bytes, Option<Bytes>)> {
+        let mut found = Vec::new();
+        if range.is_empty() {
+            return found;
+        }
+        let end = range.end_bound().map_or(Bound::Unbounded, Bound::Excluded);
+        let (mut entries, mut values) = (self.entries.range::<[u8], _>((Bound::Included(&range.start[..]), end)), 0);
+        while values < limit {
+            let next = if direction == Direction::Forward { entries.next() } else { entries.next_back() };
+            let Some((key, entry)) = next else { break };
+            let value = entry.value();
+            values += usize::from(value.is_some());
+            found.push((key.clone(), value));
+        }
+        found
+    }
+
+    pub fn write(&mut self, key: Bytes, write: Write) -> Result<(), Error> {
+        let size = |write: &Write| key.len() + write.value().map_or(0, Bytes::len);
+        check_size("key", key.len(), MAX_KEY_BYTES)?;
+        check_size("value", write.value().map_or(0, Bytes::len), MAX_VALUE_BYTES)?;
+        let entry = self.entries.entry(key.clone()).or_default();
+        self.bytes -= entry.write.as_ref().map_or(0, size);
+        entry.write = match (entry.write.take(), write) {
+            (Some(Write::Put(_) | Write::Insert(_)), Write::Insert(_)) => return Err(Error::AlreadyExists { key }),
+            (Some(Write::Delete), Write::Insert(value)) => Some(Write::Put(value)),
+            (Some(Write::Insert(_)), Write::Put(value)) => Some(Write::Insert(value)),
+            // A delete would remove the value that should have made the insert fail.
+            (Some(Write::Insert(_)), Write::Delete) => None,
+            (_, write) => Some(write),
+        };
+        self.bytes += entry.write.as_ref().map_or(0, size);
+        if entry.write.is_none() && entry.locked.is_none() {
+            self.entries.remove(&key);
+        }
+        check_size("transaction", self.bytes, MAX_TRANSACTION_BYTES)
+    }
+
+    pub fn is_locked(&self, key: &[u8]) -> bool {
+        self.entries.get(key).is_some_and(|entry| entry.locked.is_some())
+    }
+
+    /// Notes a pessimistic lock, and the value under it.
+    pub fn lock(&mut self, key: Bytes, value: Option<Bytes>) {
+        self.entries.entry(key).or_default().locked = Some(value);
+    }
+
+    pub fn locked_keys(&self) -> Vec<Bytes> {
+        self.entries.iter().filter(|(_, entry)| entry.locked.is_some()).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub fn note_key(&mut self, key: Bytes) {
+        self.read_keys.insert(key);
+    }
+
+    pub fn note_range(&mut self, range: KeyRange) {
+        self.read_ranges.push(range);
+    }
+
+    /// The reads that no prewrite checks, as sorted ranges that do not touch (T24). The prewrite of a key with a pessimistic lock
+    /// does not look back to the start timestamp, so an earlier read of that key stays in the list.
+    pub fn unchecked_reads(&self) -> Vec<KeyRange> {
+        let is_checked = |key: &Bytes| self.entries.get(key).is_some_and(|entry| entry.locked.is_none());
+        let keys = self.read_keys.iter().filter(|key| !is_checked(key));
+        let mut ranges: Vec<KeyRange> = keys.map(|key| KeyRange::new(key.clone(), successor(key))).collect();
+        ranges.extend(self.read_ranges.iter().filter(|range| !range.is_empty()).cloned());
+        ranges.sort_by(|one, other| one.start.cmp(&other.start));
+        ranges.dedup_by(|next, last| {
+            let touches = last.end.is_empty() || next.start <= last.end;
+            if touches && !last.encloses(next) {
+                last.end = next.end.clone();
+            }
+            touches
+        });
+        ranges
+    }
+
+    /// An inserted key whose pessimistic lock has found a value. The store checks only the inserts without such a lock.
+    pub fn duplicate(&self) -> Option<&Bytes> {
+        let is_duplicate =
+            |entry: &Entry| matches!(entry, Entry { write: Some(Write::Insert(_)), locked: Some(Some(_)) });
+        self.entries.iter().find(|(_, entry)| is_duplicate(entry)).map(|(key, _)| key)
+    }
+
+    /// The mutations in the order of their keys, each with its check in a pessimistic transaction.
+    pub fn into_mutations(self) -> Vec<(Mutation, PessimisticAction)> {
+        let mutation = |(key, entry): (Bytes, Entry)| {
+            let (op, value) = match entry.write {
+                Some(Write::Insert(value)) if entry.locked.is_none() => (Op::Insert, value),
+                Some(Write::Put(value) | Write::Insert(value)) => (Op::Put, value),
+                Some(Write::Delete) => (Op::Del, Bytes::new()),
+                None => (Op::Lock, Bytes::new()),
+            };
+            let action = match entry.locked {
+                Some(_) => PessimisticAction::DoPessimisticCheck,
+                None => PessimisticAction::DoConstraintCheck,
+            };
+            (Mutation { op: op as i32, key, value, ..Default::default() }, action)
+        };
+        self.entries.into_iter().map(mutation).collect()
+    }
+}
+
+fn check_size(thing: &str, bytes: usize, limit: usize) -> Result<(), Error> {
+    if bytes > limit {
+        return Err(Error::aborted(format!(
+            "a {thing} of {bytes} bytes is larger than the limit of {limit}: split it"
+        )));
+    }
+    Ok(())
+}

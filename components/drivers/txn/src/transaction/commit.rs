@@ -1,0 +1,177 @@
+//! A commit: the choice of its protocol (T22), its second phase, and its outcome after a lost answer (T23).
+
+use std::ops::Range;
+use std::pin::pin;
+
+use bytes::Bytes;
+use futures::future::{Either, select};
+use mvcc::{Outcome, key};
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::{CommitRequest, Mutation};
+use types::{KeyRange, Timestamp, planted};
+
+use super::options::Protocol;
+use super::owner::Owner;
+use super::prewrite::{Prewrite, Prewritten};
+use super::validate::validate;
+use crate::cluster::Doubt;
+use crate::error::Error;
+
+/// The primary lock of an async commit lists all keys.
+const MAX_ASYNC_KEYS: usize = 256;
+const MAX_ASYNC_KEY_BYTES: usize = 4 << 10;
+
+/// A transaction that has stopped reading and writing.
+pub struct Commit {
+    pub owner: Owner,
+    /// The keys of the mutations, sorted. There is at least one.
+    pub keys: Vec<Bytes>,
+    pub mutations: Vec<(Mutation, PessimisticAction)>,
+    /// Zero in a transaction without pessimistic locks.
+    pub for_update_ts: Timestamp,
+    /// The reads that need a validation.
+    pub reads: Vec<KeyRange>,
+    /// Whether the start timestamp was taken after the commit was called.
+    pub is_start_fresh: bool,
+    /// The fastest protocol that may still succeed.
+    pub protocol: Protocol,
+}
+
+impl Commit {
+    /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets them decides.
+    pub async fn run(mut self) -> Result<(Timestamp, Protocol), Error> {
+        let owner = self.owner.clone();
+        let result = match select(pin!(self.decide()), owner.keep_alive()).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), decision)) => decision.await,
+        };
+        let Self { keys, protocol, for_update_ts, .. } = self;
+        let has_locks = protocol != Protocol::OnePhase || result.is_err() && for_update_ts != Timestamp::ZERO;
+        let outcome = match &result {
+            Ok(commit_ts) => Some(Outcome::Committed(*commit_ts)),
+            Err(error) => (!error.is_undetermined()).then_some(Outcome::RolledBack),
+        };
+        if let Some(outcome) = outcome.filter(|_| has_locks) {
+            owner.cluster.host().spawn(clean_up(owner.clone(), keys, protocol, outcome));
+        }
+        result.map(|commit_ts| (commit_ts, protocol))
+    }
+
+    async fn decide(&mut self) -> Result<Timestamp, Error> {
+        loop {
+            let batches = self.batches().await?;
+            self.protocol = self.fastest(batches.len());
+            let (min_commit_ts, doubt) = (self.min_commit_ts().await?, Doubt::default());
+            let Self { owner, keys, mutations, .. } = &*self;
+            let (for_update_ts, protocol) = (self.for_update_ts, self.protocol);
+            let prewrite = Prewrite { owner, keys, mutations, for_update_ts, min_commit_ts, protocol, doubt: &doubt };
+            let result = prewrite.run(batches).await;
+            // Only these two protocols can commit by a prewrite.
+            let is_in_doubt = doubt.is_raised() && protocol != Protocol::TwoPhase;
+            match result {
+                Ok(Prewritten::Committed(commit_ts)) if protocol != Protocol::TwoPhase => return Ok(commit_ts),
+                Ok(Prewritten::Committed(_) | Prewritten::Locked) => break,
+                Ok(Prewritten::Divided) if !is_in_doubt => self.protocol = Protocol::Async,
+                Ok(Prewritten::Divided) => return self.settle(Error::Conflict { key: self.keys[0].clone() }).await,
+                Err(error) if is_in_doubt => return self.settle(error).await,
+                Err(error) => return Err(error),
+            }
+        }
+        self.protocol = Protocol::TwoPhase;
+        let doubt = Doubt::default();
+        match self.commit_primary(&doubt).await {
+            Err(error) if doubt.is_raised() => self.settle(error).await,
+            result => result,
+        }
+    }
+
+    async fn batches(&self) -> Result<Vec<Range<usize>>, Error> {
+        // A lock holds the primary key, and a long value is stored under a second copy of its key.
+        let bytes = |at: usize| 2 * self.keys[at].len() + self.mutations[at].0.value.len() + self.owner.primary.len();
+        self.owner.cluster.batches(&self.keys, &bytes).await
+    }
+
+    fn fastest(&self, batches: usize) -> Protocol {
+        let key_bytes: usize = self.keys.iter().map(Bytes::len).sum();
+        match self.protocol {
+            // A validation needs the commit timestamp before the transaction is committed (T24).
+            _ if !self.reads.is_empty() => Protocol::TwoPhase,
+            Protocol::OnePhase if batches == 1 => Protocol::OnePhase,
+            _ if self.keys.len() > MAX_ASYNC_KEYS || key_bytes > MAX_ASYNC_KEY_BYTES => Protocol::TwoPhase,
+            allowed => allowed.max(Protocol::Async),
+        }
+    }
+
+    async fn min_commit_ts(&self) -> Result<Timestamp, Error> {
+        let next = self.owner.start_ts.max(self.for_update_ts).next();
+        match self.protocol {
+            // Readers cannot push such locks, so they cannot force one validation after the other (T24).
+            Protocol::TwoPhase if !self.reads.is_empty() => Ok(Timestamp::ZERO),
+            Protocol::TwoPhase => Ok(next),
+            _ if self.is_start_fresh || planted!("no-second-timestamp") => Ok(next),
+            // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit either.
+            _ => self.owner.cluster.timestamp().await,
+        }
+    }
+
+    /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock or the version.
+    async fn commit_primary(&self, doubt: &Doubt) -> Result<Timestamp, Error> {
+        let Owner { cluster, primary, .. } = &self.owner;
+        let patience = cluster.patience();
+        loop {
+            let commit_ts = cluster.timestamp().await?;
+            validate(&self.owner, &self.reads, commit_ts).await?;
+            let request = self.owner.resolver().commit(vec![primary.clone()], commit_ts);
+            match cluster.call_stored(key::encode(primary), doubt, request).await?.1.error {
+                None => return Ok(commit_ts),
+                // A reader has passed the locks, so the commit must lie above that reader.
+                Some(error) if error.commit_ts_expired.is_some() && !patience.left().is_zero() => {}
+                Some(error) => return Err(Error::of_key(*error)),
+            }
+        }
+    }
+
+    /// Decides a commit that has failed after a try without an answer. That try may have committed the transaction, or may still do so.
+    async fn settle(&self, failure: Error) -> Result<Timestamp, Error> {
+        if planted!("doubt-as-failure") {
+            return Err(failure);
+        }
+        let unknown = |cause: Error| Error::Undetermined { reason: cause.to_string() };
+        let resolver = self.owner.resolver();
+        let decided = match self.protocol {
+            Protocol::TwoPhase => None,
+            _ if planted!("rollback-in-doubt") => {
+                resolver.finish(&self.keys, Outcome::RolledBack).await.map_err(unknown)?;
+                Some(Outcome::RolledBack)
+            }
+            _ => resolver.decide_by(&self.keys, Timestamp::ZERO).await.map_err(unknown)?,
+        };
+        let outcome = match decided {
+            Some(outcome) => outcome,
+            None => resolver.roll_back().await.map_err(unknown)?,
+        };
+        if let Outcome::Committed(commit_ts) = outcome {
+            return Ok(commit_ts);
+        }
+        // The safe point is read after the keys: a sweep before that read may have deleted the record of the commit.
+        let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
+        if safe_points.gc >= self.owner.start_ts && !planted!("swept-means-rolled-back") {
+            let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
+            return Err(Error::Undetermined { reason });
+        }
+        Err(failure)
+    }
+}
+
+/// Ends the locks of a decided transaction. If that fails, readers and walks resolve them.
+async fn clean_up(owner: Owner, mut keys: Vec<Bytes>, protocol: Protocol, outcome: Outcome) {
+    let resolver = owner.resolver();
+    let Outcome::Committed(commit_ts) = outcome else {
+        let _ = resolver.finish(&keys, outcome).await;
+        return;
+    };
+    if protocol == Protocol::TwoPhase {
+        keys.retain(|key| *key != owner.primary);
+    }
+    let _ = owner.cluster.call_all::<CommitRequest>(&keys, &|keys| resolver.commit(keys, commit_ts)).await;
+}

@@ -1,0 +1,134 @@
+//! A transaction: reads from a snapshot, buffered writes, pessimistic locks, and a commit (T22 to T24).
+//!
+//! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` once, and the code that moves
+//! it out frees or commits its locks.
+
+mod buffer;
+mod commit;
+mod detached;
+mod options;
+mod owner;
+mod prewrite;
+mod shared;
+mod state;
+mod validate;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use types::{KeyRange, Timestamp};
+
+pub use self::buffer::MAX_TRANSACTION_BYTES;
+use self::buffer::Write;
+use self::detached::Detached;
+pub use self::options::{Isolation, Protocol, TxnOptions};
+use self::shared::Shared;
+use self::state::{Open, Phase};
+use crate::cluster::{Cluster, Direction};
+use crate::error::Error;
+
+/// Reads and writes that take effect together, or not at all.
+///
+/// Reads see the data at the start timestamp, and the transaction's own writes over it. Writes wait in memory until the commit.
+/// Clones are the same transaction, and dropping the last one rolls it back.
+///
+/// A failed read leaves the transaction open. A failed [`get_for_update`](Self::get_for_update), or a write beyond a limit, ends
+/// it: each later read and the commit then return that error.
+#[derive(Clone)]
+pub struct Transaction(Arc<Shared>);
+
+impl Transaction {
+    pub(crate) fn new(cluster: Cluster, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
+        Self(Arc::new(Shared::new(cluster, options, start_ts)))
+    }
+
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all reads.
+    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
+        self.0.get(key.into()).await
+    }
+
+    /// The values of keys, in the order of the keys.
+    pub async fn batch_get(
+        &self,
+        keys: impl IntoIterator<Item = impl Into<Bytes>>,
+    ) -> Result<Vec<Option<Bytes>>, Error> {
+        let keys: Vec<Bytes> = keys.into_iter().map(Into::into).collect();
+        self.0.batch_get(keys).await
+    }
+
+    /// The first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no more.
+    pub async fn scan(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        self.0.scan(range, limit, Direction::Forward).await
+    }
+
+    /// The last `limit` pairs of a range, from the largest key down.
+    pub async fn scan_back(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        self.0.scan(range, limit, Direction::Backward).await
+    }
+
+    /// Locks a key until the transaction ends, and reads its *newest* value. Later reads of the key give that value too. Writers of
+    /// a hot key that use this call wait for each other, and do not fail by conflicts.
+    ///
+    /// # Errors
+    /// `Deadlock`, `Locked` after the timeout, and those of a read. Each of them ends the transaction, and so does a dropped future.
+    pub async fn get_for_update(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
+        let result = self.0.lock(key.into()).await;
+        result.inspect_err(|error| self.0.fail(error.clone()))
+    }
+
+    /// Sets the value of a key.
+    pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        self.0.write(key.into(), Write::Put(value.into()));
+    }
+
+    /// Sets the value of a key that has none. Otherwise the commit fails with [`Error::AlreadyExists`].
+    pub fn insert(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        self.0.write(key.into(), Write::Insert(value.into()));
+    }
+
+    /// Deletes a key. After an [`insert`](Self::insert) of the key, it takes that insert back.
+    pub fn delete(&self, key: impl Into<Bytes>) {
+        self.0.write(key.into(), Write::Delete);
+    }
+
+    /// Makes the writes visible, all at the timestamp that it returns. A transaction without writes and locks sends nothing, and
+    /// returns its start timestamp, or zero if it has none. The commit goes on if the future is dropped after its first poll.
+    ///
+    /// # Errors
+    /// After [`Error::Undetermined`] the transaction may be committed, now or later. After any other error it never will be.
+    pub async fn commit(self) -> Result<Timestamp, Error> {
+        Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await
+    }
+
+    /// Drops the writes, and frees the locks. Does nothing after a commit.
+    pub async fn rollback(self) {
+        let ended = Phase::Failed(Error::aborted("the transaction was used after its rollback: begin a new one"));
+        let open = self.0.state.lock().leave(ended);
+        if let Some(release) = open.and_then(Open::release) {
+            Detached::new(self.0.cluster.host().executor(), release).await;
+        }
+    }
+
+    /// The timestamp of the snapshot. A transaction from `transact` takes it at its first read, or at its commit.
+    pub fn start_ts(&self) -> Option<Timestamp> {
+        self.0.state.lock().start_ts
+    }
+
+    /// The result of a successful commit, for a clone that outlasts it.
+    pub fn commit_ts(&self) -> Option<Timestamp> {
+        if let Phase::Committed(commit_ts, _) = self.0.state.lock().phase { Some(commit_ts) } else { None }
+    }
+
+    /// The protocol of a successful commit with writes or locks.
+    pub fn protocol(&self) -> Option<Protocol> {
+        if let Phase::Committed(_, protocol) = self.0.state.lock().phase { protocol } else { None }
+    }
+
+    /// Whether a conflict or a deadlock has ended the transaction.
+    pub(crate) fn has_lost(&self) -> bool {
+        matches!(&self.0.state.lock().phase, Phase::Failed(error) if error.is_conflict())
+    }
+}

@@ -1,0 +1,106 @@
+//! A transaction as the owner of locks: it takes pessimistic locks, and keeps its primary lock alive.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::BoxFuture;
+use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, TxnHeartBeatRequest};
+use types::Timestamp;
+
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::resolver::{Resolver, resolve};
+
+/// Heartbeats end at this age, so a forgotten transaction does not hold its locks for ever.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+/// The longest wait in a store. Between two waits the client looks whether the lock's holder is alive.
+const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The least time between two requests for a held lock. A store with a full queue answers without a wait.
+const MIN_ROUND: Duration = Duration::from_millis(10);
+
+/// The names that all locks of a transaction carry.
+#[derive(Clone)]
+pub struct Owner {
+    pub cluster: Cluster,
+    pub primary: Bytes,
+    pub start_ts: Timestamp,
+    pub ttl: Duration,
+}
+
+impl Owner {
+    pub fn resolver(&self) -> Resolver<'_> {
+        Resolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
+    }
+
+    /// The time to live of a lock that is written now. It counts from the start timestamp.
+    pub fn ttl_ms(&self) -> u64 {
+        u64::try_from(self.age().saturating_add(self.ttl).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn age(&self) -> Duration {
+        self.cluster.oracle().estimate().map_or(Duration::ZERO, |now| now.since(self.start_ts))
+    }
+
+    /// Renews the primary lock until the future is dropped. It never completes.
+    pub fn keep_alive(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            loop {
+                self.cluster.host().sleep(self.ttl / 3).await;
+                if self.age() > MAX_AGE {
+                    return std::future::pending().await;
+                }
+                let request = TxnHeartBeatRequest {
+                    primary_lock: self.primary.clone(),
+                    start_version: self.start_ts.get(),
+                    advise_lock_ttl: self.ttl_ms(),
+                    ..Default::default()
+                };
+                // The lock may not exist yet. If it is lost, the commit fails.
+                let _ = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
+            }
+        })
+    }
+
+    /// Takes a pessimistic lock. Returns the key's newest value, and the timestamp at which that value was read.
+    ///
+    /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
+    pub async fn lock(&self, key: &Bytes, mut for_update_ts: Timestamp) -> Result<(Option<Bytes>, Timestamp), Error> {
+        let (host, patience) = (self.cluster.host(), self.cluster.patience());
+        loop {
+            let request = PessimisticLockRequest {
+                mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }],
+                primary_lock: self.primary.clone(),
+                start_version: self.start_ts.get(),
+                lock_ttl: self.ttl_ms(),
+                for_update_ts: for_update_ts.get(),
+                is_first_lock: *key == self.primary,
+                wait_timeout: (patience.left() / 2).clamp(MIN_ROUND, MAX_WAIT).as_millis() as i64,
+                return_values: true,
+                ..Default::default()
+            };
+            let sent = host.now();
+            let mut response = self.cluster.call(key, request).await?;
+            let Some(error) = response.errors.pop() else {
+                let is_present = response.not_founds.first() == Some(&false);
+                return Ok((response.values.pop().filter(|_| is_present), for_update_ts));
+            };
+            let failure = match Error::lock_in(error) {
+                Ok(lock) => {
+                    let failure = Error::locked(&lock);
+                    if !resolve(&self.cluster, vec![lock], Timestamp::ZERO).await?.is_empty() {
+                        host.executor().sleep_until(sent + MIN_ROUND).await;
+                    }
+                    failure
+                }
+                Err(conflict @ Error::Conflict { .. }) => {
+                    for_update_ts = self.cluster.timestamp().await?;
+                    conflict
+                }
+                Err(error) => return Err(error),
+            };
+            if patience.left().is_zero() {
+                return Err(failure);
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The first phase of a commit: each key gets a lock with its new value (T22).
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::{KeyError, LockInfo, Mutation, PrewriteRequest};
+use types::{Timestamp, planted};
+
+use super::options::Protocol;
+use super::owner::Owner;
+use crate::cluster::{Doubt, in_parallel};
+use crate::error::Error;
+use crate::patience::Patience;
+use crate::resolver::{is_pessimistic, resolve};
+
+/// The prewrites of one transaction, in one protocol.
+pub struct Prewrite<'a> {
+    pub owner: &'a Owner,
+    /// The keys of the mutations, sorted.
+    pub keys: &'a [Bytes],
+    pub mutations: &'a [(Mutation, PessimisticAction)],
+    /// Zero in a transaction without pessimistic locks.
+    pub for_update_ts: Timestamp,
+    pub min_commit_ts: Timestamp,
+    pub protocol: Protocol,
+    pub doubt: &'a Doubt,
+}
+
+/// How prewrites have succeeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prewritten {
+    /// By a one-phase commit or by async locks, the transaction is committed at this timestamp.
+    Committed(Timestamp),
+    /// The keys are locked, and the primary key must be committed.
+    Locked,
+    /// A one-phase commit was not sent, because a split has divided its keys.
+    Divided,
+}
+
+impl Prewritten {
+    /// The result of two batches. One lock that is not async makes the whole commit two-phase.
+    fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Committed(one), Self::Committed(other)) => Self::Committed(one.max(other)),
+            (Self::Divided, _) | (_, Self::Divided) => Self::Divided,
+            _ => Self::Locked,
+        }
+    }
+}
+
+impl Prewrite<'_> {
+    /// Prewrites all batches. After a failure no new request leaves, but those in flight are awaited: the clean-up must come behind them.
+    pub async fn run(&self, batches: Vec<Range<usize>>) -> Result<Prewritten, Error> {
+        let has_failed = AtomicBool::new(false);
+        let mut calls = Vec::new();
+        for batch in batches {
+            let has_failed = &has_failed;
+            let call = async move {
+                let result = self.batch(batch, has_failed).await;
+                has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
+                result
+            };
+            calls.push(call.boxed());
+        }
+        let results = in_parallel(calls).await;
+        results.into_iter().try_fold(Prewritten::Committed(Timestamp::ZERO), |all, one| Ok(all.and(one?)))
+    }
+
+    async fn batch(&self, mut batch: Range<usize>, has_failed: &AtomicBool) -> Result<Prewritten, Error> {
+        let cluster = &self.owner.cluster;
+        let (mut result, mut patience) = (Prewritten::Committed(Timestamp::ZERO), cluster.patience());
+        while !batch.is_empty() && !has_failed.load(Ordering::Relaxed) {
+            let start = batch.start;
+            let request = move |count: usize| self.request(start..start + count);
+            let (count, response) =
+                cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.doubt, &request).await?;
+            let Some(response) = response else { return Ok(Prewritten::Divided) };
+            if !response.errors.is_empty() {
+                self.wait_for_locks(response.errors, &mut patience).await?;
+                continue;
+            }
+            result = result.and(match response.one_pc_commit_ts.max(response.min_commit_ts) {
+                0 => Prewritten::Locked,
+                commit_ts => Prewritten::Committed(Timestamp(commit_ts)),
+            });
+            batch.start += count;
+        }
+        Ok(result)
+    }
+
+    fn request(&self, part: Range<usize>) -> Option<PrewriteRequest> {
+        let try_one_pc = self.protocol == Protocol::OnePhase;
+        if try_one_pc && part.len() < self.keys.len() && !planted!("one-pc-across-split") {
+            return None;
+        }
+        let (primary, use_async_commit) = (&self.owner.primary, self.protocol == Protocol::Async);
+        let mut request = PrewriteRequest {
+            mutations: self.mutations[part.clone()].iter().map(|(mutation, _)| mutation.clone()).collect(),
+            primary_lock: primary.clone(),
+            start_version: self.owner.start_ts.get(),
+            lock_ttl: self.owner.ttl_ms(),
+            txn_size: self.keys.len() as u64,
+            for_update_ts: self.for_update_ts.get(),
+            min_commit_ts: self.min_commit_ts.get(),
+            use_async_commit,
+            try_one_pc,
+            ..Default::default()
+        };
+        if use_async_commit && self.keys[part.clone()].contains(primary) {
+            request.secondaries = self.keys.iter().filter(|key| *key != primary).cloned().collect();
+        }
+        if self.for_update_ts != Timestamp::ZERO {
+            request.pessimistic_actions = self.mutations[part].iter().map(|(_, action)| *action as i32).collect();
+        }
+        Some(request)
+    }
+
+    /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
+    /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
+    async fn wait_for_locks(&self, errors: Vec<KeyError>, patience: &mut Patience<'_>) -> Result<(), Error> {
+        let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;
+        let timeout = Error::locked(&locks[0]);
+        let live = resolve(&self.owner.cluster, locks, Timestamp::ZERO).await?;
+        let may_wait = |lock: &LockInfo| {
+            lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock) || planted!("prewrite-waits-for-any")
+        };
+        if let Some(winner) = live.iter().find(|live| !may_wait(&live.lock)) {
+            return Err(Error::Conflict { key: winner.lock.key.clone() });
+        }
+        let has_time = if live.is_empty() { !patience.left().is_zero() } else { patience.pause().await };
+        if has_time { Ok(()) } else { Err(timeout) }
+    }
+}

@@ -1,0 +1,244 @@
+//! The operations of a transaction: which of them the buffer answers, and which go to the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use futures::future::select;
+use layer::BoxFuture;
+use parking_lot::Mutex;
+use types::{KeyRange, Timestamp, planted, successor};
+
+use super::buffer::{Buffer, Write};
+use super::commit::Commit;
+use super::options::{Isolation, TxnOptions};
+use super::owner::Owner;
+use super::state::{Locks, Open, Phase, State};
+use crate::cluster::{Cluster, Direction};
+use crate::error::Error;
+use crate::snapshot::Snapshot;
+
+/// The transaction behind its handles.
+pub struct Shared {
+    pub cluster: Cluster,
+    options: TxnOptions,
+    pub state: Mutex<State>,
+    /// Locks are taken one at a time, so the primary key is locked before another lock names it.
+    locking: futures::lock::Mutex<()>,
+}
+
+impl Shared {
+    pub fn new(cluster: Cluster, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
+        let state = Mutex::new(State { start_ts, phase: Phase::Open(Open::default()) });
+        Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
+    }
+
+    fn with_open<T>(&self, work: impl FnOnce(&mut Open) -> T) -> Result<T, Error> {
+        self.state.lock().open().map(work)
+    }
+
+    /// Notes a read from the snapshot, for the validation.
+    fn note(&self, note: impl FnOnce(&mut Buffer)) -> Result<(), Error> {
+        self.with_open(|open| {
+            if self.options.isolation == Isolation::Serializable {
+                note(&mut open.buffer);
+            }
+        })
+    }
+
+    async fn start(&self) -> Result<Timestamp, Error> {
+        let known = self.state.lock().start_ts;
+        if let Some(start_ts) = known {
+            return Ok(start_ts);
+        }
+        let fresh = self.cluster.timestamp().await?;
+        Ok(*self.state.lock().start_ts.get_or_insert(fresh))
+    }
+
+    async fn snapshot(&self) -> Result<Snapshot, Error> {
+        let start_ts = self.start().await?;
+        Ok(Snapshot::new(self.cluster.clone(), start_ts))
+    }
+
+    pub fn get(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
+        Box::pin(async move {
+            if let Some(own) = self.with_open(|open| open.buffer.get(&key))? {
+                return Ok(own);
+            }
+            let value = self.snapshot().await?.read(key.clone()).await?;
+            self.note(|buffer| buffer.note_key(key))?;
+            Ok(value)
+        })
+    }
+
+    pub fn batch_get(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, Error>> {
+        Box::pin(async move {
+            let own: Vec<_> = self.with_open(|open| keys.iter().map(|key| open.buffer.get(key)).collect())?;
+            let others: Vec<_> =
+                keys.iter().zip(&own).filter(|(_, own)| own.is_none()).map(|(key, _)| key.clone()).collect();
+            let found = self.snapshot().await?.read_all(others.clone()).await?;
+            self.note(|buffer| others.into_iter().for_each(|key| buffer.note_key(key)))?;
+            Ok(keys.iter().zip(own).map(|(key, own)| own.unwrap_or_else(|| found.get(key).cloned())).collect())
+        })
+    }
+
+    pub fn scan(
+        &self,
+        range: KeyRange,
+        limit: usize,
+        direction: Direction,
+    ) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>, Error>> {
+        Box::pin(async move {
+            let own = self.with_open(|open| open.buffer.scan(&range, limit, direction))?;
+            // Each own delete may hide one pair of the snapshot.
+            let wanted = limit.saturating_add(own.iter().filter(|(_, value)| value.is_none()).count());
+            let stored = self.snapshot().await?.read_range(range.clone(), wanted, direction).await?;
+            let pairs = merge(stored, own, limit, direction);
+            // The caller has learned nothing about the keys behind a full result.
+            let seen = match (pairs.last(), direction) {
+                _ if pairs.len() < limit => range,
+                (Some((last, _)), Direction::Forward) => KeyRange::new(range.start, successor(last)),
+                (Some((last, _)), Direction::Backward) => KeyRange::new(last.clone(), range.end),
+                (None, _) => return Ok(pairs),
+            };
+            self.note(|buffer| {
+                if planted!("ranges-unchecked") {
+                    return pairs.iter().for_each(|(key, _)| buffer.note_key(key.clone()));
+                }
+                buffer.note_range(seen);
+            })?;
+            Ok(pairs)
+        })
+    }
+
+    pub fn write(&self, key: Bytes, write: Write) {
+        if let Ok(Err(error)) = self.with_open(|open| open.buffer.write(key, write)) {
+            self.fail(error);
+        }
+    }
+
+    pub fn lock(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
+        Box::pin(async move {
+            let (_turn, start_ts) = (self.locking.lock().await, self.start().await?);
+            self.with_open(|open| open.check_locks())??;
+            if !self.with_open(|open| open.buffer.is_locked(&key))? {
+                let (owner, for_update_ts) = self.with_open(|open| {
+                    let owner = self.owner(key.clone(), start_ts);
+                    let first = Locks { owner, for_update_ts: start_ts, pending: None, heartbeats: None };
+                    let locks = open.locks.get_or_insert(first);
+                    locks.pending = Some(key.clone());
+                    (locks.owner.clone(), locks.for_update_ts)
+                })?;
+                let (value, for_update_ts) = owner.lock(&key, for_update_ts).await?;
+                let heartbeats = (key == owner.primary).then(|| start_heartbeats(owner.clone()));
+                let noted = self.with_open(|open| {
+                    open.buffer.lock(key.clone(), value);
+                    let heartbeats = heartbeats.or(open.locks.take().and_then(|locks| locks.heartbeats));
+                    open.locks = Some(Locks { owner: owner.clone(), for_update_ts, pending: None, heartbeats });
+                });
+                if noted.is_err() {
+                    // A clone has ended the transaction during the wait, so its release came before this lock.
+                    owner.resolver().unlock(std::slice::from_ref(&key)).await?;
+                }
+            }
+            self.with_open(|open| open.buffer.get(&key).flatten())
+        })
+    }
+
+    fn owner(&self, primary: Bytes, start_ts: Timestamp) -> Owner {
+        Owner { cluster: self.cluster.clone(), primary, start_ts, ttl: self.options.ttl() }
+    }
+
+    /// Ends an open transaction. Its locks go at once: after a deadlock, other transactions wait for them.
+    pub fn fail(&self, error: Error) {
+        let open = self.state.lock().leave(Phase::Failed(error));
+        if let Some(open) = open {
+            self.release(open);
+        }
+    }
+
+    fn release(&self, open: Open) {
+        if let Some(release) = open.release() {
+            self.cluster.host().executor().spawn(release);
+        }
+    }
+
+    pub fn commit(self: Arc<Self>) -> BoxFuture<'static, Result<Timestamp, Error>> {
+        Box::pin(async move {
+            let open = self.state.lock().leave(Phase::Committing);
+            if let Some(open) = open {
+                let ended = self.end(open).await;
+                self.state.lock().phase = ended.unwrap_or_else(Phase::Failed);
+            }
+            match &self.state.lock().phase {
+                Phase::Committed(commit_ts, _) => Ok(*commit_ts),
+                Phase::Failed(error) => Err(error.clone()),
+                _ => {
+                    Err(Error::Undetermined { reason: "a clone of the transaction is still in its commit".to_owned() })
+                }
+            }
+        })
+    }
+
+    async fn end(&self, open: Open) -> Result<Phase, Error> {
+        let duplicate = open.buffer.duplicate().map(|key| Error::AlreadyExists { key: key.clone() });
+        if let Some(error) = open.check_locks().err().or(duplicate) {
+            self.release(open);
+            return Err(error);
+        }
+        let (Open { buffer, locks }, known) = (open, self.state.lock().start_ts);
+        if buffer.is_empty() {
+            return Ok(Phase::Committed(known.unwrap_or_default(), None));
+        }
+        let start_ts = match known {
+            Some(start_ts) => start_ts,
+            None => self.cluster.timestamp().await?,
+        };
+        self.state.lock().start_ts = Some(start_ts);
+        let (reads, mutations) = (buffer.unchecked_reads(), buffer.into_mutations());
+        let keys: Vec<Bytes> = mutations.iter().map(|(mutation, _)| mutation.key.clone()).collect();
+        let (owner, for_update_ts, _heartbeats) = match locks {
+            Some(locks) => (locks.owner, locks.for_update_ts, locks.heartbeats),
+            None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO, None),
+        };
+        let (is_start_fresh, protocol) = (known.is_none(), self.options.commit);
+        let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };
+        let (commit_ts, protocol) = commit.run().await?;
+        Ok(Phase::Committed(commit_ts, Some(protocol)))
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.fail(Error::aborted(String::new()));
+    }
+}
+
+/// Keeps the primary lock alive until the result is dropped.
+fn start_heartbeats(owner: Owner) -> oneshot::Sender<()> {
+    let (running, ended) = oneshot::channel();
+    owner.cluster.host().clone().spawn(async move {
+        select(ended, owner.keep_alive()).await;
+    });
+    running
+}
+
+/// The first `limit` pairs of a scan, with the transaction's own keys over those of the snapshot.
+fn merge(
+    stored: Vec<(Bytes, Bytes)>,
+    own: Vec<(Bytes, Option<Bytes>)>,
+    limit: usize,
+    direction: Direction,
+) -> Vec<(Bytes, Bytes)> {
+    if own.is_empty() {
+        return stored;
+    }
+    let mut all: BTreeMap<_, _> = stored.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    all.extend(own);
+    let pairs = all.into_iter().filter_map(|(key, value)| Some((key, value?)));
+    match direction {
+        Direction::Forward => pairs.take(limit).collect(),
+        Direction::Backward => pairs.rev().take(limit).collect(),
+    }
+}

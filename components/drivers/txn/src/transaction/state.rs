@@ -1,0 +1,83 @@
+//! The life of a transaction: open, committing, ended.
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use layer::BoxFuture;
+use types::Timestamp;
+
+use super::buffer::Buffer;
+use super::options::Protocol;
+use super::owner::Owner;
+use crate::error::Error;
+
+pub struct State {
+    /// `None` until the first read, lock or commit of a transaction from `transact`.
+    pub start_ts: Option<Timestamp>,
+    pub phase: Phase,
+}
+
+pub enum Phase {
+    Open(Open),
+    Committing,
+    /// Without a protocol if the transaction has neither written nor locked.
+    Committed(Timestamp, Option<Protocol>),
+    Failed(Error),
+}
+
+#[derive(Default)]
+pub struct Open {
+    pub buffer: Buffer,
+    pub locks: Option<Locks>,
+}
+
+/// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the transaction.
+pub struct Locks {
+    pub owner: Owner,
+    /// The largest timestamp at which a locked key was read.
+    pub for_update_ts: Timestamp,
+    /// A key whose lock was requested, and may exist.
+    pub pending: Option<Bytes>,
+    /// Heartbeats go on until this is dropped.
+    pub heartbeats: Option<oneshot::Sender<()>>,
+}
+
+impl State {
+    /// The transaction's data, or the reason why it takes no more operations.
+    pub fn open(&mut self) -> Result<&mut Open, Error> {
+        match &mut self.phase {
+            Phase::Open(open) => Ok(open),
+            Phase::Failed(error) => Err(error.clone()),
+            _ => Err(Error::aborted("the transaction was used after its commit: begin a new one")),
+        }
+    }
+
+    /// Moves an open transaction to another phase, and gives its data. Any other phase stays.
+    pub fn leave(&mut self, next: Phase) -> Option<Open> {
+        let open = std::mem::take(self.open().ok()?);
+        self.phase = next;
+        Some(open)
+    }
+}
+
+impl Open {
+    /// Fails if the caller has dropped a request for a lock. That lock may exist, and would pass the check of its key's prewrite.
+    pub fn check_locks(&self) -> Result<(), Error> {
+        match self.locks {
+            Some(Locks { pending: Some(_), .. }) => {
+                Err(Error::aborted("a get_for_update was not awaited to its end: begin a new transaction"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The work that frees the pessimistic locks, if there are any. If it fails, the locks expire.
+    pub fn release(self) -> Option<BoxFuture<'static, ()>> {
+        let Locks { owner, pending, .. } = self.locks?;
+        let mut keys = self.buffer.locked_keys();
+        keys.extend(pending);
+        keys.sort();
+        Some(Box::pin(async move {
+            let _ = owner.resolver().unlock(&keys).await;
+        }))
+    }
+}
