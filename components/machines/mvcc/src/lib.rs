@@ -1,1 +1,42 @@
-//! Transactions at a region's leader.
+//! Transactions at a region's leader: the [layer](::layer) that serves TiKV's transactional requests.
+//!
+//! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start timestamp. A *prewrite*
+//! puts a lock with the new value on each key, and each lock names the transaction's *primary* key. The commit of the primary's lock
+//! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
+//! *one-phase commit* one request writes the versions at once. `docs/design/transactions.md` has the rules T9 to T24.
+//!
+//! Invariants:
+//! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
+//! - A commit timestamp that this layer computes is above each timestamp at which the key was read without that version (T9, T10).
+//! - Every request may be repeated, and may arrive late.
+//! - A request that answers with an error about a key writes nothing for the transaction that asked.
+//!
+//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`Chore`]s.
+//!
+//! Reading order: [`key`], [`record`], `message`, `versions`, `chores`, `shared`, `graph`, `waiters`, `tenure`, `context`, `changes`,
+//! then `commands`.
+
+mod changes;
+mod chores;
+mod commands;
+mod context;
+mod errors;
+mod graph;
+pub mod key;
+mod limits;
+mod message;
+pub mod record;
+mod shared;
+mod tenure;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod tests;
+mod versions;
+mod waiters;
+
+pub use chores::{Chore, Chores, Goal, Outcome, Resolve};
+pub use commands::Progress;
+pub use limits::{MAX_KEY_BYTES, MAX_KEYS_PER_WRITE, MAX_VALUE_BYTES};
+pub use message::{Answer, Command, Request};
+pub use shared::Mvcc;
+pub use tenure::Memory;

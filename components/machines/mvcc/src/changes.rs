@@ -1,0 +1,119 @@
+//! The changes of one command, as one batch. Each way to end a lock is written here once.
+
+use bytes::Bytes;
+use layer::{Step, WriteBatch};
+use observe::metrics::txn::CommitMode;
+use types::{ColumnFamily, Growth, Timestamp, planted};
+
+use crate::chores::Outcome;
+use crate::context::Context;
+use crate::key;
+use crate::record::{Kind, Lock, ROLLBACK, Record};
+
+/// A batch that grows. Nothing happens before [`write`](Self::write), so a command may drop its changes.
+pub(crate) struct Changes<'a> {
+    context: Context<'a>,
+    batch: WriteBatch,
+    unlocked: Vec<Bytes>,
+    commit: Option<CommitMode>,
+}
+
+impl<'a> Changes<'a> {
+    pub(crate) fn new(context: Context<'a>, growth: Growth) -> Self {
+        Self { context, batch: WriteBatch::marked(growth), unlocked: Vec::new(), commit: None }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.batch.is_empty()
+    }
+
+    pub(crate) fn put_lock(&mut self, row: &Bytes, lock: &Lock) {
+        self.batch.put(ColumnFamily::Lock, row.clone(), lock.encode());
+    }
+
+    /// Returns a value that is short enough for its lock or version. A longer one goes into `default`.
+    pub(crate) fn place_value(
+        &mut self,
+        row: &[u8],
+        start_ts: Timestamp,
+        value: &Bytes,
+        longest: usize,
+    ) -> Option<Bytes> {
+        if value.len() > longest {
+            self.batch.put(ColumnFamily::Default, key::value(row, start_ts), value.clone());
+        }
+        (value.len() <= longest).then(|| value.clone())
+    }
+
+    pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) {
+        self.batch.put(ColumnFamily::Write, key::commit(row, commit_ts), record.encode());
+    }
+
+    /// Removes a lock without a trace.
+    pub(crate) fn unlock(&mut self, row: &Bytes) {
+        self.batch.delete(ColumnFamily::Lock, row.clone());
+        self.unlocked.push(row.clone());
+    }
+
+    /// Turns a lock into a version. A pessimistic lock was never prewritten, and only goes.
+    pub(crate) fn commit(&mut self, row: &Bytes, lock: &Lock, commit_ts: Timestamp) {
+        if lock.kind != Kind::Pessimistic {
+            self.put_version(row, commit_ts, &lock.to_record());
+            if self.commit.is_none() && key::encode(&lock.primary) == row {
+                self.count(if lock.is_async { CommitMode::Async } else { CommitMode::TwoPhase });
+            }
+        } else if planted!("pessimistic-lock-committed") {
+            self.put_version(row, commit_ts, &Record { kind: Kind::Lock, ..lock.to_record() });
+        }
+        self.unlock(row);
+    }
+
+    /// Removes a lock with its value, and keeps its transaction from locking the row again.
+    pub(crate) fn roll_back(&mut self, row: &Bytes, lock: &Lock) {
+        if lock.to_record().has_long_value() {
+            self.batch.delete(ColumnFamily::Default, key::value(row, lock.start_ts));
+        }
+        self.unlock(row);
+        if !planted!("rollback-collapsed") {
+            self.forbid(row, lock.start_ts);
+        }
+    }
+
+    /// Keeps a transaction from ever locking a row.
+    pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) {
+        self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), ROLLBACK);
+    }
+
+    /// Ends a lock as its transaction has ended.
+    pub(crate) fn resolve(&mut self, row: &Bytes, lock: &Lock, outcome: Outcome) {
+        match outcome {
+            Outcome::Committed(commit_ts) => self.commit(row, lock, commit_ts),
+            Outcome::RolledBack => self.roll_back(row, lock),
+        }
+    }
+
+    /// The batch decides a transaction.
+    pub(crate) fn count(&mut self, mode: CommitMode) {
+        self.commit = Some(mode);
+    }
+
+    /// The step that applies the changes, and then answers.
+    pub(crate) fn answer<R>(self, answer: R) -> Step<R> {
+        self.write(Some(answer))
+    }
+
+    /// The step that applies the changes. Wakes the waiters of the locks that go.
+    pub(crate) fn write<R>(mut self, answer: Option<R>) -> Step<R> {
+        let Context { mvcc, memory, turn } = self.context;
+        self.unlocked.iter().for_each(|row| memory.waiters.wake(row, turn.now()));
+        if let Some(mode) = self.commit {
+            mvcc.metrics().commits[mode].inc();
+        }
+        if !self.unlocked.is_empty() && self.batch.growth == Growth::Frees && self.commit != Some(CommitMode::OnePhase)
+        {
+            // The existing locks bound the number of such batches (T8).
+            self.batch.growth = Growth::Ends;
+        }
+        Step::Write(self.batch, answer)
+    }
+}

@@ -1,0 +1,160 @@
+//! What each request declares, and which timestamps raise max_ts (T9).
+//!
+//! A reader raises max_ts here, before it looks at the latches. A prewrite reads max_ts in its evaluation, after it has its latches.
+//! So the prewrite sees the reader's timestamp, or the reader waits for the prewrite.
+
+use bytes::Bytes;
+use layer::Access;
+use proto::kvrpcpb::{Assertion, Op, ScanRequest};
+use types::{KeyRange, Timestamp, planted};
+
+use super::progress::Progress;
+use crate::key;
+use crate::message::Request;
+use crate::tenure::Memory;
+
+/// No row, and no wait.
+pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
+/// A search for rows that are latched afterwards.
+const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
+
+/// The rows of a scan. A reverse scan names its upper end first.
+pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
+    if scan.reverse {
+        key::encode_range(&scan.end_key, &scan.start_key)
+    } else {
+        key::encode_range(&scan.start_key, &scan.end_key)
+    }
+}
+
+pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
+    read_timestamps(request).into_iter().for_each(|timestamp| memory.raise_max_ts(timestamp));
+    if planted!("max-ts-before-latch") {
+        progress.early_max_ts = Some(memory.max_ts());
+    }
+    if progress.rows.is_empty() {
+        progress.rows = rows(request);
+    }
+    let rows = progress.rows.clone();
+    match request {
+        Request::Get(get) => Access::Read { rows, at: get.version },
+        Request::BatchGet(get) if planted!("batch-get-waits-for-first") => {
+            Access::Read { rows: rows.into_iter().take(1).collect(), at: get.version }
+        }
+        Request::BatchGet(get) => Access::Read { rows, at: get.version },
+        Request::Scan(_) if planted!("scan-skips-latches") => SEARCH,
+        Request::Scan(scan) if planted!("reverse-range-swapped") => {
+            Access::Scan { ranges: vec![key::encode_range(&scan.start_key, &scan.end_key)], at: scan.version }
+        }
+        Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: scan.version },
+        Request::ScanLock(scan) => {
+            Access::Scan { ranges: vec![key::encode_range(&scan.start_key, &scan.end_key)], at: scan.max_version }
+        }
+        Request::Validate(validate) => {
+            let ranges = validate.ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key));
+            Access::Scan { ranges: ranges.collect(), at: validate.commit_ts }
+        }
+        // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses the write.
+        Request::Prewrite(prewrite) => Access::Write {
+            rows,
+            blocks_from: (prewrite.use_async_commit || prewrite.try_one_pc).then_some(prewrite.start_version),
+        },
+        // These block readers only to save them the answer "locked".
+        Request::Commit(commit) => Access::Write { rows, blocks_from: Some(commit.start_version) },
+        Request::BatchRollback(rollback) => Access::Write { rows, blocks_from: Some(rollback.start_version) },
+        Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => SEARCH,
+        Request::ResolveLock(resolve) => Access::Write { rows, blocks_from: Some(resolve.start_version) },
+        Request::Cleanup(_)
+        | Request::HeartBeat(_)
+        | Request::CheckTxnStatus(_)
+        | Request::CheckSecondaryLocks(_)
+        | Request::PessimisticLock(_)
+        | Request::PessimisticRollback(_) => Access::Write { rows, blocks_from: None },
+        Request::Sweep(_) => match progress.sweep.as_ref().map(|sweep| sweep.rows()) {
+            Some(rows) if !rows.is_empty() => Access::Write { rows: rows.to_vec(), blocks_from: None },
+            _ => SEARCH,
+        },
+        Request::DeleteRange(delete) if !delete.notify_only => Access::Region,
+        Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) => NOTHING,
+    }
+}
+
+/// The rows of the keys that a request names.
+fn rows(request: &Request) -> Vec<Bytes> {
+    let encode = |keys: &[Bytes]| keys.iter().map(|key| key::encode(key)).collect();
+    match request {
+        Request::Get(get) => vec![key::encode(&get.key)],
+        Request::Cleanup(cleanup) => vec![key::encode(&cleanup.key)],
+        Request::HeartBeat(beat) => vec![key::encode(&beat.primary_lock)],
+        Request::CheckTxnStatus(check) => vec![key::encode(&check.primary_key)],
+        Request::BatchGet(get) => encode(&get.keys),
+        Request::Commit(commit) => encode(&commit.keys),
+        Request::BatchRollback(rollback) => encode(&rollback.keys),
+        Request::CheckSecondaryLocks(check) => encode(&check.keys),
+        Request::ResolveLock(resolve) => encode(&resolve.keys),
+        Request::PessimisticRollback(rollback) => encode(&rollback.keys),
+        Request::Prewrite(prewrite) => prewrite.mutations.iter().map(|mutation| key::encode(&mutation.key)).collect(),
+        Request::PessimisticLock(lock) => lock.mutations.iter().map(|mutation| key::encode(&mutation.key)).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The timestamps at which a request learns something that no later commit may contradict; zero for none.
+fn read_timestamps(request: &Request) -> [u64; 3] {
+    let only = |timestamp| [timestamp, 0, 0];
+    match request {
+        Request::Get(get) => only(get.version),
+        Request::BatchGet(get) => only(get.version),
+        Request::Scan(scan) => only(scan.version),
+        Request::Validate(validate) => only(validate.commit_ts),
+        Request::ScanLock(scan) if !planted!("scan-lock-leaves-max-ts") => only(scan.max_version),
+        Request::Cleanup(cleanup) => only(cleanup.start_version),
+        Request::CheckSecondaryLocks(check) => only(check.start_version),
+        // With `current_ts` a late async prewrite of an expired transaction passes its max_commit_ts, and falls back.
+        Request::CheckTxnStatus(check) if !planted!("status-leaves-max-ts") => {
+            [check.lock_ts, check.current_ts, check.caller_start_ts]
+        }
+        Request::Prewrite(prewrite)
+            if prewrite.mutations.iter().any(|mutation| matches!(mutation.op(), Op::Insert | Op::CheckNotExists)) =>
+        {
+            only(prewrite.start_version)
+        }
+        Request::PessimisticLock(lock)
+            if lock.return_values
+                || lock.check_existence
+                || lock.mutations.iter().any(|mutation| mutation.assertion() == Assertion::NotExist) =>
+        {
+            only(lock.for_update_ts)
+        }
+        _ => only(0),
+    }
+}
+
+impl Request {
+    /// The largest timestamp that the request claims to have from the oracle; zero if there is none (T11). A `min_commit_ts` is one
+    /// above such a timestamp.
+    pub fn newest_timestamp(&self) -> Timestamp {
+        let before = |min_commit_ts: u64| min_commit_ts.saturating_sub(1);
+        let others = match self {
+            Self::Prewrite(prewrite) => {
+                [prewrite.start_version, prewrite.for_update_ts, before(prewrite.min_commit_ts)]
+            }
+            Self::PessimisticLock(lock) => [lock.start_version, lock.for_update_ts, before(lock.min_commit_ts)],
+            // A computed commit timestamp is one above a timestamp from the oracle too.
+            Self::Commit(commit) => [commit.start_version, before(commit.commit_version), 0],
+            Self::ResolveLock(resolve) => {
+                let newest = resolve.txn_infos.iter().map(|info| info.txn.max(before(info.status))).max();
+                [resolve.start_version, before(resolve.commit_version), newest.unwrap_or(0)]
+            }
+            Self::BatchRollback(rollback) => [rollback.start_version, 0, 0],
+            _ => [0; 3],
+        };
+        read_timestamps(self)
+            .into_iter()
+            .chain(others)
+            .map(Timestamp)
+            .filter(|timestamp| timestamp.is_finite())
+            .max()
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,124 @@
+//! How a client ends its transaction: commit and rollback. The primary key decides (T14).
+
+use bytes::Bytes;
+use proto::kvrpcpb::{
+    BatchRollbackRequest, BatchRollbackResponse, CleanupRequest, CleanupResponse, CommitRequest, CommitResponse,
+    CommitTsExpired, KeyError,
+};
+use types::{Growth, Timestamp, planted};
+
+use super::progress::Progress;
+use crate::changes::Changes;
+use crate::chores::{Goal, Outcome, Resolve};
+use crate::context::{Context, Evaluated};
+use crate::errors;
+use crate::record::{Kind, Lock};
+
+pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Bytes]) -> Evaluated<CommitResponse> {
+    let (start_ts, commit_ts) = (Timestamp(request.start_version), Timestamp(request.commit_version));
+    let (versions, mut changes) = (context.versions(), Changes::new(context, Growth::Ends));
+    for (key, row) in request.keys.iter().zip(rows) {
+        match versions.own_lock(row, start_ts)? {
+            // A reader at or above this timestamp has passed the lock.
+            Some(lock) if lock.kind != Kind::Pessimistic && commit_ts < lock.min_commit_ts => {
+                let (start_ts, attempted_commit_ts, min_commit_ts) = (start_ts.0, commit_ts.0, lock.min_commit_ts.0);
+                let expired = CommitTsExpired { start_ts, attempted_commit_ts, key: key.clone(), min_commit_ts };
+                return Err(KeyError { commit_ts_expired: Some(expired), ..KeyError::default() }.into());
+            }
+            Some(lock) => changes.commit(row, &lock, commit_ts),
+            None => match versions.history(row, start_ts)?.own {
+                Some(Outcome::Committed(_)) => {}
+                Some(Outcome::RolledBack) => return Err(errors::lock_not_found(key, start_ts).into()),
+                None => {
+                    // The version may be swept, and "not found" would make the client run its transaction again (T18).
+                    context.await_sync()?;
+                    let safe_point = context.mvcc.safe_points().gc;
+                    let is_old = start_ts <= safe_point;
+                    return Err(if is_old {
+                        context.too_old(start_ts, safe_point)
+                    } else {
+                        errors::lock_not_found(key, start_ts).into()
+                    });
+                }
+            },
+        }
+    }
+    Ok(changes.answer(CommitResponse { commit_version: commit_ts.0, ..CommitResponse::default() }))
+}
+
+/// Some clients roll back after a commit with an unknown outcome. So a prewritten secondary goes only with its primary, or after it.
+pub(super) fn roll_back(
+    context: Context<'_>,
+    request: &BatchRollbackRequest,
+    progress: &mut Progress,
+) -> Evaluated<BatchRollbackResponse> {
+    let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
+    let (mut locked, mut untouched) = (Vec::new(), Vec::new());
+    for row in &progress.rows {
+        match versions.own_lock(row, start_ts)? {
+            Some(lock) => locked.push((row, lock)),
+            None => match versions.history(row, start_ts)?.own {
+                Some(Outcome::Committed(commit_ts)) => {
+                    return Err(errors::already_committed(start_ts, commit_ts).into());
+                }
+                Some(Outcome::RolledBack) => {}
+                None => untouched.push(row),
+            },
+        }
+    }
+    let prewritten = locked.iter().map(|(_, lock)| lock).find(|lock| lock.kind != Kind::Pessimistic);
+    let outcome =
+        match prewritten.filter(|lock| !request.keys.contains(&lock.primary) && !planted!("rollback-skips-primary")) {
+            Some(lock) => context.resolved(&mut progress.resolving, question(lock, Goal::RollBack))?,
+            None => Outcome::RolledBack,
+        };
+    let mut changes = Changes::new(context, Growth::Frees);
+    locked.iter().for_each(|(row, lock)| changes.resolve(row, lock, outcome));
+    let error = match outcome {
+        Outcome::Committed(commit_ts) => Some(Box::new(errors::already_committed(start_ts, commit_ts))),
+        Outcome::RolledBack => {
+            // A prewrite may still be on its way.
+            untouched.iter().for_each(|row| changes.forbid(row, start_ts));
+            None
+        }
+    };
+    Ok(changes.answer(BatchRollbackResponse { error, ..BatchRollbackResponse::default() }))
+}
+
+/// The status check of old clients: rolls an expired lock back, and tells the commit timestamp of a committed transaction.
+pub(super) fn clean_up(
+    context: Context<'_>,
+    request: &CleanupRequest,
+    progress: &mut Progress,
+) -> Evaluated<CleanupResponse> {
+    let (row, start_ts, versions) = (&progress.rows[0], Timestamp(request.start_version), context.versions());
+    let mut changes = Changes::new(context, Growth::Ends);
+    let outcome = match versions.own_lock(row, start_ts)? {
+        Some(lock) if request.current_ts != 0 && !lock.is_expired(Timestamp(request.current_ts)) => {
+            return Err(errors::locked(&request.key, &lock).into());
+        }
+        Some(lock) => {
+            let outcome = if lock.is_async && !planted!("cleanup-undoes-async") {
+                // With all its locks the transaction is committed, and its client may know that.
+                context.resolved(&mut progress.resolving, question(&lock, Goal::Decide))?
+            } else if lock.kind != Kind::Pessimistic && lock.primary != request.key {
+                context.resolved(&mut progress.resolving, question(&lock, Goal::RollBack))?
+            } else {
+                context.mvcc.metrics().expired.inc();
+                Outcome::RolledBack
+            };
+            changes.resolve(row, &lock, outcome);
+            outcome
+        }
+        None => versions.history(row, start_ts)?.own.unwrap_or_else(|| {
+            changes.forbid(row, start_ts);
+            Outcome::RolledBack
+        }),
+    };
+    let commit_version = if let Outcome::Committed(commit_ts) = outcome { commit_ts.0 } else { 0 };
+    Ok(changes.answer(CleanupResponse { commit_version, ..CleanupResponse::default() }))
+}
+
+fn question(lock: &Lock, goal: Goal) -> Resolve {
+    Resolve { primary: lock.primary.clone(), start_ts: lock.start_ts, goal }
+}

@@ -1,0 +1,54 @@
+//! Deletes all versions and locks of a range, outside of any transaction (T15).
+
+use bytes::Bytes;
+use engine::IterRange;
+use layer::{ReadError, Step, Turn, WriteBatch};
+use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
+use types::{ColumnFamily, KeyRange};
+
+use crate::context::{Context, Evaluated};
+use crate::key;
+
+/// Up to so many stored keys and bytes are deleted one by one. Some applications delete many small ranges, and each range tombstone
+/// slows all reads until a compaction removes it.
+const MOST_KEYS: usize = 1024;
+const MOST_BYTES: usize = 256 << 10;
+/// A range with so many deleted entries in a row counts as large.
+const MOST_DEAD: u64 = 16 << 10;
+
+pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -> Evaluated<DeleteRangeResponse> {
+    if request.notify_only {
+        return Ok(Step::Answer(DeleteRangeResponse::default()));
+    }
+    let range = key::encode_range(&request.start_key, &request.end_key);
+    let batch = match few_keys(context.turn, &range) {
+        Ok(Some(batch)) => batch,
+        Ok(None) | Err(ReadError::Engine(engine::EngineError::Unfinished)) => {
+            let mut batch = WriteBatch::default();
+            ColumnFamily::ALL.into_iter().for_each(|family| batch.delete_range(family, range.clone()));
+            batch
+        }
+        Err(error) => return Err(error.into()),
+    };
+    context.memory.waiters.wake_all();
+    Ok(Step::Write(batch, Some(DeleteRangeResponse::default())))
+}
+
+/// A delete for each stored key of a range; `None` if there are too many.
+fn few_keys(turn: &Turn<'_>, range: &KeyRange) -> Result<Option<WriteBatch>, ReadError> {
+    let (mut batch, mut bytes) = (WriteBatch::default(), 0);
+    for family in ColumnFamily::ALL {
+        let mut cursor =
+            turn.iter(family, IterRange { key_only: true, max_dead: MOST_DEAD, ..IterRange::new(range.clone()) })?;
+        cursor.seek_to_first()?;
+        while let Some(stored) = cursor.key() {
+            bytes += stored.len();
+            if batch.mutations.len() == MOST_KEYS || bytes > MOST_BYTES {
+                return Ok(None);
+            }
+            batch.delete(family, Bytes::copy_from_slice(stored));
+            cursor.forward()?;
+        }
+    }
+    Ok(Some(batch))
+}

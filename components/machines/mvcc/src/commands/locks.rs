@@ -1,0 +1,160 @@
+//! Commands over many locks of a region: listing them, resolving them, and releasing pessimistic ones.
+//!
+//! A request without keys searches without latches, then latches the rows that it has found and reads them again. Each such batch
+//! is atomic, and the whole request is not.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use layer::Step;
+use proto::kvrpcpb::{
+    PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse, ScanLockRequest,
+    ScanLockResponse,
+};
+use types::{ColumnFamily, Growth, KeyRange, Timestamp, planted};
+
+use super::progress::Progress;
+use crate::changes::Changes;
+use crate::chores::Outcome;
+use crate::context::{Context, Evaluated, Stop};
+use crate::errors::lock_info;
+use crate::key;
+use crate::record::{Kind, Lock};
+use crate::versions::plain;
+
+/// Most locks in one batch, and most bytes of their rows.
+const BATCH_LOCKS: usize = 256;
+const BATCH_BYTES: usize = 64 << 10;
+
+/// Where a walk over locks has stopped.
+#[derive(PartialEq)]
+enum Stopped {
+    AtEnd,
+    /// The visitor has enough.
+    Satisfied,
+    SliceOver,
+}
+
+/// Shows the locks of `rest` to a visitor while the visitor wants more. Moves the start of `rest` along.
+fn walk(
+    context: Context<'_>,
+    rest: &mut KeyRange,
+    mut visit: impl FnMut(&[u8], Lock) -> Result<bool, Stop>,
+) -> Result<Stopped, Stop> {
+    let mut cursor = context.versions().cursor(ColumnFamily::Lock, rest.clone())?;
+    cursor.seek_to_first()?;
+    while let Some((row, value)) = cursor.entry() {
+        let wants_more = visit(row, Lock::decode(value)?)?;
+        rest.start = key::behind(row);
+        if !wants_more {
+            return Ok(Stopped::Satisfied);
+        }
+        if context.turn.is_slice_over() {
+            return Ok(Stopped::SliceOver);
+        }
+        cursor.forward()?;
+    }
+    Ok(Stopped::AtEnd)
+}
+
+pub(super) fn scan(
+    context: Context<'_>,
+    request: &ScanLockRequest,
+    progress: &mut Progress,
+) -> Evaluated<ScanLockResponse> {
+    if planted!("walk-holds-itself") {
+        context.mvcc.note_used(Timestamp(request.max_version));
+    }
+    let (rest, locks) = (
+        progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key)),
+        &mut progress.locks,
+    );
+    let stopped = walk(context, rest, |row, lock| {
+        if lock.start_ts.0 <= request.max_version
+            && !(lock.kind == Kind::Pessimistic && planted!("scan-lock-skips-pessimistic"))
+        {
+            let info = lock_info(&plain(row)?, &lock);
+            context.turn.take_room(prost::Message::encoded_len(&info))?;
+            locks.push(info);
+        }
+        Ok(request.limit == 0 || locks.len() < request.limit as usize)
+    })?;
+    Ok(match stopped {
+        Stopped::SliceOver => Step::More,
+        Stopped::AtEnd | Stopped::Satisfied => {
+            Step::Answer(ScanLockResponse { locks: std::mem::take(locks), ..ScanLockResponse::default() })
+        }
+    })
+}
+
+pub(super) fn resolve(
+    context: Context<'_>,
+    request: &ResolveLockRequest,
+    progress: &mut Progress,
+) -> Evaluated<ResolveLockResponse> {
+    let mut statuses: BTreeMap<u64, u64> = request.txn_infos.iter().map(|info| (info.txn, info.status)).collect();
+    if request.start_version != 0 {
+        statuses = BTreeMap::from([(request.start_version, request.commit_version)]);
+    }
+    let outcome = |lock: &Lock| {
+        statuses.get(&lock.start_ts.0).map(|commit_ts| {
+            if *commit_ts == 0 { Outcome::RolledBack } else { Outcome::Committed(Timestamp(*commit_ts)) }
+        })
+    };
+    end_locks(context, progress, !request.keys.is_empty(), outcome, Changes::resolve)
+}
+
+pub(super) fn release(
+    context: Context<'_>,
+    request: &PessimisticRollbackRequest,
+    progress: &mut Progress,
+) -> Evaluated<PessimisticRollbackResponse> {
+    // A later statement of the transaction may have taken the lock again.
+    let is_meant = |lock: &Lock| {
+        lock.kind == Kind::Pessimistic
+            && lock.start_ts.0 == request.start_version
+            && lock.for_update_ts.0 <= request.for_update_ts
+    };
+    end_locks(
+        context,
+        progress,
+        !request.keys.is_empty(),
+        |lock| is_meant(lock).then_some(()),
+        |changes, row, _, ()| changes.unlock(row),
+    )
+}
+
+/// Ends the locks that `choose` has a plan for: at the request's keys, or in the whole region.
+fn end_locks<'a, Plan, R: Default>(
+    context: Context<'a>,
+    progress: &mut Progress,
+    has_keys: bool,
+    choose: impl Fn(&Lock) -> Option<Plan>,
+    end: impl Fn(&mut Changes<'a>, &Bytes, &Lock, Plan),
+) -> Evaluated<R> {
+    if progress.rows.is_empty() {
+        let (rest, found) = (progress.rest.get_or_insert_default(), &mut progress.found);
+        let mut bytes: usize = found.iter().map(Bytes::len).sum();
+        let stopped = walk(context, rest, |row, lock| {
+            if choose(&lock).is_some() {
+                bytes += row.len();
+                found.push(Bytes::copy_from_slice(row));
+            }
+            Ok(found.len() < BATCH_LOCKS && bytes < BATCH_BYTES)
+        })?;
+        if stopped == Stopped::SliceOver {
+            return Ok(Step::More);
+        }
+        (progress.rows, progress.is_exhausted) = (std::mem::take(found), stopped == Stopped::AtEnd);
+        return Ok(if progress.rows.is_empty() { Step::Answer(R::default()) } else { Step::Again });
+    }
+    let mut changes = Changes::new(context, Growth::Ends);
+    for row in std::mem::take(&mut progress.rows) {
+        if let Some(lock) = context.versions().lock(&row)?
+            && let Some(plan) = choose(&lock)
+        {
+            end(&mut changes, &row, &lock, plan);
+        }
+    }
+    Ok(changes.write((has_keys || progress.is_exhausted).then(R::default)))
+}

@@ -1,0 +1,175 @@
+//! The commands, and the layer's side of the seam: which rows each request declares, and which command evaluates it.
+
+mod access;
+mod commit;
+mod delete_range;
+mod locks;
+mod pessimistic;
+mod prewrite;
+mod progress;
+mod read;
+mod scan;
+mod status;
+mod sweep;
+
+use engine::EngineError;
+use layer::{Access, Layer, ReadError, Step, Turn};
+use observe::metrics::txn::Conflict;
+use proto::kvrpcpb::{self, KeyError};
+use proto::txn::{self, DetectResponse, WaitsResponse};
+use types::{RegionDescriptor, RequestError, Term};
+
+pub use self::progress::Progress;
+use crate::context::{CHORE_PAUSE, Context, Evaluated, Stop};
+use crate::message::{Answer, Request};
+use crate::shared::Mvcc;
+use crate::tenure::Memory;
+use crate::{errors, key, limits};
+
+impl Layer for Mvcc {
+    const NAME: &'static str = "txn";
+    type Request = Request;
+    type Answer = Answer;
+    type Memory = Memory;
+    type Progress = Progress;
+
+    fn row(stored_key: &[u8]) -> Option<&[u8]> {
+        key::row(stored_key)
+    }
+
+    fn begin(&self, _: &RegionDescriptor, _: Term) -> Memory {
+        Memory::default()
+    }
+
+    fn declare(&self, memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
+        progress.refusal = limits::check(request).err();
+        if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) }
+    }
+
+    fn evaluate(
+        &self,
+        memory: &Memory,
+        request: &Request,
+        progress: &mut Progress,
+        turn: &Turn<'_>,
+    ) -> Result<Step<Answer>, ReadError> {
+        let step = match evaluate(Context { mvcc: self, memory, turn }, request, progress) {
+            Ok(step) => step,
+            Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
+            Err(Stop::Chore) => Step::Wait(turn.now() + CHORE_PAUSE),
+            // Each command notes its progress before a move of a cursor, or not at all.
+            Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
+            Err(Stop::Read(error)) => return Err(error),
+        };
+        if let Step::Answer(answer) = &step
+            && let Some(conflict) = conflict_in(answer)
+        {
+            self.metrics().conflicts[conflict].inc();
+        }
+        Ok(step)
+    }
+}
+
+fn evaluate(context: Context<'_>, request: &Request, progress: &mut Progress) -> Evaluated<Answer> {
+    if let Some(text) = progress.refusal.take() {
+        return Err(errors::abort(text).into());
+    }
+    let (rows, now) = (&progress.rows, context.turn.now());
+    Ok(match request {
+        Request::Get(request) => read::get(context, request, &rows[0])?.map(Answer::Get),
+        Request::BatchGet(request) => read::batch_get(context, request, progress)?.map(Answer::BatchGet),
+        Request::Scan(request) => scan::scan(context, request, progress)?.map(Answer::Scan),
+        Request::Validate(request) => scan::validate(context, request, progress)?.map(Answer::Validate),
+        Request::Prewrite(request) => prewrite::prewrite(context, request, progress)?.map(Answer::Prewrite),
+        Request::Commit(request) => commit::commit(context, request, rows)?.map(Answer::Commit),
+        Request::BatchRollback(request) => commit::roll_back(context, request, progress)?.map(Answer::BatchRollback),
+        Request::Cleanup(request) => commit::clean_up(context, request, progress)?.map(Answer::Cleanup),
+        Request::HeartBeat(request) => status::heartbeat(context, request, &rows[0])?.map(Answer::HeartBeat),
+        Request::CheckTxnStatus(request) => {
+            status::check_primary(context, request, &rows[0])?.map(Answer::CheckTxnStatus)
+        }
+        Request::CheckSecondaryLocks(request) => {
+            status::check_secondaries(context, request, rows)?.map(Answer::CheckSecondaryLocks)
+        }
+        Request::ResolveLock(request) => locks::resolve(context, request, progress)?.map(Answer::ResolveLock),
+        Request::ScanLock(request) => locks::scan(context, request, progress)?.map(Answer::ScanLock),
+        Request::PessimisticRollback(request) => {
+            locks::release(context, request, progress)?.map(Answer::PessimisticRollback)
+        }
+        Request::PessimisticLock(request) => {
+            pessimistic::lock(context, request, &progress.rows, &mut progress.wait)?.map(Answer::PessimisticLock)
+        }
+        Request::DeleteRange(request) => delete_range::delete_range(context, request)?.map(Answer::DeleteRange),
+        Request::Sweep(request) => {
+            progress.sweep.get_or_insert_default().evaluate(context, request)?.map(Answer::Sweep)
+        }
+        Request::Detect(request) => {
+            let (mut graph, mut cycle) = (context.memory.graph.lock(), Vec::new());
+            match &request.edge {
+                Some(edge) if request.withdraw => graph.withdraw(edge),
+                Some(edge) => cycle = graph.add(edge, now),
+                None => {}
+            }
+            Step::Answer(Answer::Detect(DetectResponse { cycle }))
+        }
+        Request::Waits(_) => Step::Answer(Answer::Waits(WaitsResponse { waits: context.memory.waiters.list(now) })),
+    })
+}
+
+/// The answer with an error about a key.
+fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestError> {
+    macro_rules! with {
+        ($name:ident, $response:ident, $field:ident: $value:expr) => {
+            Answer::$name(kvrpcpb::$response { $field: $value, ..Default::default() })
+        };
+    }
+    Ok(match request {
+        Request::Get(_) => with!(Get, GetResponse, error: Some(error)),
+        // Some clients look for errors only among the pairs.
+        Request::BatchGet(_) => Answer::BatchGet(kvrpcpb::BatchGetResponse {
+            pairs: read::only(&error),
+            error: Some(error),
+            ..Default::default()
+        }),
+        Request::Scan(_) => {
+            Answer::Scan(kvrpcpb::ScanResponse { pairs: read::only(&error), error: Some(error), ..Default::default() })
+        }
+        Request::Prewrite(_) => with!(Prewrite, PrewriteResponse, errors: vec![*error]),
+        Request::Commit(_) => with!(Commit, CommitResponse, error: Some(error)),
+        Request::BatchRollback(_) => with!(BatchRollback, BatchRollbackResponse, error: Some(error)),
+        Request::Cleanup(_) => with!(Cleanup, CleanupResponse, error: Some(error)),
+        Request::HeartBeat(_) => with!(HeartBeat, TxnHeartBeatResponse, error: Some(error)),
+        Request::CheckTxnStatus(_) => with!(CheckTxnStatus, CheckTxnStatusResponse, error: Some(error)),
+        Request::CheckSecondaryLocks(_) => with!(CheckSecondaryLocks, CheckSecondaryLocksResponse, error: Some(error)),
+        Request::ResolveLock(_) => with!(ResolveLock, ResolveLockResponse, error: Some(error)),
+        Request::ScanLock(_) => with!(ScanLock, ScanLockResponse, error: Some(error)),
+        Request::PessimisticLock(request) => Answer::PessimisticLock(pessimistic::refusal(request, *error)),
+        Request::PessimisticRollback(_) => {
+            with!(PessimisticRollback, PessimisticRollbackResponse, errors: vec![*error])
+        }
+        Request::DeleteRange(_) => with!(DeleteRange, DeleteRangeResponse, error: error.abort),
+        Request::Validate(_) => Answer::Validate(txn::ValidateResponse { error: Some(*error) }),
+        Request::Sweep(_) | Request::Detect(_) | Request::Waits(_) => {
+            return Err(RequestError::Invalid { reason: error.abort });
+        }
+    })
+}
+
+/// The other transaction's part in an answer, for the metrics.
+fn conflict_in(answer: &Answer) -> Option<Conflict> {
+    let error = match answer {
+        Answer::Get(response) => response.error.as_deref(),
+        Answer::BatchGet(kvrpcpb::BatchGetResponse { pairs, .. })
+        | Answer::Scan(kvrpcpb::ScanResponse { pairs, .. }) => pairs.iter().find_map(|pair| pair.error.as_deref()),
+        Answer::Prewrite(response) => response.errors.first(),
+        Answer::PessimisticLock(response) => response.errors.first(),
+        Answer::Validate(response) => response.error.as_ref(),
+        _ => None,
+    }?;
+    let kinds = [
+        (error.conflict.is_some(), Conflict::Write),
+        (error.locked.is_some(), Conflict::Locked),
+        (error.deadlock.is_some(), Conflict::Deadlock),
+    ];
+    kinds.into_iter().find_map(|(is_set, conflict)| is_set.then_some(conflict))
+}

@@ -1,0 +1,255 @@
+//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are locked, or none.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use layer::Step;
+use proto::deadlock::WaitForEntry;
+use proto::kvrpcpb::write_conflict::Reason;
+use proto::kvrpcpb::{
+    Assertion, Deadlock, KeyError, Mutation, PessimisticLockKeyResult, PessimisticLockKeyResultType as ResultType,
+    PessimisticLockRequest, PessimisticLockResponse, PessimisticLockWakeUpMode,
+};
+use types::range::HexKey;
+use types::{Growth, Instant, Timestamp, planted};
+
+use crate::changes::Changes;
+use crate::chores::{Chore, Outcome};
+use crate::context::{Context, Evaluated, Stop};
+use crate::errors::{self, Rival};
+use crate::graph::LONGEST_WAIT;
+use crate::key;
+use crate::record::{Kind, Lock};
+use crate::versions::Version;
+use crate::waiters::Joined;
+
+/// A request's wait for one lock. Dropping it ends the wait.
+pub(super) struct Wait {
+    /// The key's place in the request.
+    index: usize,
+    holder: Timestamp,
+    since: Instant,
+    /// The graph's answer; `None` if the wait cannot close a cycle.
+    cycle: Option<oneshot::Receiver<Vec<WaitForEntry>>>,
+    _joined: Joined,
+    /// Withdraws the edge.
+    _edge: oneshot::Sender<()>,
+}
+
+/// In this mode a request locks its one key even above a newer version, and tells that version's timestamp.
+fn is_forced(request: &PessimisticLockRequest) -> bool {
+    request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock
+}
+
+pub(super) fn refusal(request: &PessimisticLockRequest, error: KeyError) -> PessimisticLockResponse {
+    let failed =
+        PessimisticLockKeyResult { r#type: ResultType::LockResultFailed.into(), ..PessimisticLockKeyResult::default() };
+    PessimisticLockResponse {
+        errors: vec![error],
+        results: Vec::from_iter(is_forced(request).then_some(failed)),
+        ..Default::default()
+    }
+}
+
+pub(super) fn lock(
+    context: Context<'_>,
+    request: &PessimisticLockRequest,
+    rows: &[Bytes],
+    wait: &mut Option<Box<Wait>>,
+) -> Evaluated<PessimisticLockResponse> {
+    context.await_sync()?;
+    let (start_ts, versions, now) = (Timestamp(request.start_version), context.versions(), context.turn.now());
+    let since = wait.as_ref().map_or(now, |wait| wait.since);
+    if let Some(present) = wait {
+        let (key, row) = (&request.mutations[present.index].key, &rows[present.index]);
+        let ended = match versions.own_lock(row, present.holder)? {
+            Some(lock) => match present.end(request, key, &lock, now) {
+                None => return Ok(Step::Wait(since + patience(request))),
+                ended => ended,
+            },
+            None if is_forced(request) => None,
+            // The application has read nothing since the holder's commit, and must take a new timestamp.
+            None => {
+                let commit_ts = if let Some(Outcome::Committed(at)) = versions.history(row, present.holder)?.own {
+                    at
+                } else {
+                    Timestamp::ZERO
+                };
+                let rival = Rival { start_ts: present.holder, commit_ts };
+                Some(errors::conflict(key, &request.primary_lock, start_ts, rival, Reason::PessimisticRetry))
+            }
+        };
+        context.mvcc.metrics().wait_duration.observe(now.since(since).as_secs_f64());
+        *wait = None;
+        ended.map_or(Ok(()), Err)?;
+    }
+
+    let (mut changes, mut response) = (Changes::new(context, Growth::Frees), PessimisticLockResponse::default());
+    for (index, (mutation, row)) in request.mutations.iter().zip(rows).enumerate() {
+        let held = match versions.lock(row)? {
+            Some(lock) if lock.start_ts != start_ts => {
+                let until = since + patience(request);
+                if until <= now {
+                    return Err(errors::locked(&mutation.key, &lock).into());
+                }
+                *wait = Some(Box::new(Wait::begin(context, request, index, row, lock.start_ts, since)));
+                return Ok(Step::Wait(until));
+            }
+            held => held,
+        };
+        lock_key(context, request, mutation, row, held, &mut changes, &mut response)?;
+    }
+    if !changes.is_empty() {
+        context.check_new_lock(start_ts)?;
+    }
+    Ok(changes.answer(response))
+}
+
+/// How long a request waits. Clients ask again after that, which also restores a lost graph.
+fn patience(request: &PessimisticLockRequest) -> Duration {
+    match u64::try_from(request.wait_timeout) {
+        Err(_) => Duration::ZERO,
+        Ok(0) => LONGEST_WAIT,
+        Ok(millis) => Duration::from_millis(millis).min(LONGEST_WAIT),
+    }
+}
+
+/// Locks a key that no other transaction holds, and adds the key's part to the answer.
+fn lock_key(
+    context: Context<'_>,
+    request: &PessimisticLockRequest,
+    mutation: &Mutation,
+    row: &Bytes,
+    held: Option<Lock>,
+    changes: &mut Changes<'_>,
+    response: &mut PessimisticLockResponse,
+) -> Result<(), Stop> {
+    let (key, start_ts, versions) = (&mutation.key, Timestamp(request.start_version), context.versions());
+    let ended = |how| errors::abort(format!("transaction {start_ts} cannot lock key {}: {how}", HexKey(key)));
+    if held.as_ref().is_some_and(|lock| lock.kind != Kind::Pessimistic) {
+        return Err(ended("LockTypeNotMatch, the key is prewritten").into());
+    }
+    // Also for a lock that is held: the repeat of a forced request must tell the conflict again.
+    let history = versions.history(row, start_ts)?;
+    match history.own {
+        _ if planted!("late-lock-after-end") => {}
+        Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
+        Some(Outcome::RolledBack) => {
+            return Err(ended("PessimisticLockRolledBack, the transaction is rolled back").into());
+        }
+        None => {}
+    }
+    let newer = history.newest.filter(|newest| newest.commit_ts.0 > request.for_update_ts);
+    let must_be_new =
+        mutation.assertion() == Assertion::NotExist && (held.is_none() || !planted!("repeat-skips-not-exist"));
+    let tells_value = request.return_values || request.check_existence || newer.is_some();
+    let present = if tells_value || must_be_new {
+        versions.visible(row, Timestamp::MAX)?.filter(Version::has_value)
+    } else {
+        None
+    };
+    let (exists, is_skipped) = (present.is_some(), request.lock_only_if_exists && present.is_none());
+    if let Some(newer) = &newer
+        && (!is_forced(request) || is_skipped || must_be_new && exists)
+    {
+        return Err(
+            errors::conflict(key, &request.primary_lock, start_ts, newer.rival(), Reason::PessimisticRetry).into()
+        );
+    }
+    if must_be_new && exists {
+        return Err(errors::already_exists(key).into());
+    }
+
+    let for_update_ts = newer.as_ref().map_or(Timestamp(request.for_update_ts), |newer| newer.commit_ts);
+    if !is_skipped && held.as_ref().is_none_or(|held| held.for_update_ts < for_update_ts) {
+        let (ttl_ms, min_commit_ts) = held.map_or((0, Timestamp::ZERO), |held| (held.ttl_ms, held.min_commit_ts));
+        // The newer version's timestamp was computed, and the oracle may still give it to this transaction's commit.
+        let above_newer = newer.as_ref().map_or(Timestamp::ZERO, |newer| newer.commit_ts.next());
+        let lock = Lock {
+            kind: Kind::Pessimistic,
+            primary: request.primary_lock.clone(),
+            start_ts,
+            ttl_ms: ttl_ms.max(request.lock_ttl),
+            for_update_ts,
+            min_commit_ts: min_commit_ts.max(Timestamp(request.min_commit_ts)).max(above_newer),
+            txn_size: 0,
+            is_async: false,
+            secondaries: Vec::new(),
+            value: None,
+        };
+        changes.put_lock(row, &lock);
+    }
+
+    let wanted = present.filter(|_| request.return_values || newer.is_some());
+    let value = wanted.map(|version| versions.value(row, version.record)).transpose()?.unwrap_or_default();
+    context.turn.take_room(value.len())?;
+    if is_forced(request) {
+        let kind =
+            if newer.is_some() { ResultType::LockResultLockedWithConflict } else { ResultType::LockResultNormal };
+        let locked_with_conflict_ts = newer.map_or(0, |newer| newer.commit_ts.0);
+        response.results.push(PessimisticLockKeyResult {
+            r#type: kind.into(),
+            value,
+            existence: exists,
+            locked_with_conflict_ts,
+            ..Default::default()
+        });
+    } else if tells_value {
+        response.not_founds.push(!exists);
+        response.values.extend(request.return_values.then_some(value));
+    }
+    Ok(())
+}
+
+impl Wait {
+    fn begin(
+        context: Context<'_>,
+        request: &PessimisticLockRequest,
+        index: usize,
+        row: &Bytes,
+        holder: Timestamp,
+        since: Instant,
+    ) -> Self {
+        // A copy, because the graph must not keep the whole request in memory.
+        let key = Bytes::copy_from_slice(&request.mutations[index].key);
+        let resource_group_tag =
+            request.context.as_ref().map(|context| context.resource_group_tag.clone()).unwrap_or_default();
+        let edge = WaitForEntry {
+            txn: request.start_version,
+            wait_for_txn: holder.0,
+            key_hash: key::hash(&key),
+            key,
+            resource_group_tag,
+            wait_time: 0,
+        };
+        let _joined = context.memory.waiters.join(
+            row.clone(),
+            edge.clone(),
+            since,
+            context.turn.waker(),
+            &context.mvcc.metrics().waiters,
+        );
+        let (_edge, ended) = oneshot::channel();
+        // No transaction waits for one that has no lock.
+        let cycle = (!request.is_first_lock).then(|| {
+            let (responder, cycle) = context.ask();
+            context.mvcc.queue(Chore::Detect { edge, responder, ended });
+            cycle
+        });
+        Self { index, holder, since, cycle, _joined, _edge }
+    }
+
+    /// Why the wait ends although the holder still has its lock.
+    fn end(&mut self, request: &PessimisticLockRequest, key: &Bytes, lock: &Lock, now: Instant) -> Option<KeyError> {
+        let wait_chain = self.cycle.as_mut().and_then(|cycle| cycle.try_recv().ok().flatten()).unwrap_or_default();
+        // The wait before the request's own one is for a key that the request's transaction holds.
+        if let [.., held, _] = &wait_chain[..] {
+            let (deadlock_key, deadlock_key_hash) = (held.key.clone(), held.key_hash);
+            let deadlock =
+                Deadlock { lock_ts: self.holder.0, lock_key: key.clone(), deadlock_key_hash, deadlock_key, wait_chain };
+            return Some(KeyError { deadlock: Some(deadlock), ..KeyError::default() });
+        }
+        (now >= self.since + patience(request)).then(|| errors::locked(key, lock))
+    }
+}

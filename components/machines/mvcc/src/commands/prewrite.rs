@@ -1,0 +1,312 @@
+//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are written, or none.
+
+use bytes::Bytes;
+use layer::Step;
+use observe::metrics::txn::CommitMode;
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::write_conflict::Reason;
+use proto::kvrpcpb::{
+    Assertion, AssertionFailed, AssertionLevel, KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse,
+};
+use types::range::HexKey;
+use types::{Growth, Timestamp, planted};
+
+use super::progress::Progress;
+use crate::changes::Changes;
+use crate::chores::Outcome;
+use crate::context::{Context, Evaluated, Stop};
+use crate::errors::{self, Rival};
+use crate::record::{Kind, Lock, Record};
+use crate::versions::Version;
+
+/// The longest value in a lock. A commit copies it.
+const LOCK_VALUE_BYTES: usize = 255;
+/// The longest value in a version that a one-phase commit writes.
+const VERSION_VALUE_BYTES: usize = 1024;
+
+/// What a prewrite finds at one key.
+enum Found {
+    /// The key may be written. It may have the transaction's pessimistic lock, and a version that the commit must stay above.
+    Free {
+        held: Option<Lock>,
+        newest: Timestamp,
+    },
+    /// An earlier copy of the request has locked the key.
+    Prewritten(Lock),
+    /// The transaction has committed, so the request is a late copy.
+    Committed(Timestamp),
+    Refused(Box<KeyError>),
+}
+
+impl From<KeyError> for Found {
+    fn from(error: KeyError) -> Self {
+        Self::Refused(Box::new(error))
+    }
+}
+
+/// One request in its evaluation.
+struct Prewrite<'a> {
+    context: Context<'a>,
+    request: &'a PrewriteRequest,
+    start_ts: Timestamp,
+    for_update_ts: Timestamp,
+}
+
+pub(super) fn prewrite(
+    context: Context<'_>,
+    request: &PrewriteRequest,
+    progress: &Progress,
+) -> Evaluated<PrewriteResponse> {
+    context.await_sync()?;
+    let prewrite = Prewrite {
+        context,
+        request,
+        start_ts: Timestamp(request.start_version),
+        for_update_ts: Timestamp(request.for_update_ts),
+    };
+    if planted!("safe-point-before-own-status") {
+        context.check_new_lock(prewrite.start_ts)?;
+    }
+    let wanted = prewrite.wanted_mode();
+    let max_ts = progress.early_max_ts.unwrap_or_else(|| context.memory.max_ts());
+    let (mut free, mut prewritten, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut newest_version = Timestamp::ZERO;
+    // Every key is examined before an error is answered: a commit at any key makes the request a late copy.
+    for (index, (mutation, row)) in request.mutations.iter().zip(&progress.rows).enumerate() {
+        match prewrite.examine(index, mutation, row)? {
+            Found::Committed(commit_ts) => return Ok(Step::Answer(response(wanted, commit_ts))),
+            Found::Refused(error) => errors.push(*error),
+            Found::Prewritten(lock) => prewritten.push(lock),
+            Found::Free { .. } if mutation.op() == Op::CheckNotExists => {}
+            Found::Free { held, newest } => {
+                newest_version = newest_version.max(newest);
+                free.push((mutation, row, held));
+            }
+        }
+    }
+    if !errors.is_empty() {
+        return Ok(Step::Answer(PrewriteResponse { errors: most_urgent(errors), ..PrewriteResponse::default() }));
+    }
+    let mut commit_ts = prewrite.start_ts.max(prewrite.for_update_ts).next().max(Timestamp(request.min_commit_ts));
+    if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
+        // After the look for the own locks and commit, so that a repeat still succeeds (T18).
+        context.check_new_lock(prewrite.start_ts)?;
+        if newest_version > max_ts.max(prewrite.for_update_ts).max(prewrite.start_ts)
+            && !planted!("commit-overtakes-oracle")
+        {
+            // A blind write must commit above that version. One above it may be a timestamp that the oracle has not given yet (T10).
+            return Err(context.sync_again());
+        }
+        let held = free
+            .iter()
+            .filter_map(|(.., held)| held.as_ref())
+            .map(|lock| lock.min_commit_ts.max(lock.for_update_ts.next()));
+        commit_ts = held.fold(commit_ts.max(max_ts.max(newest_version).next()), Timestamp::max);
+    }
+
+    // An earlier copy has chosen the mode. A request falls back as a whole, and one-phase commit never falls back to async commit.
+    let is_too_late = request.max_commit_ts != 0
+        && commit_ts.0 > request.max_commit_ts
+        && (!free.is_empty() || prewritten.is_empty());
+    let keeps_mode = |lock: &Lock| wanted == CommitMode::Async && (lock.is_async || planted!("repeat-says-async"));
+    let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
+    let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
+    let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
+    // The client and a resolver must compute the same timestamp, so only the values of locks count.
+    let largest = prewritten.iter().map(|lock| lock.min_commit_ts).max();
+    let answered =
+        if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
+    for (mutation, row, held) in free {
+        prewrite.write(&mut changes, mutation, row, held, mode, commit_ts);
+    }
+    Ok(changes.answer(response(mode, answered)))
+}
+
+impl Prewrite<'_> {
+    fn wanted_mode(&self) -> CommitMode {
+        match (self.request.try_one_pc, self.request.use_async_commit) {
+            (true, _) => CommitMode::OnePhase,
+            (false, true) => CommitMode::Async,
+            (false, false) => CommitMode::TwoPhase,
+        }
+    }
+
+    /// How a key of a pessimistic transaction is checked; `None` in an optimistic transaction.
+    fn action(&self, index: usize) -> Option<PessimisticAction> {
+        let named =
+            self.request.pessimistic_actions.get(index).and_then(|number| PessimisticAction::try_from(*number).ok());
+        (self.for_update_ts != Timestamp::ZERO).then(|| named.unwrap_or(PessimisticAction::SkipPessimisticCheck))
+    }
+
+    fn examine(&self, index: usize, mutation: &Mutation, row: &[u8]) -> Result<Found, Stop> {
+        let (key, start_ts, action) = (&mutation.key, self.start_ts, self.action(index));
+        let must_hold = action == Some(PessimisticAction::DoPessimisticCheck);
+        let rival = match self.context.versions().lock(row)? {
+            Some(lock) if lock.start_ts == start_ts => return self.examine_own(index, mutation, row, lock),
+            rival => rival,
+        };
+        let mut history = self.context.versions().history(row, start_ts)?;
+        let is_blind = action == Some(PessimisticAction::SkipPessimisticCheck);
+        let is_retry = self.request.context.as_ref().is_some_and(|context| context.is_retry_request);
+        if planted!("late-prewrite-written-twice") && is_blind
+            || planted!("retry-flag-trusted") && is_blind && !is_retry
+            || planted!("locked-before-own-status") && rival.is_some()
+        {
+            history.own = None;
+        }
+        let conflict =
+            |rival, reason| errors::conflict(key, &self.request.primary_lock, start_ts, rival, reason).into();
+        let newer = history.newest.as_ref().filter(|newest| newest.commit_ts > start_ts);
+        Ok(match (history.own, rival, newer) {
+            (Some(Outcome::Committed(commit_ts)), ..) => Found::Committed(commit_ts),
+            // A lost pessimistic lock is taken again only if the key has not changed since the start.
+            (own, rival, newer) if must_hold && (own.is_some() || rival.is_some() || newer.is_some()) => {
+                errors::pessimistic_lock_not_found(key, start_ts).into()
+            }
+            (Some(Outcome::RolledBack), ..) => {
+                conflict(Rival { start_ts, commit_ts: start_ts }, Reason::SelfRolledBack)
+            }
+            // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for each other for ever.
+            (None, Some(lock), _) if action.is_some() => errors::locked(key, &Lock { ttl_ms: 0, ..lock }).into(),
+            (None, Some(lock), _) => errors::locked(key, &lock).into(),
+            (None, None, Some(newer)) if !is_blind => {
+                conflict(newer.rival(), if action.is_some() { Reason::LazyUniquenessCheck } else { Reason::Optimistic })
+            }
+            (None, None, _) => match self.check_value(mutation, row, !is_blind)? {
+                Some(error) => error.into(),
+                None => Found::Free { held: None, newest: newer.map_or(Timestamp::ZERO, |newer| newer.commit_ts) },
+            },
+        })
+    }
+
+    fn examine_own(&self, index: usize, mutation: &Mutation, row: &[u8], lock: Lock) -> Result<Found, Stop> {
+        if lock.kind != Kind::Pessimistic {
+            return Ok(Found::Prewritten(lock));
+        }
+        if self.action(index).is_none() {
+            let key = HexKey(&mutation.key);
+            return Ok(errors::abort(format!(
+                "LockTypeNotMatch: an optimistic prewrite meets its own pessimistic lock at key {key}"
+            ))
+            .into());
+        }
+        // A late copy of a lock request may have taken a lost lock again, at a later timestamp than the client's read.
+        let mut constraints =
+            self.request.for_update_ts_constraints.iter().filter(|constraint| constraint.index as usize == index);
+        if constraints.any(|constraint| constraint.expected_for_update_ts != lock.for_update_ts.0)
+            && !planted!("constraints-unchecked")
+        {
+            return Ok(errors::pessimistic_lock_not_found(&mutation.key, self.start_ts).into());
+        }
+        let is_strict =
+            self.request.assertion_level() == AssertionLevel::Strict && mutation.assertion() != Assertion::None;
+        let failed = if is_strict {
+            self.check_assertion(mutation, self.context.versions().visible(row, Timestamp::MAX)?)
+        } else {
+            None
+        };
+        Ok(failed.map_or(Found::Free { held: Some(lock), newest: Timestamp::ZERO }, Found::from))
+    }
+
+    /// Checks what the mutation says of the key's present value. The level `Fast` checks only keys whose conflicts were checked.
+    fn check_value(&self, mutation: &Mutation, row: &[u8], is_checked: bool) -> Result<Option<KeyError>, Stop> {
+        let must_be_new = matches!(mutation.op(), Op::Insert | Op::CheckNotExists);
+        let level = self.request.assertion_level();
+        let is_asserted = mutation.assertion() != Assertion::None
+            && (level == AssertionLevel::Strict || level == AssertionLevel::Fast && is_checked);
+        if !must_be_new && !is_asserted {
+            return Ok(None);
+        }
+        let present = self.context.versions().visible(row, Timestamp::MAX)?;
+        if must_be_new && present.as_ref().is_some_and(Version::has_value) {
+            return Ok(Some(errors::already_exists(&mutation.key)));
+        }
+        Ok(if is_asserted { self.check_assertion(mutation, present) } else { None })
+    }
+
+    fn check_assertion(&self, mutation: &Mutation, present: Option<Version>) -> Option<KeyError> {
+        if present.as_ref().is_some_and(Version::has_value) == (mutation.assertion() == Assertion::Exist) {
+            return None;
+        }
+        let (existing_start_ts, existing_commit_ts) =
+            present.map_or((0, 0), |version| (version.record.start_ts.0, version.commit_ts.0));
+        let (start_ts, key, assertion) = (self.start_ts.0, mutation.key.clone(), mutation.assertion);
+        let failed = AssertionFailed { start_ts, key, assertion, existing_start_ts, existing_commit_ts };
+        Some(KeyError { assertion_failed: Some(failed), ..KeyError::default() })
+    }
+
+    fn write(
+        &self,
+        changes: &mut Changes<'_>,
+        mutation: &Mutation,
+        row: &Bytes,
+        held: Option<Lock>,
+        mode: CommitMode,
+        commit_ts: Timestamp,
+    ) {
+        let (request, start_ts, kind) = (self.request, self.start_ts, kind(mutation));
+        let longest = if mode == CommitMode::OnePhase { VERSION_VALUE_BYTES } else { LOCK_VALUE_BYTES };
+        let value = if kind == Kind::Put { changes.place_value(row, start_ts, &mutation.value, longest) } else { None };
+        if mode == CommitMode::OnePhase {
+            changes.put_version(row, commit_ts, &Record { kind, start_ts, value });
+            changes.count(mode);
+            if held.is_some() {
+                changes.unlock(row);
+            }
+            return;
+        }
+        let is_async = mode == CommitMode::Async;
+        let mut lock = Lock {
+            kind,
+            primary: request.primary_lock.clone(),
+            start_ts,
+            ttl_ms: request.lock_ttl,
+            for_update_ts: self.for_update_ts,
+            min_commit_ts: if is_async { commit_ts } else { Timestamp(request.min_commit_ts) },
+            txn_size: request.txn_size,
+            is_async,
+            secondaries: if is_async && mutation.key == request.primary_lock {
+                request.secondaries.clone()
+            } else {
+                Vec::new()
+            },
+            value,
+        };
+        if let Some(held) = held {
+            lock.ttl_ms = lock.ttl_ms.max(held.ttl_ms);
+            lock.for_update_ts = lock.for_update_ts.max(held.for_update_ts);
+            lock.min_commit_ts = lock.min_commit_ts.max(held.min_commit_ts);
+        }
+        changes.put_lock(row, &lock);
+    }
+}
+
+fn kind(mutation: &Mutation) -> Kind {
+    match mutation.op() {
+        Op::Put | Op::Insert => Kind::Put,
+        Op::Del => Kind::Delete,
+        _ => Kind::Lock,
+    }
+}
+
+/// The answer in a mode. client-go ends its process when it gets a timestamp of another mode.
+fn response(mode: CommitMode, commit_ts: Timestamp) -> PrewriteResponse {
+    match mode {
+        CommitMode::OnePhase => PrewriteResponse { one_pc_commit_ts: commit_ts.0, ..PrewriteResponse::default() },
+        CommitMode::Async => PrewriteResponse { min_commit_ts: commit_ts.0, ..PrewriteResponse::default() },
+        CommitMode::TwoPhase => PrewriteResponse::default(),
+    }
+}
+
+/// The first final error; else all locks, which the client resolves together; else the first failed assertion.
+fn most_urgent(mut errors: Vec<KeyError>) -> Vec<KeyError> {
+    if let Some(at) = errors.iter().position(|error| error.locked.is_none() && error.assertion_failed.is_none()) {
+        return vec![errors.swap_remove(at)];
+    }
+    if errors.iter().any(|error| error.locked.is_some()) {
+        errors.retain(|error| error.locked.is_some());
+    } else {
+        errors.truncate(1);
+    }
+    errors
+}

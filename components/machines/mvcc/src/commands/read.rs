@@ -1,0 +1,151 @@
+//! Reads of single keys, and what a lock means for a read.
+
+use bytes::Bytes;
+use layer::Step;
+use proto::kvrpcpb::write_conflict::Reason;
+use proto::kvrpcpb::{
+    self, BatchGetRequest, BatchGetResponse, GetRequest, GetResponse, IsolationLevel, KeyError, KvPair,
+};
+use types::{Timestamp, planted};
+
+use super::progress::Progress;
+use crate::context::{Context, Evaluated, Stop};
+use crate::errors::{self, Rival};
+use crate::record::Lock;
+use crate::versions::Version;
+
+/// A reader: its timestamp, and what it knows of other transactions.
+pub(super) struct Reader<'a> {
+    pub(super) at: Timestamp,
+    isolation: IsolationLevel,
+    /// Transactions that will not commit at or before `at`.
+    resolved: &'a [u64],
+    /// Transactions that have committed at or before `at`.
+    committed: &'a [u64],
+}
+
+/// What a lock means for a reader.
+pub(super) enum Meaning {
+    /// The versions decide.
+    Nothing,
+    /// The lock is the newest version.
+    Committed(Version),
+    /// The reader must find out how the lock's transaction ends.
+    Blocks(Box<KeyError>),
+}
+
+impl<'a> Reader<'a> {
+    /// A lock does not know its commit timestamp, so a reader that needs this timestamp takes no lock as a version.
+    pub(super) fn new(at: u64, context: Option<&'a kvrpcpb::Context>, needs_commit_ts: bool) -> Self {
+        Self {
+            at: Timestamp(at),
+            isolation: context.map_or(IsolationLevel::Si, kvrpcpb::Context::isolation_level),
+            resolved: context.map_or(&[], |context| &context.resolved_locks),
+            committed: context.filter(|_| !needs_commit_ts).map_or(&[], |context| &context.committed_locks),
+        }
+    }
+
+    /// The timestamp at which the reader looks for versions. With `RcCheckTs` a newer version is an error, and so must be found.
+    pub(super) fn horizon(&self) -> Timestamp {
+        if self.isolation == IsolationLevel::RcCheckTs { Timestamp::MAX } else { self.at }
+    }
+
+    pub(super) fn meaning(&self, key: &Bytes, lock: &Lock) -> Meaning {
+        if !lock.kind.is_data() || self.isolation == IsolationLevel::Rc || self.resolved.contains(&lock.start_ts.0) {
+            return Meaning::Nothing;
+        }
+        if self.isolation == IsolationLevel::RcCheckTs {
+            return Meaning::Blocks(self.changed(key, Rival { start_ts: lock.start_ts, commit_ts: Timestamp::ZERO }));
+        }
+        // While the primary of a two-phase commit is locked, its transaction has not committed.
+        let is_undecided =
+            !self.at.is_finite() && lock.primary == key && (!lock.is_async || planted!("max-read-skips-async"));
+        if lock.start_ts > self.at || lock.min_commit_ts > self.at || is_undecided {
+            Meaning::Nothing
+        } else if self.committed.contains(&lock.start_ts.0) {
+            Meaning::Committed(Version { commit_ts: Timestamp::ZERO, record: lock.to_record() })
+        } else {
+            Meaning::Blocks(Box::new(errors::locked(key, lock)))
+        }
+    }
+
+    /// The pair for a key; `None` if the key has no value. Takes room for the pair.
+    pub(super) fn pair(
+        &self,
+        context: Context<'_>,
+        row: &[u8],
+        key: Bytes,
+        version: Version,
+        key_only: bool,
+    ) -> Result<Option<KvPair>, Stop> {
+        if version.commit_ts > self.at {
+            return Err(Stop::Key(self.changed(&key, version.rival())));
+        }
+        if !version.has_value() {
+            return Ok(None);
+        }
+        let value = if key_only { Bytes::new() } else { context.versions().value(row, version.record)? };
+        context.turn.take_room(key.len() + value.len())?;
+        Ok(Some(KvPair { key, value, commit_ts: version.commit_ts.0, error: None }))
+    }
+
+    /// Reads one key. A lock that blocks gives a pair with the error alone.
+    fn read(&self, context: Context<'_>, row: &[u8], key: &Bytes) -> Result<Option<KvPair>, Stop> {
+        let versions = context.versions();
+        let version = match versions.lock(row)?.map_or(Meaning::Nothing, |lock| self.meaning(key, &lock)) {
+            Meaning::Nothing => versions.visible(row, self.horizon())?,
+            Meaning::Committed(version) => Some(version),
+            Meaning::Blocks(error) => return blocked(context, error).map(Some),
+        };
+        version.map_or(Ok(None), |version| self.pair(context, row, key.clone(), version, false))
+    }
+
+    fn changed(&self, key: &Bytes, rival: Rival) -> Box<KeyError> {
+        Box::new(errors::conflict(key, &Bytes::new(), self.at, rival, Reason::RcCheckTs))
+    }
+}
+
+/// The pair for a key that is locked. Takes room for the pair.
+pub(super) fn blocked(context: Context<'_>, error: Box<KeyError>) -> Result<KvPair, Stop> {
+    context.turn.take_room(prost::Message::encoded_len(&*error))?;
+    Ok(KvPair { error: Some(error), ..KvPair::default() })
+}
+
+/// The pairs of an answer that has only an error.
+pub(super) fn only(error: &KeyError) -> Vec<KvPair> {
+    vec![KvPair { error: Some(Box::new(error.clone())), ..KvPair::default() }]
+}
+
+pub(super) fn get(context: Context<'_>, request: &GetRequest, row: &[u8]) -> Evaluated<GetResponse> {
+    let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
+    context.check_read(reader.at)?;
+    Ok(Step::Answer(match reader.read(context, row, &request.key)? {
+        Some(KvPair { error, value, commit_ts, .. }) => GetResponse {
+            error,
+            value,
+            commit_ts: if request.need_commit_ts { commit_ts } else { 0 },
+            ..GetResponse::default()
+        },
+        None => GetResponse { not_found: true, ..GetResponse::default() },
+    }))
+}
+
+pub(super) fn batch_get(
+    context: Context<'_>,
+    request: &BatchGetRequest,
+    progress: &mut Progress,
+) -> Evaluated<BatchGetResponse> {
+    let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
+    context.check_read(reader.at)?;
+    for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
+        if context.turn.is_slice_over() {
+            return Ok(Step::More);
+        }
+        let pair = reader.read(context, row, key)?;
+        progress
+            .pairs
+            .extend(pair.map(|pair| if request.need_commit_ts { pair } else { KvPair { commit_ts: 0, ..pair } }));
+        progress.done += 1;
+    }
+    Ok(Step::Answer(BatchGetResponse { pairs: std::mem::take(&mut progress.pairs), ..BatchGetResponse::default() }))
+}

@@ -1,0 +1,142 @@
+//! Whether a transaction lives: its heartbeats, and the questions of those who meet its locks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use layer::Step;
+use proto::kvrpcpb::{
+    Action, CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, CheckTxnStatusRequest, CheckTxnStatusResponse,
+    KeyError, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
+};
+use types::{Growth, Responder, Timestamp, planted};
+
+use crate::changes::Changes;
+use crate::chores::{Chore, Goal, Outcome, Resolve};
+use crate::context::{Context, Evaluated};
+use crate::errors::{self, lock_info};
+use crate::record::{Kind, Lock};
+
+/// The time after the expiry of an async lock in which clients may resolve the lock themselves.
+const CLIENTS_TURN: Duration = Duration::from_secs(1);
+
+pub(super) fn heartbeat(
+    context: Context<'_>,
+    request: &TxnHeartBeatRequest,
+    row: &Bytes,
+) -> Evaluated<TxnHeartBeatResponse> {
+    let start_ts = Timestamp(request.start_version);
+    let lock = context
+        .versions()
+        .own_lock(row, start_ts)?
+        .ok_or_else(|| errors::txn_not_found(&request.primary_lock, start_ts))?;
+    context.note_used(start_ts);
+    let (mut changes, lock_ttl) = (Changes::new(context, Growth::Frees), lock.ttl_ms.max(request.advise_lock_ttl));
+    if lock_ttl > lock.ttl_ms {
+        changes.put_lock(row, &Lock { ttl_ms: lock_ttl, ..lock });
+    }
+    Ok(changes.answer(TxnHeartBeatResponse { lock_ttl, ..TxnHeartBeatResponse::default() }))
+}
+
+pub(super) fn check_primary(
+    context: Context<'_>,
+    request: &CheckTxnStatusRequest,
+    row: &Bytes,
+) -> Evaluated<CheckTxnStatusResponse> {
+    let (key, start_ts, versions) = (&request.primary_key, Timestamp(request.lock_ts), context.versions());
+    let mut changes = Changes::new(context, Growth::Ends);
+    match versions.own_lock(row, start_ts)? {
+        // A pessimistic transaction may choose another primary, and then this key decides nothing.
+        Some(lock) if request.verify_is_primary && lock.primary != key && !planted!("primary-unverified") => {
+            if lock.kind != Kind::Pessimistic || request.resolving_pessimistic_lock {
+                let mismatch = PrimaryMismatch { lock_info: Some(lock_info(key, &lock)) };
+                return Err(KeyError { primary_mismatch: Some(mismatch), ..KeyError::default() }.into());
+            }
+            changes.unlock(row);
+        }
+        Some(lock) => return Ok(check_lock(context, request, row, lock)),
+        None => {}
+    }
+    let mut response = CheckTxnStatusResponse::default();
+    match versions.history(row, start_ts)?.own {
+        Some(Outcome::Committed(commit_ts)) => response.commit_version = commit_ts.0,
+        Some(Outcome::RolledBack) => {}
+        None if !request.rollback_if_not_exist => response.error = Some(Box::new(errors::txn_not_found(key, start_ts))),
+        None if request.resolving_pessimistic_lock => response.set_action(Action::LockNotExistDoNothing),
+        None => {
+            // The prewrite of the primary may still be on its way.
+            if !planted!("status-without-rollback") {
+                changes.forbid(row, start_ts);
+            }
+            response.set_action(Action::LockNotExistRollback);
+        }
+    }
+    Ok(changes.answer(response))
+}
+
+/// The status of a transaction whose primary is locked.
+fn check_lock(
+    context: Context<'_>,
+    request: &CheckTxnStatusRequest,
+    row: &Bytes,
+    mut lock: Lock,
+) -> Step<CheckTxnStatusResponse> {
+    let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
+    let (mut changes, mut response) = (Changes::new(context, Growth::Ends), CheckTxnStatusResponse::default());
+    if lock.is_async && (!request.force_sync_commit || planted!("force-sync-ignored")) {
+        // Only all locks together decide. Some clients never look at the others, so the store's resolver does (T14).
+        if lock.is_expired(context.memory.max_ts().minus(CLIENTS_TURN)) {
+            let resolve = Resolve { primary: lock.primary.clone(), start_ts: lock.start_ts, goal: Goal::Decide };
+            context.mvcc.queue(Chore::Resolve(resolve, Responder::new(drop)));
+        }
+    } else if lock.is_expired(current_ts) {
+        context.mvcc.metrics().expired.inc();
+        if lock.kind == Kind::Pessimistic && request.resolving_pessimistic_lock {
+            changes.unlock(row);
+            response.set_action(Action::TtlExpirePessimisticRollback);
+        } else {
+            changes.roll_back(row, &lock);
+            response.set_action(Action::TtlExpireRollback);
+        }
+        return changes.answer(response);
+    } else {
+        // A lock that commits after the caller's timestamp does not block the caller.
+        if lock.min_commit_ts != Timestamp::ZERO && caller.is_finite() && caller >= lock.min_commit_ts {
+            lock.min_commit_ts = caller.next().max(current_ts);
+            changes.put_lock(row, &lock);
+        }
+        if !caller.is_finite() || caller != Timestamp::ZERO && lock.min_commit_ts > caller {
+            response.set_action(Action::MinCommitTsPushed);
+        }
+    }
+    // Clients take a time of zero for a lock that is gone.
+    response.lock_ttl = lock.ttl_ms.max(1);
+    response.lock_info = Some(Box::new(lock_info(&request.primary_key, &lock)));
+    changes.answer(response)
+}
+
+/// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.
+pub(super) fn check_secondaries(
+    context: Context<'_>,
+    request: &CheckSecondaryLocksRequest,
+    rows: &[Bytes],
+) -> Evaluated<CheckSecondaryLocksResponse> {
+    let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
+    let (mut changes, mut locks) = (Changes::new(context, Growth::Ends), Vec::new());
+    for (key, row) in request.keys.iter().zip(rows) {
+        let mut response = CheckSecondaryLocksResponse::default();
+        match versions.own_lock(row, start_ts)? {
+            Some(lock) if lock.kind != Kind::Pessimistic => {
+                locks.push(lock_info(key, &lock));
+                continue;
+            }
+            Some(lock) => changes.roll_back(row, &lock),
+            None => match versions.history(row, start_ts)?.own {
+                Some(Outcome::Committed(commit_ts)) => response.commit_ts = commit_ts.0,
+                Some(Outcome::RolledBack) => {}
+                None => changes.forbid(row, start_ts),
+            },
+        }
+        return Ok(changes.answer(response));
+    }
+    Ok(Step::Answer(CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() }))
+}

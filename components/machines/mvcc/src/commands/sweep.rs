@@ -1,0 +1,167 @@
+//! Deletes the versions that no read at or above the GC safe point can see (T20).
+//!
+//! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions that it hides.
+//! These keys never change, because the walk has resolved all older locks. So a batch needs no second look under its latches.
+
+use bytes::Bytes;
+use layer::{Step, WriteBatch};
+use proto::txn::{SweepRequest, SweepResponse};
+use types::{ColumnFamily, KeyRange, Timestamp, planted};
+
+use crate::context::{Context, Evaluated};
+use crate::key;
+use crate::record::{Kind, Record};
+use crate::versions::{parts, pass};
+
+/// The bounds of one batch.
+const BATCH_ROWS: usize = 256;
+const BATCH_KEYS: usize = 1024;
+const BATCH_BYTES: usize = 256 << 10;
+/// A request ends at the first row after so many bytes were read.
+const REQUEST_BYTES: u64 = 1 << 20;
+/// A request ends within a row after so many batches. The next request then passes the deleted keys of the row again.
+const REQUEST_BATCHES: usize = 128;
+
+/// One request's way through its rows.
+#[derive(Default)]
+pub(super) struct Sweep {
+    response: SweepResponse,
+    /// The next stored key to look at; `None` before the first slice.
+    position: Option<Bytes>,
+    row: Option<Row>,
+    garbage: Garbage,
+    /// Whether the garbage is complete for a batch, so that the next evaluation has its latches.
+    is_full: bool,
+    batches: usize,
+    is_over: bool,
+}
+
+/// The row at the position.
+struct Row {
+    row: Bytes,
+    /// Whether the newest put or delete at or below the safe point was passed.
+    has_newest: bool,
+    /// That version's key, if the version is a delete.
+    delete: Option<Bytes>,
+}
+
+#[derive(Default)]
+struct Garbage {
+    batch: WriteBatch,
+    rows: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl Garbage {
+    fn add(&mut self, row: &Bytes, family: ColumnFamily, key: Bytes) {
+        if self.rows.last() != Some(row) {
+            self.rows.push(row.clone());
+        }
+        self.bytes += key.len();
+        self.batch.delete(family, key);
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.len() >= BATCH_ROWS || self.batch.mutations.len() >= BATCH_KEYS || self.bytes >= BATCH_BYTES
+    }
+}
+
+impl Sweep {
+    /// The rows to latch for the next evaluation; none while the sweep searches.
+    pub(super) fn rows(&self) -> &[Bytes] {
+        if self.is_full { &self.garbage.rows } else { &[] }
+    }
+
+    pub(super) fn evaluate(&mut self, context: Context<'_>, request: &SweepRequest) -> Evaluated<SweepResponse> {
+        if std::mem::take(&mut self.is_full) {
+            return Ok(self.delete(context));
+        }
+        if self.position.is_none() {
+            // One safe point for the whole request: under a newer one, the versions before the position would have been judged differently.
+            self.response.safe_point = context.mvcc.safe_points().gc.0;
+            if self.response.safe_point == 0 {
+                return Ok(Step::Answer(self.response.clone()));
+            }
+            // A start inside a row would miss the row's newest version, and keep an older one in its place.
+            self.position =
+                Some(key::row(&request.start_row).map_or_else(|| request.start_row.clone(), Bytes::copy_from_slice));
+        }
+        if !context.turn.is_long() {
+            return Ok(Step::More);
+        }
+        self.search(context)?;
+        self.is_full = !self.garbage.rows.is_empty() && (self.is_over || self.garbage.is_full());
+        Ok(match (self.is_full, self.is_over) {
+            (true, _) => Step::Again,
+            (false, true) => Step::Answer(self.response.clone()),
+            (false, false) => Step::More,
+        })
+    }
+
+    /// Collects garbage until the batch is full, the slice is over, or the request ends.
+    fn search(&mut self, context: Context<'_>) -> Result<(), layer::ReadError> {
+        let (safe_point, start) = (Timestamp(self.response.safe_point), self.position.clone().unwrap_or_default());
+        let mut cursor = context.versions().cursor(ColumnFamily::Write, KeyRange { start, end: Bytes::new() })?;
+        cursor.seek_to_first()?;
+        loop {
+            let entry = cursor.entry();
+            if let Some(Row { row, delete: Some(delete), .. }) =
+                self.row.take_if(|row| entry.is_none_or(|(stored, _)| !stored.starts_with(&row.row)))
+            {
+                self.garbage.add(&row, ColumnFamily::Write, delete);
+            }
+            let Some((stored, value)) = entry else {
+                self.is_over = true;
+                return Ok(());
+            };
+            let (row, timestamp, is_rollback) = parts(stored)?;
+            if self.batches >= REQUEST_BATCHES || self.row.is_none() && self.response.read_bytes >= REQUEST_BYTES {
+                (self.is_over, self.response.next_row) = (true, Some(Bytes::copy_from_slice(row)));
+                return Ok(());
+            }
+            if self.garbage.is_full() || context.turn.is_slice_over() {
+                self.position = Some(Bytes::copy_from_slice(stored));
+                return Ok(());
+            }
+            self.response.read_bytes += (stored.len() + value.len()) as u64;
+            let state = self.row.get_or_insert_with(|| Row {
+                row: Bytes::copy_from_slice(row),
+                has_newest: false,
+                delete: None,
+            });
+            if timestamp > safe_point {
+                let is_newer = |stored: &[u8]| {
+                    key::version(stored).is_some_and(|(row, timestamp, _)| row == state.row && timestamp > safe_point)
+                };
+                pass(&mut cursor, is_newer, || key::commit(&state.row, safe_point))?;
+                continue;
+            }
+            let record = (!is_rollback).then(|| Record::decode(value)).transpose()?;
+            match record {
+                Some(record) if record.kind.is_data() && !std::mem::replace(&mut state.has_newest, true) => {
+                    state.delete = (record.kind == Kind::Delete).then(|| Bytes::copy_from_slice(stored));
+                    if planted!("sweep-keeps-hidden-versions") && state.delete.is_some() {
+                        let end = key::behind(&state.row);
+                        cursor.seek(&end)?;
+                        continue;
+                    }
+                }
+                record => {
+                    self.garbage.add(&state.row, ColumnFamily::Write, Bytes::copy_from_slice(stored));
+                    if let Some(record) = record.filter(Record::has_long_value) {
+                        self.garbage.add(&state.row, ColumnFamily::Default, key::value(&state.row, record.start_ts));
+                    }
+                }
+            }
+            cursor.forward()?;
+        }
+    }
+
+    fn delete(&mut self, context: Context<'_>) -> Step<SweepResponse> {
+        let batch = std::mem::take(&mut self.garbage).batch;
+        self.batches += 1;
+        self.response.deleted_keys += batch.mutations.len() as u64;
+        context.mvcc.metrics().swept_keys.inc_by(batch.mutations.len() as u64);
+        Step::Write(batch, self.is_over.then(|| self.response.clone()))
+    }
+}

@@ -1,0 +1,141 @@
+//! What every command has at hand during an evaluation, and the checks that many commands share.
+
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use layer::{ReadError, Step, Turn};
+use observe::metrics::txn::Conflict;
+use proto::kvrpcpb::KeyError;
+use types::codec::DecodeError;
+use types::{Responder, Timestamp};
+
+use crate::chores::{Chore, Outcome, Resolve};
+use crate::errors::abort;
+use crate::shared::Mvcc;
+use crate::tenure::Memory;
+use crate::versions::Versions;
+
+/// How long a request waits for a chore before it looks again, and repeats a chore that has failed.
+pub(crate) const CHORE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Why a command ends before its own step.
+pub(crate) enum Stop {
+    /// The data cannot be read, or the answer is too large.
+    Read(ReadError),
+    /// The command answers with this error, and writes nothing.
+    Key(Box<KeyError>),
+    /// The command waits for a chore.
+    Chore,
+}
+
+impl From<ReadError> for Stop {
+    fn from(error: ReadError) -> Self {
+        Self::Read(error)
+    }
+}
+
+impl From<DecodeError> for Stop {
+    fn from(error: DecodeError) -> Self {
+        Self::Read(error.into())
+    }
+}
+
+impl From<KeyError> for Stop {
+    fn from(error: KeyError) -> Self {
+        Self::Key(Box::new(error))
+    }
+}
+
+/// The result of a command's evaluation.
+pub(crate) type Evaluated<R> = Result<Step<R>, Stop>;
+
+/// The store's layer, the tenure and the turn.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub(crate) mvcc: &'a Mvcc,
+    pub(crate) memory: &'a Memory,
+    pub(crate) turn: &'a Turn<'a>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn versions(self) -> Versions<'a> {
+        Versions(self.turn)
+    }
+
+    /// Waits for the tenure's first answer of the oracle (T10).
+    pub(crate) fn await_sync(self) -> Result<(), Stop> {
+        if self.memory.is_synced() { Ok(()) } else { Err(self.sync_again()) }
+    }
+
+    /// Waits for another answer of the oracle.
+    pub(crate) fn sync_again(self) -> Stop {
+        self.memory.sync(self.mvcc, self.turn.waker());
+        Stop::Chore
+    }
+
+    /// Checks that the snapshot has all versions for a read at a timestamp (T18).
+    pub(crate) fn check_read(self, at: Timestamp) -> Result<(), Stop> {
+        // A continued read has passed this check on the same snapshot.
+        if !at.is_finite() || self.turn.is_long() {
+            return Ok(());
+        }
+        self.await_sync()?;
+        let safe_point = self.mvcc.safe_points().txn;
+        if at < safe_point {
+            return Err(self.too_old(at, safe_point));
+        }
+        self.note_used(at);
+        Ok(())
+    }
+
+    /// Checks that a transaction may take a new lock. At or below the safe point, its rollback may be swept (T18).
+    pub(crate) fn check_new_lock(self, start_ts: Timestamp) -> Result<(), Stop> {
+        let safe_point = self.mvcc.safe_points().txn;
+        if start_ts <= safe_point { Err(self.too_old(start_ts, safe_point)) } else { Ok(()) }
+    }
+
+    pub(crate) fn too_old(self, start_ts: Timestamp, safe_point: Timestamp) -> Stop {
+        self.mvcc.metrics().conflicts[Conflict::TooOld].inc();
+        let text = format!(
+            "transaction {start_ts} is too old: the safe point is {safe_point}, and older versions may be gone; \
+             use shorter transactions, or raise gc.life-time"
+        );
+        abort(text).into()
+    }
+
+    /// Keeps the versions of a long transaction (T19).
+    pub(crate) fn note_used(self, start_ts: Timestamp) {
+        if !self.turn.is_background() {
+            self.mvcc.note_used(start_ts);
+        }
+    }
+
+    /// A responder that wakes this request with its answer.
+    pub(crate) fn ask<T: Send + 'static>(self) -> (Responder<Option<T>>, oneshot::Receiver<T>) {
+        let ((sender, receiver), waker) = (oneshot::channel(), self.turn.waker());
+        let deliver = move |answer: Option<T>| {
+            if answer.is_some_and(|answer| sender.send(answer).is_ok()) {
+                waker.wake();
+            }
+        };
+        (Responder::new(deliver), receiver)
+    }
+
+    /// The outcome of a transaction, after the store's resolver has ended it at its primary key (T14). `asked` is the request's question.
+    pub(crate) fn resolved(
+        self,
+        asked: &mut Option<oneshot::Receiver<Outcome>>,
+        resolve: Resolve,
+    ) -> Result<Outcome, Stop> {
+        match asked.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(Some(outcome))) => return Ok(outcome),
+            Some(Ok(None)) => {}
+            Some(Err(_)) | None => {
+                let (responder, receiver) = self.ask();
+                *asked = Some(receiver);
+                self.mvcc.queue(Chore::Resolve(resolve, responder));
+            }
+        }
+        Err(Stop::Chore)
+    }
+}

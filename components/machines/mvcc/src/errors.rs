@@ -1,0 +1,91 @@
+//! The errors about keys, as clients expect them. Some clients look for words in the texts.
+
+use bytes::Bytes;
+use proto::kvrpcpb::write_conflict::Reason;
+use proto::kvrpcpb::{AlreadyExist, KeyError, LockInfo, Op, TxnLockNotFound, TxnNotFound, WriteConflict};
+use types::Timestamp;
+use types::range::HexKey;
+
+use crate::record::{Kind, Lock};
+
+/// A lock as clients see it.
+pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
+    let lock_type = match lock.kind {
+        Kind::Put => Op::Put,
+        Kind::Delete => Op::Del,
+        Kind::Lock => Op::Lock,
+        Kind::Pessimistic => Op::PessimisticLock,
+    };
+    LockInfo {
+        primary_lock: lock.primary.clone(),
+        lock_version: lock.start_ts.0,
+        key: key.clone(),
+        lock_ttl: lock.ttl_ms,
+        txn_size: lock.txn_size,
+        lock_type: lock_type.into(),
+        lock_for_update_ts: lock.for_update_ts.0,
+        use_async_commit: lock.is_async,
+        min_commit_ts: lock.min_commit_ts.0,
+        secondaries: lock.secondaries.clone(),
+        ..LockInfo::default()
+    }
+}
+
+pub(crate) fn locked(key: &Bytes, lock: &Lock) -> KeyError {
+    KeyError { locked: Some(Box::new(lock_info(key, lock))), ..KeyError::default() }
+}
+
+/// A final error.
+pub(crate) fn abort(text: impl Into<String>) -> KeyError {
+    KeyError { abort: text.into(), ..KeyError::default() }
+}
+
+/// The transaction that a conflict is about.
+#[derive(Clone, Copy)]
+pub(crate) struct Rival {
+    pub(crate) start_ts: Timestamp,
+    /// Zero if the transaction has not committed.
+    pub(crate) commit_ts: Timestamp,
+}
+
+pub(crate) fn conflict(key: &Bytes, primary: &Bytes, start_ts: Timestamp, rival: Rival, reason: Reason) -> KeyError {
+    let (conflict_ts, conflict_commit_ts) = (rival.start_ts.0, rival.commit_ts.0);
+    let retryable = format!(
+        "WriteConflict: write conflict of transaction {start_ts} with transaction {conflict_ts} at key {}",
+        HexKey(key)
+    );
+    let (key, primary, start_ts) = (key.clone(), primary.clone(), start_ts.0);
+    let conflict = WriteConflict { start_ts, conflict_ts, key, primary, conflict_commit_ts, reason: reason.into() };
+    KeyError { conflict: Some(conflict), retryable, ..KeyError::default() }
+}
+
+pub(crate) fn already_exists(key: &Bytes) -> KeyError {
+    KeyError { already_exist: Some(AlreadyExist { key: key.clone() }), ..KeyError::default() }
+}
+
+pub(crate) fn txn_not_found(primary: &Bytes, start_ts: Timestamp) -> KeyError {
+    KeyError {
+        txn_not_found: Some(TxnNotFound { start_ts: start_ts.0, primary_key: primary.clone() }),
+        ..KeyError::default()
+    }
+}
+
+/// A commit of a transaction that is rolled back, or has never locked the key.
+pub(crate) fn lock_not_found(key: &Bytes, start_ts: Timestamp) -> KeyError {
+    let retryable = format!(
+        "TxnLockNotFound: transaction {start_ts} has no lock at key {}; run the transaction again",
+        HexKey(key)
+    );
+    KeyError { txn_lock_not_found: Some(TxnLockNotFound { key: key.clone() }), retryable, ..KeyError::default() }
+}
+
+pub(crate) fn pessimistic_lock_not_found(key: &Bytes, start_ts: Timestamp) -> KeyError {
+    abort(format!(
+        "PessimisticLockNotFound: pessimistic lock not found for transaction {start_ts} at key {}",
+        HexKey(key)
+    ))
+}
+
+pub(crate) fn already_committed(start_ts: Timestamp, commit_ts: Timestamp) -> KeyError {
+    abort(format!("Committed: transaction {start_ts} is committed at {commit_ts}"))
+}

@@ -1,0 +1,91 @@
+//! Stored keys. `docs/format.md` shows them byte by byte.
+//!
+//! A *row* is a plain key in TiKV's memcomparable form. Rows sort like their plain keys, and no row is a prefix of another. Clients
+//! decode the borders of regions, so the form is not ours to choose.
+//!
+//! | column family | key | value |
+//! |---|---|---|
+//! | `lock` | row | [`Lock`](crate::record::Lock) |
+//! | `write` | row, !commit timestamp, `00` | [`Record`](crate::record::Record) |
+//! | `write` | row, !start timestamp, `01` | a rollback |
+//! | `default` | row, !start timestamp | a long value |
+//!
+//! Timestamps are inverted, so the newest version of a row comes first. A rollback and a version never share a key.
+
+use bytes::Bytes;
+use engine::state::VERSION_BYTES;
+use types::{KeyRange, Timestamp};
+
+/// Bytes of a plain key in one group.
+const GROUP: usize = 8;
+/// The marker behind a full group. Each missing byte lowers it by one.
+const MARKER: u8 = 0xFF;
+
+/// The row of a plain key: groups of eight bytes, the last one filled up with zeros, each with a marker behind it.
+pub fn encode(key: &[u8]) -> Bytes {
+    let mut row = Vec::with_capacity((key.len() / GROUP + 1) * (GROUP + 1));
+    let (groups, rest) = key.as_chunks::<GROUP>();
+    for group in groups {
+        row.extend_from_slice(group);
+        row.push(MARKER);
+    }
+    let missing = GROUP - rest.len();
+    row.extend_from_slice(rest);
+    row.extend_from_slice(&[0; GROUP][..missing]);
+    row.push(MARKER - missing as u8);
+    row.into()
+}
+
+/// The row with which a stored key begins.
+pub fn row(stored_key: &[u8]) -> Option<&[u8]> {
+    let groups = stored_key.as_chunks::<{ GROUP + 1 }>().0;
+    let last = groups.iter().position(|group| group[GROUP] != MARKER)?;
+    let length = GROUP.checked_sub(usize::from(MARKER - groups[last][GROUP]))?;
+    groups[last][length..GROUP].iter().all(|byte| *byte == 0).then(|| &stored_key[..(last + 1) * (GROUP + 1)])
+}
+
+/// The plain key of a row; `None` unless the bytes are exactly one row.
+pub fn decode(bytes: &[u8]) -> Option<Bytes> {
+    let row = row(bytes).filter(|row| row.len() == bytes.len())?;
+    let mut key = Vec::with_capacity(row.len());
+    for group in row.as_chunks::<{ GROUP + 1 }>().0 {
+        key.extend_from_slice(&group[..GROUP - usize::from(MARKER - group[GROUP])]);
+    }
+    Some(key.into())
+}
+
+/// The rows of a range of plain keys. An empty end stays empty.
+pub fn encode_range(start: &[u8], end: &[u8]) -> KeyRange {
+    KeyRange { start: encode(start), end: if end.is_empty() { Bytes::new() } else { encode(end) } }
+}
+
+/// The key of a version in `write`.
+pub fn commit(row: &[u8], commit_ts: Timestamp) -> Bytes {
+    [row, &(!commit_ts.0).to_be_bytes(), &[0]].concat().into()
+}
+
+/// The key of a rollback in `write`.
+pub fn rollback(row: &[u8], start_ts: Timestamp) -> Bytes {
+    [row, &(!start_ts.0).to_be_bytes(), &[1]].concat().into()
+}
+
+/// The key of a long value in `default`.
+pub fn value(row: &[u8], start_ts: Timestamp) -> Bytes {
+    [row, &(!start_ts.0).to_be_bytes()].concat().into()
+}
+
+/// The parts of a key in `write`: the row, the timestamp, and whether the key is a rollback's.
+pub fn version(write_key: &[u8]) -> Option<(&[u8], Timestamp, bool)> {
+    let (row, [timestamp @ .., kind]) = write_key.split_last_chunk::<VERSION_BYTES>()?;
+    (*kind <= 1).then(|| (row, Timestamp(!u64::from_be_bytes(*timestamp)), *kind == 1))
+}
+
+/// A key behind all stored keys of a row, and before the next row.
+pub(crate) fn behind(row: &[u8]) -> Bytes {
+    [row, &[0xFF; VERSION_BYTES]].concat().into()
+}
+
+/// The hash by which clients recognise the plain key of a deadlock.
+pub fn hash(key: &[u8]) -> u64 {
+    farmhash::fingerprint64(key)
+}

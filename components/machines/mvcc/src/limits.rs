@@ -1,0 +1,132 @@
+//! The bounds of requests. A request beyond them gets a final error that names the bound.
+
+use bytes::Bytes;
+use proto::kvrpcpb::{Mutation, Op, PessimisticLockWakeUpMode};
+use types::Timestamp;
+use types::limits::MAX_ENTRY_BYTES;
+
+use crate::message::Request;
+
+/// The longest plain key.
+pub const MAX_KEY_BYTES: usize = 8 << 10;
+/// The largest value. An entry of the log has space for it beside the longest key and its lock.
+pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - (128 << 10);
+/// Most keys in one request that writes. A rollback makes three changes for each, and must fit into one entry.
+pub const MAX_KEYS_PER_WRITE: usize = 20_000;
+/// Most bytes of these keys together, for the same reason.
+const MAX_KEY_BYTES_PER_WRITE: usize = 3 << 19;
+
+/// Checks what can be checked without the data. The error is a text for the client.
+pub(crate) fn check(request: &Request) -> Result<(), String> {
+    match request {
+        Request::Get(get) => check_key(&get.key),
+        Request::BatchGet(get) => get.keys.iter().try_for_each(|key| check_key(key)),
+        Request::Prewrite(prewrite) => {
+            check_start(prewrite.start_version, !prewrite.txn_file_chunks.is_empty())?;
+            prewrite.secondaries.iter().chain([&prewrite.primary_lock]).try_for_each(|key| check_key(key))?;
+            let is_served = |op| {
+                matches!(op, Op::Put | Op::Del | Op::Lock | Op::Insert)
+                    || op == Op::CheckNotExists && prewrite.for_update_ts == 0
+            };
+            check_mutations(&prewrite.mutations, is_served)?;
+            check_finite(prewrite.for_update_ts.max(prewrite.min_commit_ts))
+        }
+        Request::PessimisticLock(lock) => {
+            check_start(lock.start_version, false)?;
+            check_key(&lock.primary_lock)?;
+            require(lock.return_values || !lock.lock_only_if_exists, "lock_only_if_exists needs return_values")?;
+            let is_forced = lock.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock;
+            require(!is_forced || lock.mutations.len() == 1, "a request in the mode ForceLock must have one key")?;
+            check_mutations(&lock.mutations, |op| !matches!(op, Op::SharedLock | Op::SharedPessimisticLock))?;
+            check_finite(lock.for_update_ts.max(lock.min_commit_ts))
+        }
+        Request::Commit(commit) => {
+            check_start(commit.start_version, commit.is_txn_file)?;
+            check_commit(commit.start_version, commit.commit_version)?;
+            check_written(commit.keys.iter())
+        }
+        Request::ResolveLock(resolve) => {
+            require(!resolve.is_txn_file, NO_FILES)?;
+            let statuses = resolve
+                .txn_infos
+                .iter()
+                .map(|info| (info.txn, info.status))
+                .chain([(resolve.start_version, resolve.commit_version)]);
+            statuses
+                .filter(|(_, commit_ts)| *commit_ts != 0)
+                .try_for_each(|(start_ts, commit_ts)| check_commit(start_ts, commit_ts))?;
+            check_written(resolve.keys.iter())
+        }
+        Request::BatchRollback(rollback) => {
+            check_start(rollback.start_version, rollback.is_txn_file).and_then(|()| check_written(rollback.keys.iter()))
+        }
+        Request::CheckSecondaryLocks(check) => {
+            check_start(check.start_version, false).and_then(|()| check_written(check.keys.iter()))
+        }
+        Request::PessimisticRollback(rollback) => check_written(rollback.keys.iter()),
+        Request::Cleanup(cleanup) => check_start(cleanup.start_version, false).and_then(|()| check_key(&cleanup.key)),
+        Request::HeartBeat(beat) => {
+            check_start(beat.start_version, beat.is_txn_file).and_then(|()| check_key(&beat.primary_lock))
+        }
+        Request::CheckTxnStatus(check) => {
+            check_start(check.lock_ts, check.is_txn_file).and_then(|()| check_key(&check.primary_key))
+        }
+        Request::DeleteRange(delete) => {
+            // A bound may be the successor of the longest key.
+            [&delete.start_key, &delete.end_key]
+                .into_iter()
+                .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
+        }
+        Request::Detect(detect) => detect.edge.iter().try_for_each(|edge| check_key(&edge.key)),
+        Request::Scan(_) | Request::ScanLock(_) | Request::Validate(_) | Request::Sweep(_) | Request::Waits(_) => {
+            Ok(())
+        }
+    }
+}
+
+const NO_FILES: &str = "transactions in files are not served: turn them off in the client";
+
+fn require(holds: bool, text: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(text.to_owned()) }
+}
+
+fn check_finite(timestamp: u64) -> Result<(), String> {
+    require(Timestamp(timestamp).is_finite(), "a transaction that writes needs timestamps from the oracle")
+}
+
+fn check_start(start_ts: u64, is_file: bool) -> Result<(), String> {
+    require(!is_file, NO_FILES).and_then(|()| check_finite(start_ts))
+}
+
+fn check_commit(start_ts: u64, commit_ts: u64) -> Result<(), String> {
+    if commit_ts <= start_ts {
+        return Err(format!("the commit timestamp {commit_ts} is not above the start timestamp {start_ts}"));
+    }
+    check_finite(commit_ts)
+}
+
+fn check_size(what: &str, size: usize, limit: usize, remedy: &str) -> Result<(), String> {
+    if size > limit { Err(format!("{what}: {size} is above the limit of {limit}; {remedy}")) } else { Ok(()) }
+}
+
+fn check_key(key: &[u8]) -> Result<(), String> {
+    check_size("bytes of a key", key.len(), MAX_KEY_BYTES, "use shorter keys")
+}
+
+fn check_written<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes>) -> Result<(), String> {
+    const REMEDY: &str = "send the keys in smaller batches";
+    check_size("keys in one request", keys.len(), MAX_KEYS_PER_WRITE, REMEDY)?;
+    let bytes = keys.map(|key| check_key(key).map(|()| key.len())).sum::<Result<usize, _>>()?;
+    check_size("bytes of keys in one request", bytes, MAX_KEY_BYTES_PER_WRITE, REMEDY)
+}
+
+fn check_mutations(mutations: &[Mutation], is_served: impl Fn(Op) -> bool) -> Result<(), String> {
+    check_written(mutations.iter().map(|mutation| &mutation.key))?;
+    mutations.iter().try_for_each(|mutation| match Op::try_from(mutation.op) {
+        Ok(op) if is_served(op) => {
+            check_size("bytes of a value", mutation.value.len(), MAX_VALUE_BYTES, "divide the value among several keys")
+        }
+        Ok(op) => Err(format!("the operation {} is not served in this request", op.as_str_name())),
+        Err(_) => Err(format!("the operation {} is unknown", mutation.op)),
+    })
+}

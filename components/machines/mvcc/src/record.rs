@@ -1,0 +1,171 @@
+//! Stored values: locks and versions. `docs/format.md` shows them byte by byte.
+//!
+//! Each begins with a version byte. The engines' own checksums protect them.
+
+use bytes::Bytes;
+use types::Timestamp;
+use types::codec::{DecodeError, Reader, Writer};
+
+/// The version of the records in this module.
+const VERSION: u8 = 1;
+
+/// The value under a rollback's key.
+pub(crate) const ROLLBACK: Bytes = Bytes::from_static(&[VERSION]);
+
+/// What a transaction does with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Sets the value.
+    Put = 0,
+    /// Removes the value.
+    Delete = 1,
+    /// Keeps the value, and conflicts with other writers all the same.
+    Lock = 2,
+    /// Holds the key before the prewrite. No version has this kind.
+    Pessimistic = 3,
+}
+
+impl Kind {
+    /// Whether the value changes.
+    pub fn is_data(self) -> bool {
+        matches!(self, Self::Put | Self::Delete)
+    }
+}
+
+/// A transaction's claim to a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lock {
+    /// What a commit will do.
+    pub kind: Kind,
+    /// The plain key that decides the transaction.
+    pub primary: Bytes,
+    /// The transaction.
+    pub start_ts: Timestamp,
+    /// How long after `start_ts` others must leave the lock alone. Only the primary's counts.
+    pub ttl_ms: u64,
+    /// Zero for an optimistic transaction.
+    pub for_update_ts: Timestamp,
+    /// The lowest timestamp at which the lock may commit. With zero, no reader can push it.
+    pub min_commit_ts: Timestamp,
+    /// The client's count of its keys in the region.
+    pub txn_size: u64,
+    /// Whether the presence of all locks decides the transaction.
+    pub is_async: bool,
+    /// The other plain keys, in the primary's lock of an async commit.
+    pub secondaries: Vec<Bytes>,
+    /// A short value. A `Put` without one has its value in `default`.
+    pub value: Option<Bytes>,
+}
+
+/// A committed version of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// What the transaction did.
+    pub kind: Kind,
+    /// The transaction.
+    pub start_ts: Timestamp,
+    /// A short value. A `Put` without one has its value in `default`.
+    pub value: Option<Bytes>,
+}
+
+impl Lock {
+    /// The stored bytes.
+    pub fn encode(&self) -> Bytes {
+        let writer =
+            Writer::record(VERSION).u8(self.kind as u8).u8(self.is_async.into()).u64(self.start_ts.0).u64(self.ttl_ms);
+        let writer = writer.u64(self.for_update_ts.0).u64(self.min_commit_ts.0).u64(self.txn_size).bytes(&self.primary);
+        let writer =
+            self.secondaries.iter().fold(writer.u32(self.secondaries.len() as u32), |writer, key| writer.bytes(key));
+        with_value(writer, self.value.as_deref())
+    }
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    ///
+    /// # Errors
+    /// When the bytes are no lock of a known version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (mut reader, kind) = open("lock", bytes)?;
+        let (is_async, start_ts, ttl_ms) = (flag(&mut reader, "async")?, Timestamp(reader.u64()?), reader.u64()?);
+        let (for_update_ts, min_commit_ts, txn_size) =
+            (Timestamp(reader.u64()?), Timestamp(reader.u64()?), reader.u64()?);
+        let primary = Bytes::copy_from_slice(reader.bytes()?);
+        let secondaries =
+            (0..reader.u32()?).map(|_| reader.bytes().map(Bytes::copy_from_slice)).collect::<Result<_, _>>()?;
+        Ok(Self {
+            kind,
+            primary,
+            start_ts,
+            ttl_ms,
+            for_update_ts,
+            min_commit_ts,
+            txn_size,
+            is_async,
+            secondaries,
+            value: value(reader)?,
+        })
+    }
+
+    /// Whether the lock's time was over at a timestamp.
+    pub fn is_expired(&self, at: Timestamp) -> bool {
+        !at.is_finite() || self.start_ts.physical_ms().saturating_add(self.ttl_ms) < at.physical_ms()
+    }
+
+    /// The version that a commit makes of this lock.
+    pub fn to_record(&self) -> Record {
+        Record { kind: self.kind, start_ts: self.start_ts, value: self.value.clone() }
+    }
+}
+
+impl Record {
+    /// The stored bytes.
+    pub fn encode(&self) -> Bytes {
+        with_value(Writer::record(VERSION).u8(self.kind as u8).u64(self.start_ts.0), self.value.as_deref())
+    }
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    ///
+    /// # Errors
+    /// When the bytes are no version of a key.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        match open("version", bytes)? {
+            (reader, Kind::Pessimistic) => Err(reader.impossible("kind", Kind::Pessimistic as u64)),
+            (mut reader, kind) => Ok(Self { kind, start_ts: Timestamp(reader.u64()?), value: value(reader)? }),
+        }
+    }
+
+    /// Whether the version has a value in `default`.
+    pub fn has_long_value(&self) -> bool {
+        self.kind == Kind::Put && self.value.is_none()
+    }
+}
+
+fn with_value(writer: Writer, value: Option<&[u8]>) -> Bytes {
+    let mut bytes = writer.u8(value.is_some().into()).into_bytes();
+    bytes.extend_from_slice(value.unwrap_or_default());
+    bytes.into()
+}
+
+fn open<'a>(record: &'static str, bytes: &'a [u8]) -> Result<(Reader<'a>, Kind), DecodeError> {
+    let mut reader = Reader::raw(record, bytes);
+    let version = reader.u8()?;
+    if version != VERSION {
+        return Err(DecodeError::Version { record, version, supported: VERSION });
+    }
+    let number = reader.u8()?;
+    match [Kind::Put, Kind::Delete, Kind::Lock, Kind::Pessimistic].get(usize::from(number)) {
+        Some(kind) => Ok((reader, *kind)),
+        None => Err(reader.impossible("kind", number.into())),
+    }
+}
+
+fn flag(reader: &mut Reader<'_>, field: &'static str) -> Result<bool, DecodeError> {
+    match reader.u8()? {
+        number @ (0 | 1) => Ok(number == 1),
+        number => Err(reader.impossible(field, number.into())),
+    }
+}
+
+fn value(mut reader: Reader<'_>) -> Result<Option<Bytes>, DecodeError> {
+    let value = flag(&mut reader, "has value")?.then(|| Bytes::copy_from_slice(reader.rest()));
+    reader.finish().map(|()| value)
+}

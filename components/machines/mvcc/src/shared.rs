@@ -1,0 +1,74 @@
+//! What all tenures of a store share: the safe points, the queue of chores, and the metrics.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::channel::mpsc;
+use observe::TxnMetrics;
+use parking_lot::Mutex;
+use types::{SafePoints, Timestamp};
+
+use crate::chores::{Chore, Chores};
+
+/// Most chores that wait. A further one fails, and its request asks again.
+const MAX_CHORES: usize = 16 << 10;
+
+/// The transactional layer of one store. Cheap to clone; clones are the same layer.
+#[derive(Clone)]
+pub struct Mvcc(Arc<Shared>);
+
+struct Shared {
+    gc_safe_point: AtomicU64,
+    txn_safe_point: AtomicU64,
+    oldest_used: AtomicU64,
+    chores: Mutex<mpsc::Sender<Chore>>,
+    metrics: TxnMetrics,
+}
+
+impl Mvcc {
+    /// A layer that knows no safe point yet. Most requests wait until a task does the layer's chores.
+    pub fn new(metrics: TxnMetrics) -> (Self, Chores) {
+        let (sender, chores) = mpsc::channel(MAX_CHORES);
+        let (gc_safe_point, txn_safe_point) = Default::default();
+        let shared =
+            Shared { gc_safe_point, txn_safe_point, oldest_used: u64::MAX.into(), chores: Mutex::new(sender), metrics };
+        (Self(Arc::new(shared)), chores)
+    }
+
+    /// Takes safe points from the oracle. Older ones change nothing.
+    pub fn learn(&self, safe_points: SafePoints) {
+        // First: no sweep may delete a version that a read of this store can still ask for (T18).
+        self.0.txn_safe_point.fetch_max(safe_points.txn.max(safe_points.gc).0, Ordering::SeqCst);
+        self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
+    }
+
+    /// The newest safe points that the store knows.
+    pub fn safe_points(&self) -> SafePoints {
+        let gc = Timestamp(self.0.gc_safe_point.load(Ordering::SeqCst));
+        SafePoints { gc, txn: Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst)) }
+    }
+
+    /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not count (T19).
+    pub fn take_oldest_used(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.0.oldest_used.swap(u64::MAX, Ordering::Relaxed))).filter(|oldest| oldest.is_finite())
+    }
+
+    /// The layer's metrics.
+    pub fn metrics(&self) -> &TxnMetrics {
+        &self.0.metrics
+    }
+
+    pub(crate) fn note_used(&self, timestamp: Timestamp) {
+        // Most reads are newer than the oldest one, and then do not write the shared word.
+        if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) {
+            self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
+        }
+    }
+
+    /// Queues a chore. A chore that finds no place is dropped, which tells its responder.
+    pub(crate) fn queue(&self, chore: Chore) {
+        let refused = self.0.chores.lock().try_send(chore);
+        // After the lock: the responder may queue another chore.
+        drop(refused);
+    }
+}

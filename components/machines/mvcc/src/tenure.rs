@@ -1,0 +1,71 @@
+//! What the layer remembers within one tenure: max_ts and its sync (T9, T10), the waiters, and the graph of waits (T16).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use layer::Waker;
+use parking_lot::Mutex;
+use types::{Responder, Timestamp, planted};
+
+use crate::chores::Chore;
+use crate::graph::Graph;
+use crate::shared::Mvcc;
+use crate::waiters::Waiters;
+
+/// The memory of one tenure. It begins empty.
+#[derive(Default)]
+pub struct Memory {
+    reads: Arc<Reads>,
+    pub(crate) waiters: Waiters,
+    pub(crate) graph: Mutex<Graph>,
+}
+
+#[derive(Default)]
+struct Reads {
+    /// The largest timestamp at which the range may have been read.
+    max_ts: AtomicU64,
+    /// Whether max_ts covers the reads of earlier tenures.
+    is_synced: AtomicBool,
+    /// The requests that wait for the oracle; `None` while no question is on its way.
+    asking: Mutex<Option<Vec<Waker>>>,
+}
+
+impl Memory {
+    pub(crate) fn max_ts(&self) -> Timestamp {
+        Timestamp(self.reads.max_ts.load(Ordering::SeqCst))
+    }
+
+    /// Notes a read. A read at `MAX` promises nothing about later commits.
+    pub(crate) fn raise_max_ts(&self, timestamp: u64) {
+        if Timestamp(timestamp).is_finite() {
+            self.reads.max_ts.fetch_max(timestamp, Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.reads.is_synced.load(Ordering::SeqCst) || planted!("no-sync")
+    }
+
+    /// Asks the oracle, unless a question is on its way. The waker is used after an answer, and not after a failure.
+    pub(crate) fn sync(&self, mvcc: &Mvcc, waker: Waker) {
+        let mut asking = self.reads.asking.lock();
+        if let Some(wakers) = &mut *asking {
+            return wakers.push(waker);
+        }
+        *asking = Some(vec![waker]);
+        drop(asking);
+        let (reads, layer) = (Arc::clone(&self.reads), mvcc.clone());
+        mvcc.queue(Chore::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
+            if let Some((timestamp, safe_points)) = answer {
+                if !planted!("sync-without-safe-point") {
+                    layer.learn(safe_points);
+                }
+                reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);
+                // Last: a request that sees the flag relies on both.
+                reads.is_synced.store(true, Ordering::SeqCst);
+            }
+            let wakers = reads.asking.lock().take();
+            wakers.iter().flatten().filter(|_| answer.is_some()).for_each(Waker::wake);
+        })));
+    }
+}

@@ -1,0 +1,173 @@
+//! Reads the locks, versions and values of a snapshot.
+
+use bytes::Bytes;
+use engine::IterRange;
+use layer::{Cursor, ReadError, Turn};
+use types::codec::DecodeError;
+use types::{ColumnFamily, KeyRange, Timestamp, planted};
+
+use crate::chores::Outcome;
+use crate::errors::Rival;
+use crate::key;
+use crate::record::{Kind, Lock, Record};
+
+/// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
+const QUICK_DEAD: u64 = 4096;
+/// So many steps of a cursor cost about one seek.
+const STEPS_PER_SEEK: usize = 8;
+
+/// A committed version with its timestamp.
+#[derive(Clone, Debug)]
+pub(crate) struct Version {
+    pub(crate) commit_ts: Timestamp,
+    pub(crate) record: Record,
+}
+
+impl Version {
+    pub(crate) fn has_value(&self) -> bool {
+        self.record.kind == Kind::Put
+    }
+
+    pub(crate) fn rival(&self) -> Rival {
+        Rival { start_ts: self.record.start_ts, commit_ts: self.commit_ts }
+    }
+}
+
+/// What has happened to a key since a transaction's start.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// How the transaction itself has ended at this key.
+    pub(crate) own: Option<Outcome>,
+    /// The newest version at or after the start, of any kind.
+    pub(crate) newest: Option<Version>,
+}
+
+/// The stored keys of one turn.
+#[derive(Clone, Copy)]
+pub(crate) struct Versions<'a>(pub(crate) &'a Turn<'a>);
+
+impl<'a> Versions<'a> {
+    pub(crate) fn lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
+        Ok(self.0.get(ColumnFamily::Lock, row)?.map(|bytes| Lock::decode(&bytes)).transpose()?)
+    }
+
+    /// The lock of a row, if it belongs to this transaction.
+    pub(crate) fn own_lock(self, row: &[u8], start_ts: Timestamp) -> Result<Option<Lock>, ReadError> {
+        Ok(self.lock(row)?.filter(|lock| lock.start_ts == start_ts))
+    }
+
+    /// Walks from the newest version down, because a transaction with an early start may have a late commit.
+    pub(crate) fn history(self, row: &[u8], start_ts: Timestamp) -> Result<History, ReadError> {
+        let end =
+            start_ts.0.checked_sub(1).map_or_else(|| key::behind(row), |before| key::commit(row, Timestamp(before)));
+        let mut cursor = self.row_cursor(key::commit(row, Timestamp::MAX), end)?;
+        let mut history = History::default();
+        while let Some((stored, value)) = cursor.entry().filter(|_| history.own.is_none()) {
+            match parts(stored)? {
+                (_, timestamp, true) => history.own = (timestamp == start_ts).then_some(Outcome::RolledBack),
+                (_, commit_ts, false) => {
+                    let record = Record::decode(value)?;
+                    history.own = (record.start_ts == start_ts).then_some(Outcome::Committed(commit_ts));
+                    history.newest.get_or_insert(Version { commit_ts, record });
+                }
+            }
+            cursor.forward()?;
+        }
+        Ok(history)
+    }
+
+    /// The newest put or delete at or before a timestamp.
+    pub(crate) fn visible(self, row: &[u8], at: Timestamp) -> Result<Option<Version>, ReadError> {
+        first_data(&mut self.row_cursor(key::commit(row, at), key::behind(row))?, row)
+    }
+
+    /// The value of a put.
+    pub(crate) fn value(self, row: &[u8], record: Record) -> Result<Bytes, ReadError> {
+        match record.value {
+            Some(value) => Ok(value),
+            None => self.0.get(ColumnFamily::Default, &key::value(row, record.start_ts))?.ok_or_else(|| {
+                DecodeError::Value {
+                    record: "version",
+                    field: "start_ts of a missing long value",
+                    value: record.start_ts.0,
+                }
+                .into()
+            }),
+        }
+    }
+
+    /// A cursor over many rows.
+    pub(crate) fn cursor(self, family: ColumnFamily, range: KeyRange) -> Result<Cursor<'a>, ReadError> {
+        self.0.iter(family, self.options(range))
+    }
+
+    /// A cursor at the first of some keys of one row in `write`.
+    fn row_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
+        let options = IterRange { is_one_row: true, ..self.options(KeyRange { start: start.clone(), end }) };
+        let mut cursor = self.0.iter(ColumnFamily::Write, options)?;
+        cursor.seek(&start)?;
+        Ok(cursor)
+    }
+
+    fn options(self, range: KeyRange) -> IterRange {
+        let max_dead = if self.0.is_long() { 0 } else { QUICK_DEAD };
+        IterRange { max_dead, skip_cache: self.0.is_background(), ..IterRange::new(range) }
+    }
+}
+
+/// The parts of a key in `write`: see [`key::version`].
+pub(crate) fn parts(stored: &[u8]) -> Result<(&[u8], Timestamp, bool), ReadError> {
+    key::version(stored).ok_or_else(|| damaged(stored))
+}
+
+/// The plain key of a stored row.
+pub(crate) fn plain(row: &[u8]) -> Result<Bytes, ReadError> {
+    key::decode(row).ok_or_else(|| damaged(row))
+}
+
+fn damaged(stored: &[u8]) -> ReadError {
+    DecodeError::Value { record: "stored key", field: "form, in a key of this length,", value: stored.len() as u64 }
+        .into()
+}
+
+/// Moves a cursor to the row's next put or delete, and reads that version.
+pub(crate) fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, ReadError> {
+    let mut passed = None;
+    while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
+        if let (_, commit_ts, false) = parts(stored)? {
+            let record = Record::decode(value)?;
+            if record.kind.is_data() || planted!("lock-record-hides-value") {
+                return Ok(Some(Version { commit_ts: passed.unwrap_or(commit_ts), record }));
+            }
+            passed = passed.or(Some(commit_ts)).filter(|_| planted!("commit-ts-of-lock-record"));
+        }
+        cursor.forward()?;
+    }
+    Ok(None)
+}
+
+/// Moves a cursor forward while `passes` holds for its key. After a few steps it seeks the key that `target` gives.
+pub(crate) fn pass(
+    cursor: &mut Cursor<'_>,
+    passes: impl Fn(&[u8]) -> bool,
+    target: impl FnOnce() -> Bytes,
+) -> Result<(), ReadError> {
+    for _ in 0..STEPS_PER_SEEK {
+        if !cursor.key().is_some_and(&passes) {
+            return Ok(());
+        }
+        cursor.forward()?;
+    }
+    cursor.seek(&target())
+}
+
+/// Moves a cursor back to the last key before a row.
+pub(crate) fn pass_back(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<(), ReadError> {
+    for _ in 0..STEPS_PER_SEEK {
+        if !cursor.key().is_some_and(|stored| stored.starts_with(row)) {
+            return Ok(());
+        }
+        cursor.back()?;
+    }
+    cursor.seek_for_prev(row)
+}
