@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use layer::Target;
-use mvcc::{Answer, key};
+use mvcc::key;
 use parking_lot::Mutex;
 use proto::kvrpcpb::GetRequest;
-use proto::txn::SweepRequest;
 use txn::{Error, Isolation, Protocol, Transaction, TxnOptions};
 use types::{RegionDescriptor, Timestamp};
 
@@ -129,7 +127,6 @@ impl User {
             Job::Doom => Body::Doomed,
             Job::ReadFuture => return self.read_future().await.map(|()| false),
             Job::ReadBack => Body::ReadBack,
-            Job::Sweep => return self.sweep().await.map(|()| false),
         };
         self.transaction(body).await
     }
@@ -180,28 +177,13 @@ impl User {
         self.client.snapshot(Timestamp::MAX).get(plain_key(Job::Blind, self.within(0, 3))).await.map(drop)
     }
 
-    /// Reads a little ahead of the oracle, or so far that the gate refuses (T11).
+    /// Reads so far ahead of the oracle that the gate waits, or so far that the gate refuses (T11).
     async fn read_future(&self) -> Result<(), Error> {
-        let ahead = Duration::from_millis(self.pick(&[20, 300, 5000, 60_000]));
+        let ahead = self.mix().invented_lead;
         let version = self.client.timestamp().await?.plus(ahead).0;
         let key = plain_key(self.pick(&[Job::Blind, Job::Increment]), self.within(0, 3));
-        let target = Target::at(key::encode(&key), self.deadline());
+        let target = Target::at(key::encode(&key), self.deadline() + ahead);
         let build = |_: &RegionDescriptor| Some(GetRequest { key: key.clone(), version, ..Default::default() }.into());
         self.client.host().call(target, &build).await.map(drop).map_err(Error::Request)
-    }
-
-    async fn sweep(&self) -> Result<(), Error> {
-        let mut row = Bytes::new();
-        loop {
-            let target = Target::at(row.clone(), self.deadline()).in_background(true);
-            let build = |_: &RegionDescriptor| Some(SweepRequest { start_row: row.clone() }.into());
-            let (region, answer) = self.client.host().call(target, &build).await.map_err(Error::Request)?;
-            let Some(Answer::Sweep(answer)) = answer else { unreachable!("the answer fits the request") };
-            self.port.shared.state.lock().swept_by_hand += answer.deleted_keys;
-            row = answer.next_row.unwrap_or_else(|| region.range.end.clone());
-            if row.is_empty() {
-                return Ok(());
-            }
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use txn::GcConfig;
 
 use crate::chance::Dice;
-use crate::profile::Profile;
+use crate::profile::{FaultKind, Profile};
 
 /// One piece of a client's work. Most are one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,8 +34,6 @@ pub(super) enum Job {
     ReadFuture,
     /// Reads the keys of all other jobs. Only at the end of a run.
     ReadBack,
-    /// Sweeps every region, as the daily pass of the stores does (T20). Only at the end of a run.
-    Sweep,
 }
 
 impl Job {
@@ -90,6 +88,8 @@ pub(super) struct Mix {
     pub(super) long_values_one_in: u64,
     /// One transaction in so many stays open for up to three life times.
     pub(super) long_transactions_one_in: u64,
+    /// How far an invented timestamp lies ahead. The gate lets it pass if a store's estimate of the oracle's time is so wrong (T11).
+    pub(super) invented_lead: Duration,
     /// In thousandths of the requests: those that are lost, late or repeated, and those after which a client dies or stalls.
     pub(super) mishaps: u64,
     pub(super) deaths: u64,
@@ -107,6 +107,7 @@ impl Mix {
         // These two profiles have many regions and many minutes, and each walk visits every region.
         let is_large = matches!(profile, Profile::Idle | Profile::Balance);
         let life_time = if is_large { dice.millis(20_000, 40_000) } else { dice.millis(1000, 4000) };
+        let has_jumps = profile.mixture().iter().any(|(fault, _)| *fault == FaultKind::Jump);
         Self {
             clients: if is_large { 4 } else { dice.within(3, 10) },
             rest: if dice.one_in(3) && !is_large { dice.millis(1, 30) } else { dice.millis(30, 500) },
@@ -117,6 +118,7 @@ impl Mix {
             jobs,
             long_values_one_in: *dice.pick(&[2, 8, 32]),
             long_transactions_one_in: if is_large { u64::MAX } else { *dice.pick(&[30, 200]) },
+            invented_lead: Duration::from_secs(if has_jumps || dice.one_in(4) { 300 } else { 8 }),
             mishaps: *dice.pick(&[0, 10, 40, 120]),
             deaths: *dice.pick(&[0, 3, 10, 30]),
             stalls: if is_large { 0 } else { *dice.pick(&[0, 1, 5]) },

@@ -51,13 +51,6 @@ impl Simulation {
 
     fn hear_answer(&mut self, at: Endpoint, number: u64, result: Result<Told, RequestError>) -> Result<(), Wrong> {
         let Some(transactions) = &self.transactions else { return Ok(()) };
-        let mut state = transactions.shared.state.lock();
-        match &result {
-            Ok(Told::Timestamp(timestamp)) => state.newest = state.newest.max(*timestamp),
-            Ok(Told::SafePoints(points)) => state.gc_safe_point = state.gc_safe_point.max(points.gc),
-            _ => {}
-        }
-        drop(state);
         let Some(caller) = transactions.shared.callers.lock().remove(&number) else { return Ok(()) };
         _ = caller.send(result);
         if at == self.clients_endpoint() { Ok(()) } else { self.run(at.0, true, |_, _| {}) }

@@ -13,10 +13,9 @@ use crate::simulation::{Simulation, Wrong};
 
 /// So many counters are increased at once without faults, so that their locks close cycles.
 const CALM_INCREMENTS: usize = 8;
-/// In so many life times the safe point must pass a timestamp. After a clock was set back, time runs at half speed (T17).
-const WALK_LIFE_TIMES: u32 = 12;
-/// A late request may leave new garbage, which needs another walk.
-const MOST_COLLECTIONS: usize = 4;
+/// In so many life times all garbage must go. A late request may leave new garbage, and after the oracle's clock was set back its
+/// time runs at half speed (T17).
+const COLLECTION_LIFE_TIMES: u32 = 16;
 
 impl Simulation {
     /// Whether the cluster is transactional, or may still become so.
@@ -85,13 +84,7 @@ impl Simulation {
         }
         self.tell_checkers(TxnEvent::Faults(false));
         self.require([Job::Increment; CALM_INCREMENTS].into_iter().chain(Job::WRITERS).chain([Job::Audit]))?;
-        for _ in 0..MOST_COLLECTIONS {
-            self.await_safe_point()?;
-            self.require([Job::Sweep])?;
-            if garbage::left(self.stores_watch.ledger()).is_none() {
-                break;
-            }
-        }
+        self.await_collection()?;
         self.tell_checkers(TxnEvent::Collected);
         // The checker `sleep` brings faults of its own.
         self.tell_checkers(TxnEvent::Faults(true));
@@ -125,22 +118,16 @@ impl Simulation {
         Ok(())
     }
 
-    /// Waits until the stores' own walks have passed every timestamp so far, and their sweeps have had a life time more.
-    fn await_safe_point(&mut self) -> Result<(), Wrong> {
+    /// Gives the stores' walks and sweeps their time.
+    fn await_collection(&mut self) -> Result<(), Wrong> {
         let Some(transactions) = &self.transactions else { return Ok(()) };
-        let (shared, start) = (transactions.shared.clone(), self.now);
-        // A commit timestamp may be one above the oracle's newest.
-        let (life_time, newest) = (shared.mix.gc.life_time, shared.state.lock().newest.next());
-        let bound = life_time * WALK_LIFE_TIMES + Duration::from_secs(60);
-        while shared.state.lock().gc_safe_point < newest {
-            if self.now > start + bound {
-                return Err(format!("garbage: after {bound:?} without faults the GC safe point is below {newest}"));
+        let life_time = transactions.shared.mix.gc.life_time;
+        let deadline = self.now + life_time * COLLECTION_LIFE_TIMES + Duration::from_secs(30);
+        while self.now < deadline && garbage::left(self.stores_watch.ledger()).is_some() {
+            let end = self.now + life_time / 4;
+            while self.now < end {
+                self.step()?;
             }
-            self.step()?;
-        }
-        let end = self.now + life_time;
-        while self.now < end {
-            self.step()?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
-use types::{ClusterKind, KeyRange, RegionId, RequestError, Timestamp};
+use types::{ClusterKind, KeyRange, RegionId, RequestError};
 
 use super::message::{Envelope, Told};
 use super::mix::{Job, Mix};
@@ -43,13 +43,8 @@ pub(super) struct State {
     pub(super) decided: Option<ClusterKind>,
     /// How another kind was seen afterwards.
     pub(super) other_kind: Option<String>,
-    /// Stored keys that only the last sweeps have deleted.
-    pub(super) swept_by_hand: u64,
     /// Numbers for values and keys, by the jobs that take them.
     pub(super) numbers: BTreeMap<Job, u64>,
-    /// The newest answers of the oracle.
-    pub(super) newest: Timestamp,
-    pub(super) gc_safe_point: Timestamp,
     /// The range of each region that has had a tenure, by its id and version.
     pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
 }
