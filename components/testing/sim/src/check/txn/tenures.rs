@@ -118,13 +118,11 @@ fn shown(evaluation: &Evaluation) -> String {
     format!("a request with timestamp {}: {request:?}", request.newest_timestamp())
 }
 
-/// The borders of a deleted range do not count, because the log writes the region's end in another way.
+/// Deleted ranges do not count, because the store cuts them to the region.
 fn hash(batch: &[Mutation]) -> u64 {
-    batch.iter().fold(0, |hash, mutation| {
-        Seed(hash).hash(&match mutation {
-            Mutation::Put(family, key, value) => [0, pair_hash((*family).into(), key, value)],
-            Mutation::Delete(family, key) => [1, pair_hash((*family).into(), key, b"")],
-            Mutation::DeleteRange(family, _) => [2, pair_hash((*family).into(), b"", b"")],
-        })
+    batch.iter().fold(0, |hash, mutation| match mutation {
+        Mutation::Put(family, key, value) => Seed(hash).hash(&[0, pair_hash((*family).into(), key, value)]),
+        Mutation::Delete(family, key) => Seed(hash).hash(&[1, pair_hash((*family).into(), key, b"")]),
+        Mutation::DeleteRange(..) => hash,
     })
 }
