@@ -48,9 +48,9 @@ impl Gate {
     /// Whether the request may pass without a question to the oracle. If not, [`admit`](Self::admit) decides.
     pub fn admits(&self, request: &Request) -> bool {
         let timestamp = request.newest_timestamp();
-        timestamp == Timestamp::ZERO
-            || self.cluster.oracle().estimate().is_some_and(|now| timestamp <= now.plus(SLACK))
-            || planted!("future-read-served")
+        let oracle = self.cluster.oracle();
+        let limit = if is_stale_read(request) { oracle.last() } else { oracle.estimate().map(|now| now.plus(SLACK)) };
+        timestamp == Timestamp::ZERO || limit.is_some_and(|limit| timestamp <= limit) || planted!("future-read-served")
     }
 
     /// Waits until the oracle has reached the request's timestamps.
@@ -80,4 +80,15 @@ impl Gate {
             }
         }
     }
+}
+
+/// The timestamp of a stale read comes from the client's clock, so an estimate of the oracle's time is not enough (T12).
+fn is_stale_read(request: &Request) -> bool {
+    let context = match request {
+        Request::Get(get) => &get.context,
+        Request::BatchGet(get) => &get.context,
+        Request::Scan(scan) => &scan.context,
+        _ => return false,
+    };
+    context.as_ref().is_some_and(|context| context.stale_read)
 }

@@ -116,6 +116,11 @@ impl SharedOracle {
         self.insist(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
     }
 
+    /// The oracle's last answer.
+    pub fn last(&self) -> Option<Timestamp> {
+        self.last.lock().map(|(timestamp, _)| timestamp)
+    }
+
     /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's timestamp (T11).
     pub fn estimate(&self) -> Option<Timestamp> {
         let (timestamp, came) = (*self.last.lock())?;

@@ -73,7 +73,7 @@ fn the_first_raw_write_shuts_transactions_out() {
     let (raw, (_, client)) = (cluster.client(), connect(&cluster));
     cluster.put(&raw, "apple", "raw");
     let refused = cluster.runtime.block_on(put_all(&client, "v")).unwrap_err().to_string();
-    assert!(refused.contains("raw requests only") && refused.contains("--api"), "{refused}");
+    assert!(refused.contains("kind raw and serves no transactions") && refused.contains("--api"), "{refused}");
     until_kind(&cluster, ClusterKind::Raw);
     assert_eq!(cluster.get(&raw, "apple").unwrap(), "raw");
 }

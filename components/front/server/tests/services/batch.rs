@@ -221,7 +221,7 @@ async fn what_is_not_served_is_said_without_harm_to_the_stream() {
         .await;
     let answers = stream.answers(6).await;
     assert_eq!(answers[&1], None, "clients take an answer without a command for an error");
-    let text = "raw requests only";
+    let text = "kind raw and serves no transactions";
     let Some(Reply::Get(get)) = &answers[&2] else { panic!("{answers:?}") };
     assert!(get.error.as_ref().unwrap().abort.contains(text) && get.region_error.is_none());
     let Some(Reply::Prewrite(prewrite)) = &answers[&3] else { panic!("{answers:?}") };

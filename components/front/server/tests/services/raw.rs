@@ -368,7 +368,7 @@ async fn what_is_not_served_says_so() {
         client.unsafe_destroy_range(UnsafeDestroyRangeRequest::default()).await.unwrap().into_inner().error,
     ];
     for refusal in refusals {
-        assert!(refusal.contains("raw requests only") && refusal.contains("--api"), "{refusal}");
+        assert!(refusal.contains("kind raw and serves no transactions") && refusal.contains("--api"), "{refusal}");
     }
     let answer = client.raw_coprocessor(RawCoprocessorRequest::default()).await.unwrap().into_inner();
     assert!(answer.error.contains("no coprocessors"));

@@ -155,7 +155,12 @@ async fn a_read_waits_for_its_timestamp_unless_that_is_far_away() {
     let near = ahead(&test, Duration::from_millis(200));
     assert!(test.send(near.clone()).await.not_found);
     assert!(test.store.oracle.next() > near.version, "the read was served before the oracle had passed it");
-    // Neither read hides a later commit.
+    // The client of a stale read chooses the timestamp by its own clock, so even a small lead counts (T12).
+    let mut stale = ahead(&test, Duration::from_millis(60));
+    stale.context.as_mut().unwrap().stale_read = true;
+    assert!(test.send(stale.clone()).await.not_found);
+    assert!(test.store.oracle.next() > stale.version, "the stale read was served too early");
+    // No read hides a later commit.
     test.put("k", "v").await;
     assert_eq!(test.value("k").await, Some(b("v")));
 }

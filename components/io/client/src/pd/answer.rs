@@ -35,6 +35,7 @@ answers!(
     RegionHeartbeatResponse,
     ReportBatchSplitResponse,
     ScanRegionsResponse,
+    SetGcBarrierResponse,
     StoreHeartbeatResponse,
     TsoResponse,
     UpdateGcSafePointResponse,

@@ -52,8 +52,15 @@ impl PdClient {
     /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point where it is.
     pub async fn set_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), PdError> {
         let ttl_seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX).max(1);
+        if !self.lacks_gc_state() {
+            match self.set_gc_barrier(name, at, ttl_seconds).await {
+                // An older pd-server does not know the call, and a newer one refuses a late barrier.
+                Err(error) if !error.is_retryable() => {}
+                answer => return answer,
+            }
+        }
         let oldest = self.update_service(name, at, ttl_seconds).await?;
-        // pd-server drops a wish behind the oldest service.
+        // pd-server has dropped a wish behind the oldest service.
         if oldest > at {
             self.update_service(name, oldest, ttl_seconds).await?;
         }
@@ -76,6 +83,21 @@ impl PdClient {
         let state = answer.gc_state.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no state".into() })?;
         let gc = Timestamp(state.gc_safe_point);
         Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)) })
+    }
+
+    async fn set_gc_barrier(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<(), PdError> {
+        self.call("SetGCBarrier", |mut pd, header| async move {
+            let request = pdpb::SetGcBarrierRequest {
+                header: Some(header),
+                keyspace_scope: None,
+                barrier_id: String::from_utf8_lossy(name).into_owned(),
+                barrier_ts: at.get(),
+                ttl_seconds,
+            };
+            pd.set_gc_barrier(request).await
+        })
+        .await?;
+        Ok(())
     }
 
     async fn advance_txn(&self, to: Timestamp) -> Result<Timestamp, PdError> {
