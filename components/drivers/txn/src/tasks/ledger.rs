@@ -145,3 +145,70 @@ impl Account {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use types::{KeyRange, RegionEpoch};
+
+    use super::*;
+
+    const LIFE: Duration = Duration::from_secs(600);
+    const KEYS: u64 = 1_000_000;
+
+    /// A store's view of one region of a million keys. Each round takes a life time.
+    struct Rounds {
+        ledger: Ledger,
+        now: Timestamp,
+        version: u64,
+        written_keys: u64,
+    }
+
+    impl Rounds {
+        /// The region has had its first sweep.
+        fn new() -> Self {
+            let mut rounds =
+                Self { ledger: Ledger::new(LIFE), now: Timestamp(1).plus(LIFE), version: 1, written_keys: 0 };
+            assert_eq!(rounds.until_due(0), Some((2, false)));
+            rounds
+        }
+
+        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is swept then.
+        fn until_due(&mut self, writes: u64) -> Option<(u32, bool)> {
+            (1..500).find_map(|round| {
+                (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);
+                let epoch = RegionEpoch { conf_ver: 1, version: self.version };
+                let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: Vec::new() };
+                let led = Led { region: Arc::new(region), keys: KEYS, written_keys: self.written_keys };
+                self.ledger.note(vec![led], self.now);
+                let due = self.ledger.due(self.now, self.now.minus(LIFE)).pop()?;
+                self.ledger.note_sweep(due.region.id, 0, true);
+                Some((round, due.is_urgent))
+            })
+        }
+    }
+
+    #[test]
+    fn a_quarter_of_the_keys_is_urgent_and_a_few_wait_a_day() {
+        assert_eq!(Rounds::new().until_due(0), None);
+        assert_eq!(Rounds::new().until_due(1), Some((143, false)));
+        assert_eq!(Rounds::new().until_due(KEYS / 8), Some((3, true)));
+    }
+
+    #[test]
+    fn the_deletes_of_a_sweep_make_no_region_due() {
+        let mut rounds = Rounds::new();
+        rounds.ledger.note_sweep(RegionId(1), KEYS / 2, true);
+        rounds.written_keys += KEYS / 2;
+        assert_eq!(rounds.until_due(0), None);
+        // The region's size has not been measured again, but it has only half of its keys.
+        rounds.written_keys += KEYS / 8;
+        assert_eq!(rounds.until_due(0), Some((2, true)));
+    }
+
+    #[test]
+    fn a_new_range_is_urgent() {
+        let mut rounds = Rounds::new();
+        rounds.version += 1;
+        assert_eq!(rounds.until_due(0), Some((2, true)));
+    }
+}

@@ -1,0 +1,78 @@
+//! Walks, barriers and sweeps (T18 to T20).
+
+use mvcc::Request;
+
+use super::world::{Fate, SECOND, World};
+use crate::{Error, GcConfig, Protocol};
+
+fn world() -> World {
+    World::with(&["b"], GcConfig { life_time: SECOND, walks: true })
+}
+
+fn sweeps(world: &World) -> usize {
+    world.count(|request| matches!(request, Request::Sweep(_)))
+}
+
+#[test]
+fn old_versions_go_also_across_a_split_and_then_sweeps_end() {
+    let mut world = world();
+    for _ in 0..700 {
+        world.put(&["c", "d"], "1");
+    }
+    world.shared.split("d");
+    world.pass(3 * SECOND);
+    assert_eq!(world.mvcc.metrics().swept_keys.get(), 2 * 699);
+    let (before, status) = (sweeps(&world), world.tasks.gc_status());
+    assert!(
+        status.age.is_some_and(|age| age >= SECOND && age < 3 * SECOND) && status.last_walk.is_some(),
+        "{status:?}"
+    );
+    world.pass(20 * SECOND);
+    assert_eq!((sweeps(&world), world.data().as_str()), (before, "c=1 d=1"));
+}
+
+#[test]
+fn a_walk_resolves_old_locks_before_their_primary_is_swept() {
+    let mut world = world();
+    world.rule(|request| match request {
+        Request::Commit(request) if request.keys[0] == "b" => Fate::Refuse,
+        _ => Fate::Serve,
+    });
+    let txn = world.begin(Protocol::TwoPhase);
+    txn.put("a", "1");
+    txn.put("b", "1");
+    world.run(txn.commit()).unwrap();
+    world.put(&["a"], "2");
+    world.pass(4 * SECOND);
+    assert_eq!((world.mvcc.metrics().swept_keys.get(), world.data().as_str()), (1, "a=2 b=1"));
+}
+
+#[test]
+fn a_transaction_holds_the_safe_point_while_it_reads() {
+    let mut world = world();
+    world.put(&["a"], "1");
+    let (txn, idle) = (world.begin(Protocol::OnePhase), world.begin(Protocol::OnePhase));
+    world.put(&["a"], "2");
+    for _ in 0..12 {
+        assert_eq!(world.run(txn.get("a")), Ok(Some("1".into())));
+        world.pass(SECOND * 3 / 4);
+    }
+    assert!(world.tasks.gc_status().trouble.unwrap().contains("a barrier holds the safe point"));
+    world.pass(4 * SECOND);
+    assert!(matches!(world.run(idle.get("a")), Err(Error::Aborted { .. })));
+    assert_eq!(world.tasks.gc_status().trouble, None);
+}
+
+#[test]
+fn a_region_that_stops_walks_shows_in_the_status() {
+    let mut world = world();
+    world.pass(SECOND);
+    world.rule(|_| Fate::Refuse);
+    world.pass(25 * SECOND);
+    let trouble = world.tasks.gc_status().trouble.unwrap();
+    assert!(trouble.starts_with("the walk that advances the safe point has stopped") && trouble.contains("no quorum"));
+    assert!(world.mvcc.metrics().safe_point_age.get() >= 25);
+    world.rule(|_| Fate::Serve);
+    world.pass(2 * SECOND);
+    assert_eq!(world.tasks.gc_status().trouble, None);
+}

@@ -1,0 +1,144 @@
+//! Locks of live and dead transactions (T14, T16).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{join, join_all};
+use mvcc::{Answer, Request};
+use proto::kvrpcpb::{BatchRollbackRequest, CleanupRequest, Mutation, PrewriteRequest};
+use types::{KeyRange, Timestamp};
+
+use super::world::{Fate, SECOND, World};
+use crate::{Error, Protocol, Transaction};
+
+/// A client prewrites some of the keys `a` and `b`, says for each whether its lock is async, and dies. `a` is the primary key.
+fn die(world: &mut World, locks: &[(&'static str, bool)]) -> Timestamp {
+    let start_ts = world.begin(Protocol::Async).start_ts().unwrap();
+    for &(key, use_async_commit) in locks {
+        let request = PrewriteRequest {
+            mutations: vec![Mutation { key: key.into(), value: "1".into(), ..Default::default() }],
+            primary_lock: "a".into(),
+            start_version: start_ts.get(),
+            lock_ttl: 1000,
+            use_async_commit,
+            secondaries: if key == "a" && use_async_commit { vec!["b".into()] } else { Vec::new() },
+            ..Default::default()
+        };
+        assert!(matches!(world.serve(key, request), Answer::Prewrite(response) if response.errors.is_empty()));
+    }
+    start_ts
+}
+
+#[test]
+fn a_reader_ends_a_dead_transaction_by_its_locks() {
+    for (locks, data) in [
+        (&[("a", true), ("b", true)][..], "a=1 b=1"),
+        (&[("a", true)], ""),
+        (&[("b", true)], ""),
+        (&[("a", true), ("b", false)], ""),
+        (&[("a", false), ("b", true)], ""),
+        (&[("a", false), ("b", false)], ""),
+    ] {
+        let mut world = World::new(&["b"]);
+        let start_ts = die(&mut world, locks);
+        assert_eq!((world.data().as_str(), world.locks()), (data, 0), "{locks:?}");
+        assert!(world.begin(Protocol::Async).start_ts().unwrap().since(start_ts) > SECOND);
+    }
+}
+
+#[test]
+fn the_store_resolves_for_clients_that_do_not() {
+    let mut world = World::new(&["b"]);
+    let start_version = die(&mut world, &[("a", true), ("b", true)]).get();
+    world.pass(3 * SECOND);
+    let current_ts = world.begin(Protocol::Async).start_ts().unwrap().get();
+    let answer = world.serve("a", CleanupRequest { key: "a".into(), start_version, current_ts, ..Default::default() });
+    assert!(matches!(answer, Answer::Cleanup(response) if response.commit_version > start_version));
+    world.serve("b", BatchRollbackRequest { keys: vec!["b".into()], start_version, ..Default::default() });
+    assert_eq!(world.data(), "a=1 b=1");
+}
+
+#[test]
+fn heartbeats_keep_a_slow_commit_alive_and_readers_pass_it() {
+    let mut world = World::new(&["b", "c"]);
+    let (txn, client) = (world.begin(Protocol::TwoPhase), world.client.clone());
+    ["a", "b", "c"].into_iter().for_each(|key| txn.put(key, "1"));
+    let (host, until) = (client.host().clone(), client.host().now() + 8 * SECOND);
+    world.rule(move |request| match request {
+        Request::Prewrite(request) if request.mutations[0].key == "c" && host.now() < until => Fate::Refuse,
+        _ => Fate::Serve,
+    });
+    let read = async {
+        client.host().sleep(6 * SECOND).await;
+        let snapshot = client.snapshot(client.timestamp().await.unwrap());
+        assert_eq!(snapshot.get("b").await, Ok(None));
+        assert!(client.host().now() < until);
+        snapshot.timestamp()
+    };
+    let (commit_ts, read_ts) = world.run(join(txn.commit(), read));
+    assert!(commit_ts.unwrap() > read_ts);
+}
+
+#[test]
+fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
+    let mut world = World::new(&["b"]);
+    let [holder, waiter, writer] = [(); 3].map(|()| world.begin(Protocol::OnePhase));
+    let (client, waiter_ts) = (world.client.clone(), waiter.start_ts().unwrap());
+    world.run(join(holder.get_for_update("a"), holder.get_for_update("b"))).1.unwrap();
+    let look = client.host().sleep(SECOND / 2).then(|()| client.locks(KeyRange::all(), Duration::ZERO, 9));
+    let (result, locks) = world.run(join(waiter.get_for_update("b"), look));
+    assert_eq!(result, Err(Error::Locked { key: "b".into(), holder: holder.start_ts().unwrap() }));
+    assert_eq!(locks.unwrap().into_iter().map(|held| held.waiters).collect::<Vec<_>>(), [vec![], vec![waiter_ts]]);
+    // A prewrite that waited here could close a cycle that the graph does not see.
+    writer.put("b", "1");
+    assert_eq!(world.run(writer.commit()), Err(Error::Conflict { key: "b".into() }));
+    drop(holder);
+    world.pass(SECOND / 10);
+    assert_eq!(world.locks(), 0);
+}
+
+#[test]
+fn a_dropped_request_for_a_lock_ends_the_transaction() {
+    let mut world = World::new(&[]);
+    let txn = world.begin(Protocol::OnePhase);
+    assert_eq!(txn.get_for_update("a").now_or_never(), None);
+    txn.put("a", "1");
+    assert!(world.run(txn.commit()).unwrap_err().to_string().contains("not awaited"));
+}
+
+#[test]
+fn one_transaction_of_a_deadlock_fails_at_once() {
+    let mut world = World::new(&["b"]);
+    let [one, other] = [(); 2].map(|()| world.begin(Protocol::OnePhase));
+    world.run(one.get_for_update("a")).unwrap();
+    world.run(other.get_for_update("b")).unwrap();
+    let before = world.client.host().now();
+    let results = world.run(join(one.get_for_update("b"), other.get_for_update("a")));
+    assert!(matches!(results, (Ok(None), Err(Error::Deadlock { .. })) | (Err(Error::Deadlock { .. }), Ok(None))));
+    assert!(world.client.host().now().since(before) < SECOND / 2);
+}
+
+#[test]
+fn transact_runs_again_until_no_update_is_lost() {
+    /// An application's own error hides the conflict.
+    #[derive(Debug)]
+    struct Wrapped;
+    impl From<Error> for Wrapped {
+        fn from(_: Error) -> Self {
+            Self
+        }
+    }
+    async fn append(txn: Transaction, number: usize) -> Result<(), Wrapped> {
+        for key in if number.is_multiple_of(2) { ["a", "b"] } else { ["b", "a"] } {
+            let value = if number < 6 { txn.get_for_update(key).await? } else { txn.get(key).await? };
+            txn.put(key, Bytes::from([&value.unwrap_or_default()[..], b"x"].concat()));
+        }
+        Ok(())
+    }
+    let mut world = World::new(&["b"]);
+    let client = world.client.clone();
+    let results = world.run(join_all((0..10).map(|number| client.transact(move |txn| append(txn, number)))));
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(world.data(), "a=xxxxxxxxxx b=xxxxxxxxxx");
+}

@@ -1,0 +1,8 @@
+//! Tests of the rules that the simulator reaches poorly: exact orders of messages, numbers of requests, limits and error texts.
+
+mod collection;
+mod commits;
+mod locks;
+mod reads;
+mod timestamps;
+mod world;

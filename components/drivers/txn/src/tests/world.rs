@@ -1,0 +1,307 @@
+//! A cluster on one thread: real regions of the layer without raft, an oracle, and a clock that moves when all tasks wait.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use futures::future::ready;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use layer::{BoxFuture, Call, Executor, Host, Led, Links, Reply, Sandbox};
+use mvcc::{Answer, Mvcc, Request, key};
+use observe::{Registry, TxnMetrics};
+use parking_lot::Mutex;
+use routes::Seek;
+use types::{
+    Instant, KeyRange, Peer, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, RequestError, Responder,
+    SafePoints, StoreId, Timestamp,
+};
+
+use crate::{Client, GcConfig, Oracle, Protocol, Tasks, Transaction, TxnOptions};
+
+pub const SECOND: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(10);
+/// How long a message takes.
+const LATENCY: Duration = Duration::from_millis(1);
+const PEER: Peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
+
+/// What becomes of a request.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Fate {
+    Serve,
+    Refuse,
+    LoseAnswer,
+    /// The caller hears of an unknown outcome, and the request waits in `Shared::delayed`.
+    Delay,
+}
+
+type Rule = Box<dyn FnMut(&Request) -> Fate + Send>;
+
+/// The parts that tasks reach.
+#[derive(Default)]
+pub struct Shared {
+    now: AtomicU64,
+    seed: AtomicU64,
+    is_woken: AtomicBool,
+    timers: Mutex<BTreeMap<Instant, Vec<oneshot::Sender<()>>>>,
+    spawned: Mutex<Vec<BoxFuture<'static, ()>>>,
+    regions: Mutex<Vec<Arc<Sandbox<Mvcc>>>>,
+    rule: Mutex<Option<Rule>>,
+    last_timestamp: Mutex<Timestamp>,
+    barriers: Mutex<BTreeMap<Bytes, (Timestamp, Instant)>>,
+    pub safe_points: Mutex<SafePoints>,
+    pub timestamp_questions: AtomicU64,
+    pub sent: Mutex<Vec<Request>>,
+    pub delayed: Mutex<Vec<Request>>,
+}
+
+/// The cluster's side of the links and of the oracle.
+struct Wire(Arc<Shared>);
+
+pub struct World {
+    pub shared: Arc<Shared>,
+    pub client: Client,
+    pub tasks: Tasks,
+    pub mvcc: Mvcc,
+    running: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+impl World {
+    /// A cluster with borders at these plain keys.
+    pub fn new(borders: &[&str]) -> Self {
+        Self::with(borders, GcConfig::default())
+    }
+
+    pub fn with(borders: &[&str], config: GcConfig) -> Self {
+        let (shared, store) = (Arc::new(Shared::default()), PEER.store_id);
+        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), store));
+        let epoch = RegionEpoch { conf_ver: 1, version: 1 };
+        let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: vec![PEER] };
+        shared.regions.lock().push(Arc::new(Sandbox::new(mvcc.clone(), region)));
+        borders.iter().for_each(|border| shared.split(border));
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let tasks = crate::start(&shared.client(), store, mvcc.clone(), chores, config, &logger);
+        Self { client: shared.client(), shared, tasks, mvcc, running: FuturesUnordered::new() }
+    }
+
+    /// Runs all tasks until the future ends.
+    pub fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
+        let (mut future, mut result) = (Box::pin(future), None);
+        self.run_until(&mut |context| future.poll_unpin(context).map(|done| result = Some(done)).is_ready());
+        result.unwrap()
+    }
+
+    fn run_until(&mut self, is_done: &mut dyn FnMut(&mut Context<'_>) -> bool) {
+        let (waker, end) = (Waker::from(Arc::clone(&self.shared)), self.shared.now() + 600 * SECOND);
+        let mut context = Context::from_waker(&waker);
+        while !is_done(&mut context) {
+            self.running.extend(std::mem::take(&mut *self.shared.spawned.lock()));
+            while self.running.poll_next_unpin(&mut context).is_ready() {}
+            if !self.shared.is_woken.swap(false, Ordering::SeqCst) {
+                assert!(self.shared.now() < end, "the future does not end");
+                self.shared.step_clock();
+            }
+        }
+    }
+
+    pub fn pass(&mut self, time: Duration) {
+        self.run(self.client.host().sleep(time));
+    }
+
+    /// Decides the fate of each later request.
+    pub fn rule(&self, rule: impl FnMut(&Request) -> Fate + Send + 'static) {
+        *self.shared.rule.lock() = Some(Box::new(rule));
+    }
+
+    pub fn begin(&mut self, commit: Protocol) -> Transaction {
+        let client = self.client.clone();
+        self.run(client.begin(TxnOptions { commit, ..Default::default() })).unwrap()
+    }
+
+    /// Commits one value under some keys, and waits for the clean-up.
+    pub fn put(&mut self, keys: &[&'static str], value: &'static str) {
+        let txn = self.begin(Protocol::OnePhase);
+        keys.iter().for_each(|key| txn.put(*key, value));
+        self.run(txn.commit()).unwrap();
+        self.pass(TICK);
+    }
+
+    /// All pairs, as `a=1 b=2`.
+    pub fn data(&mut self) -> String {
+        let txn = self.begin(Protocol::OnePhase);
+        text(self.run(txn.scan(KeyRange::all(), usize::MAX)).unwrap())
+    }
+
+    pub fn locks(&mut self) -> usize {
+        let client = self.client.clone();
+        self.run(client.locks(KeyRange::all(), Duration::ZERO, usize::MAX)).unwrap().len()
+    }
+
+    pub fn count(&self, is_counted: fn(&Request) -> bool) -> usize {
+        self.shared.sent.lock().iter().filter(|request| is_counted(request)).count()
+    }
+
+    /// Serves a request in the region of a plain key, past all rules.
+    pub fn serve(&mut self, key: &str, request: impl Into<Request>) -> Answer {
+        let region = self.shared.region(Seek::At(&key::encode(key.as_bytes())));
+        self.run(serve(&region, request.into(), false)).unwrap()
+    }
+}
+
+pub fn text(pairs: Vec<(Bytes, Bytes)>) -> String {
+    let pair = |(key, value): &(Bytes, Bytes)| format!("{}={}", key.escape_ascii(), value.escape_ascii());
+    pairs.iter().map(pair).collect::<Vec<_>>().join(" ")
+}
+
+fn serve(region: &Sandbox<Mvcc>, request: Request, is_background: bool) -> Reply<Answer> {
+    let (sender, answer) = oneshot::channel();
+    region.call(request, is_background, Responder::new(|result| drop(sender.send(result))));
+    answer.map(Result::unwrap).boxed()
+}
+
+impl Shared {
+    /// A client that shares nothing with other clients.
+    pub fn client(self: &Arc<Self>) -> Client {
+        let wire = Arc::new(Wire(Arc::clone(self)));
+        Client::new(Host::new(Arc::clone(self) as _, Arc::clone(&wire) as _), wire)
+    }
+
+    pub fn split(&self, plain: &str) {
+        let (border, mut regions) = (key::encode(plain.as_bytes()), self.regions.lock());
+        let at = regions.iter().position(|region| region.region().range.contains(&border)).unwrap();
+        let (old, mut left) = (Arc::clone(&regions[at]), regions[at].region().clone());
+        left.epoch.version += 1;
+        let mut right = RegionDescriptor { id: RegionId(regions.len() as u64 + 1), ..left.clone() };
+        (left.range.end, right.range.start) = (border.clone(), border);
+        let [left, right] = [left, right].map(|region| {
+            let sandbox = Sandbox::on(old.layer().clone(), region, Arc::clone(old.state()));
+            sandbox.pass(self.now().since(Instant::ORIGIN));
+            Arc::new(sandbox)
+        });
+        regions[at] = left;
+        regions.insert(at + 1, right);
+    }
+
+    fn region(&self, seek: Seek<'_>) -> Arc<Sandbox<Mvcc>> {
+        self.regions.lock().iter().find(|region| seek.fits(&region.region().range)).cloned().unwrap()
+    }
+
+    fn step_clock(&self) {
+        let (before, mut timers) = (self.now(), self.timers.lock());
+        let now = timers.keys().next().map_or(before + TICK, |next| (*next).clamp(before, before + TICK));
+        self.now.store(now.0, Ordering::SeqCst);
+        while timers.keys().next().is_some_and(|next| *next <= now) {
+            timers.pop_first();
+        }
+        drop(timers);
+        let regions = self.regions.lock().clone();
+        regions.iter().for_each(|region| region.pass(now.since(before)));
+    }
+
+    fn deliver(&self, call: Call<Request>) -> Reply<Answer> {
+        self.sent.lock().push(call.request.clone());
+        let fate = self.rule.lock().as_mut().map_or(Fate::Serve, |rule| rule(&call.request));
+        let regions = self.regions.lock().clone();
+        let region = regions.iter().find(|region| region.region().id == call.header.region_id).unwrap();
+        let unknown = RequestError::Undetermined { reason: "the wire is cut" };
+        let error = match fate {
+            _ if region.region().epoch != call.header.epoch => {
+                let current = regions.iter().map(|region| region.region().clone()).collect();
+                RequestError::EpochNotMatch { region: call.header.region_id, current }
+            }
+            Fate::Serve => return serve(region, call.request, call.is_background),
+            Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
+            Fate::LoseAnswer => return serve(region, call.request, call.is_background).map(|_| Err(unknown)).boxed(),
+            Fate::Delay => {
+                self.delayed.lock().push(call.request);
+                unknown
+            }
+        };
+        ready(Err(error)).boxed()
+    }
+}
+
+impl Wake for Shared {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::SeqCst);
+    }
+}
+
+impl Executor for Shared {
+    fn now(&self) -> Instant {
+        Instant(self.now.load(Ordering::SeqCst))
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        let (timer, dropped) = oneshot::channel();
+        self.timers.lock().entry(at).or_default().push(timer);
+        dropped.map(|_| ()).boxed()
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.spawned.lock().push(task);
+        self.is_woken.store(true, Ordering::SeqCst);
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed.fetch_add(1, Ordering::SeqCst)
+    }
+}
+
+impl Wire {
+    /// An answer that is fixed now, and arrives later.
+    fn answer<T: Send + 'static>(&self, answer: T) -> Reply<T> {
+        self.0.sleep_until(self.0.now() + LATENCY).map(|()| Ok(answer)).boxed()
+    }
+}
+
+impl Links<Mvcc> for Wire {
+    fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
+        self.answer((self.0.region(seek).region().clone(), Some(PEER)))
+    }
+
+    fn send(&self, _: StoreId, call: Call<Request>) -> Reply<Answer> {
+        let shared = Arc::clone(&self.0);
+        shared.sleep_until(shared.now() + LATENCY).then(move |()| shared.deliver(call)).boxed()
+    }
+
+    /// Each prewrite counts as a written key of each region.
+    fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
+        let written_keys = self.0.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count() as u64;
+        let regions = self.0.regions.lock();
+        let regions = regions.iter().map(|region| region.region()).filter(|region| &region.range.start[..] >= from);
+        regions.take(limit).map(|region| Led { region: Arc::new(region.clone()), keys: 0, written_keys }).collect()
+    }
+}
+
+/// Like pd-server, it moves its clock every 50 ms.
+impl Oracle for Wire {
+    fn timestamps(&self, count: u32) -> Reply<Timestamp> {
+        self.0.timestamp_questions.fetch_add(1, Ordering::SeqCst);
+        let clock = Timestamp::from_parts(1_700_000_000_000 + self.0.now().0 / 50_000_000 * 50, 0);
+        let mut last = self.0.last_timestamp.lock();
+        *last = Timestamp(clock.max(*last).get() + u64::from(count));
+        self.answer(*last)
+    }
+
+    fn safe_points(&self) -> Reply<SafePoints> {
+        self.answer(*self.0.safe_points.lock())
+    }
+
+    fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
+        let barriers = self.0.barriers.lock();
+        let allowed = barriers.values().filter(|(_, end)| *end > self.0.now()).fold(to.txn, |to, (at, _)| to.min(*at));
+        let mut points = self.0.safe_points.lock();
+        *points = SafePoints { txn: points.txn.max(allowed), gc: points.gc.max(to.gc) };
+        self.answer(*points)
+    }
+
+    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
+        self.0.barriers.lock().insert(name, (at, self.0.now() + ttl));
+        self.answer(())
+    }
+}
