@@ -78,7 +78,11 @@ mod tests {
 
     #[test]
     fn what_documents_say_of_ctl_is_understood() {
-        let documents = [include_str!("../docs/operations.md"), include_str!("../README.md")];
+        let documents = [
+            include_str!("../docs/operations.md"),
+            include_str!("../docs/transactions.md"),
+            include_str!("../README.md"),
+        ];
         let lines: Vec<&str> = documents.iter().flat_map(|document| ctl_lines(document)).collect();
         assert!(lines.len() > 20, "operations.md shows commands: {lines:?}");
         for line in lines {

@@ -15,13 +15,14 @@ use server::node::{CoordinatorNode, NodeError, StoreNode, intent};
 use slog::{Logger, info};
 use store::StopProgress;
 use tokio::runtime::Handle;
-use types::{ClusterKind, RegionId, RequestError, Responder, StoreId};
+use types::{RegionId, RequestError, Responder, StoreId};
 
 use super::error::PlaygroundError;
 use super::interrupt::Interrupt;
 use super::network::Network;
 use super::status::{self, RegionRow, StoreRow};
 use super::{MAX_STORES, keys, ports};
+use crate::commands::api::Api;
 
 /// Replicas of each region where there are as many stores.
 const REPLICAS: usize = 3;
@@ -39,7 +40,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
     /// The kind; without one, a fresh cluster is open, and any other keeps its kind.
-    pub kind: Option<ClusterKind>,
+    pub api: Option<Api>,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.
@@ -96,7 +97,7 @@ impl Cluster {
         let data_dir = plan.data_dir.clone();
         let mut cluster = Self { coordinator, pd, data_dir, members, network, around };
         let kind = cluster.kind()?;
-        if let Some(wanted) = plan.kind.filter(|wanted| *wanted != kind) {
+        if let Some(wanted) = plan.api.map(Api::kind).filter(|wanted| *wanted != kind) {
             return Err(PlaygroundError::OtherKind { kind, wanted });
         }
         let (sender, started) = sync_channel(numbers.len());
@@ -319,7 +320,7 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     ports::COORDINATOR.clone_into(&mut coordinator.addr);
     ports::COORDINATOR_STATUS.clone_into(&mut coordinator.status_addr);
     coordinator.data_dir = plan.data_dir.join("coordinator");
-    coordinator.api = plan.kind.and_then(|kind| kind.name().parse().ok()).unwrap_or_default();
+    coordinator.api = plan.api.map(Into::into).unwrap_or_default();
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
     coordinator.split_keys = keys::split_keys(plan.regions);
@@ -369,7 +370,7 @@ mod tests {
     use super::*;
 
     fn plan(stores: usize, regions: usize) -> ClusterPlan {
-        ClusterPlan { kind: None, stores, regions, data_dir: PathBuf::from("/d") }
+        ClusterPlan { api: None, stores, regions, data_dir: PathBuf::from("/d") }
     }
 
     #[test]

@@ -112,7 +112,7 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
 
 fn play(args: &PlaygroundArgs, data_dir: &DataDir, around: Surroundings) -> Result<(), PlaygroundError> {
     let plan = ClusterPlan {
-        kind: args.api.map(Api::kind),
+        api: args.api,
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),

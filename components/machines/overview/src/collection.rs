@@ -20,7 +20,7 @@ pub struct Collection {
     pub life_time_seconds: u64,
     /// Whether the store advances the safe points while it leads the first region.
     pub walks: bool,
-    /// A sentence about the last failure.
+    /// Why old versions stay, if the store sees a reason.
     pub trouble: Option<String>,
     pub stale_locks: StaleLocks,
 }

@@ -62,7 +62,7 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
     if causes.is_empty() {
         let mut troubles =
             poll.collections().filter_map(|(store, collection)| Some((store, collection.trouble.as_ref()?)));
-        causes.extend(troubles.next().map(|(store, trouble)| format!("Store {store} says: {trouble}")));
+        causes.extend(troubles.next().map(|(store, trouble)| format!("Store {store} says: {trouble}.")));
     }
     let idle: BTreeSet<u64> =
         poll.collections().filter(|(_, collection)| !collection.walks).map(|(store, _)| store).collect();

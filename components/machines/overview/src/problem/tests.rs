@@ -532,12 +532,12 @@ fn a_safe_point_that_stands_still_names_the_cause() {
     let text = |poll: &Poll| find(poll).into_iter().find(|problem| problem.kind == Kind::SafePointStill).unwrap().text;
     let still = collecting(|store, now| {
         now.age_seconds = Some(3600);
-        now.trouble = (store == 2).then(|| "No answer.".to_owned());
+        now.trouble = (store == 2).then(|| "no answer".to_owned());
     });
     let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
     let harmless = vec![barrier("gc_worker", 50, i64::MAX), barrier("later", 51, i64::MAX), barrier("expired", 50, 1)];
     let said = text(&Poll { barriers: harmless, ..still.clone() });
-    assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: No answer."), "{said}");
+    assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: no answer."), "{said}");
     for (name, expected) in [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3", "still uses store 3")]
     {
         let said = text(&Poll { barriers: vec![barrier(name, 50, i64::MAX)], ..still.clone() });
