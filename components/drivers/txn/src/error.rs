@@ -6,6 +6,9 @@ use proto::kvrpcpb::{KeyError, LockInfo};
 use types::range::HexKey;
 use types::{ErrorCode, RequestError, Timestamp};
 
+/// The protocol's words for a pessimistic lock that has expired.
+const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
+
 /// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the transaction
 /// is not committed and never will be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,6 +101,16 @@ impl Error {
             KeyError { deadlock: Some(found), .. } => Self::Deadlock { key: found.lock_key, cycle: found.wait_chain },
             KeyError { abort, .. } if !abort.is_empty() => Self::aborted(abort),
             other => Self::aborted(format!("a store gave an unexpected answer: {other:?}")),
+        }
+    }
+
+    /// The store aborts a transaction whose pessimistic lock another one has removed, and only the text says so. For the caller that
+    /// is a conflict: a new run may succeed.
+    pub(crate) fn or_lost_lock(self, key: &Bytes) -> Self {
+        let is_lost = |reason: &str| LOST_LOCK.iter().any(|word| reason.contains(word));
+        match self {
+            Self::Aborted { reason } if is_lost(&reason) => Self::Conflict { key: key.clone() },
+            other => other,
         }
     }
 

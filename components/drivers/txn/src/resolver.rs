@@ -193,7 +193,7 @@ impl Resolver<'_> {
             lock_ts: self.start_ts.get(),
             current_ts: Timestamp::MAX.get(),
             rollback_if_not_exist: true,
-            verify_is_primary: !planted!("primary-unverified"),
+            verify_is_primary: true,
             ..Default::default()
         }
     }

@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use layer::BoxFuture;
-use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, LockInfo, ScanRequest};
-use types::{KeyRange, Timestamp, successor};
+use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
+use types::{KeyRange, RequestError, Timestamp, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
 use crate::patience::Patience;
 use crate::resolver::resolve;
 
-/// A store fills each page of a scan, so the client must bound its bytes: later pages get their length from the sizes so far.
+/// A store fills each page of a scan, so the client must bound its bytes: each page gets its length from the sizes in the last one.
 const FIRST_PAGE_PAIRS: usize = 128;
 const MAX_PAGE_PAIRS: usize = 4096;
-const PAGE_BYTES: usize = 1 << 20;
+const PAGE_BYTES: usize = 4 << 20;
+
+pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 
 /// The cluster's data at one timestamp. A read that meets a lock passes it, resolves it, or waits for it until the timeout.
 ///
@@ -125,36 +127,37 @@ impl Snapshot {
         range: KeyRange,
         limit: usize,
         direction: Direction,
-    ) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>, Error>> {
+    ) -> BoxFuture<'_, Result<Pairs, Error>> {
         Box::pin(async move {
             let (mut obstacles, mut rest) = (Obstacles::new(self), Some(range));
-            let (mut pairs, mut bytes) = (Vec::new(), 0);
-            while let Some(range) = rest.filter(|range| !range.is_empty() && pairs.len() < limit) {
-                let page = if pairs.is_empty() { FIRST_PAGE_PAIRS } else { PAGE_BYTES / (1 + bytes / pairs.len()) };
-                let (page, context) = (page.clamp(1, MAX_PAGE_PAIRS).min(limit - pairs.len()), obstacles.context());
+            let (mut pairs, mut next_page) = (Pairs::new(), FIRST_PAGE_PAIRS);
+            while let Some(range) = rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit) {
+                let (page, context) = (next_page.min(limit - pairs.len()), obstacles.context());
                 let request = |part: KeyRange| self.page(part, page, direction, context.clone());
-                let (response, beyond) = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await?;
-                Error::check(response.error)?;
-                let (is_full, had, mut locks) = (response.pairs.len() >= page, pairs.len(), Vec::new());
-                for pair in response.pairs {
-                    match pair.error {
-                        Some(error) => locks.push(Error::lock_in(*error)?),
-                        // Pairs behind a lock are read again after it.
-                        None if !locks.is_empty() => {}
-                        None => {
-                            bytes += pair.key.len() + pair.value.len();
-                            pairs.push((pair.key, pair.value));
-                        }
+                let (response, beyond) = match self.cluster.call_range::<ScanRequest>(&range, direction, &request).await
+                {
+                    // A store refuses an answer that is too large.
+                    Err(Error::Request(RequestError::Invalid { .. })) if page > 1 => {
+                        next_page = page.div_ceil(16);
+                        continue;
                     }
-                }
-                rest = match pairs[had..].last() {
+                    result => result?,
+                };
+                Error::check(response.error)?;
+                let is_full = response.pairs.len() >= page;
+                let (read, locks) = until_lock(response.pairs)?;
+                rest = match read.last() {
                     _ if !is_full && locks.is_empty() => beyond,
                     Some((last, _)) => behind(range, last, direction),
                     None => Some(range),
                 };
-                if pairs.len() > had || locks.is_empty() {
+                if let Some(largest) = read.iter().map(|(key, value)| 1 + key.len() + value.len()).max() {
+                    next_page = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_PAIRS);
+                }
+                if !read.is_empty() || locks.is_empty() {
                     obstacles.renew();
                 }
+                pairs.extend(read);
                 obstacles.clear(locks).await?;
             }
             Ok(pairs)
@@ -167,6 +170,19 @@ impl Snapshot {
         let (limit, version) = (limit as u32, self.timestamp.get());
         ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() }
     }
+}
+
+/// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
+fn until_lock(page: Vec<KvPair>) -> Result<(Pairs, Vec<LockInfo>), Error> {
+    let (mut pairs, mut locks) = (Vec::new(), Vec::new());
+    for pair in page {
+        match pair.error {
+            Some(error) => locks.push(Error::lock_in(*error)?),
+            None if locks.is_empty() => pairs.push((pair.key, pair.value)),
+            None => {}
+        }
+    }
+    Ok((pairs, locks))
 }
 
 /// The part of a range that a scan reads after a key.

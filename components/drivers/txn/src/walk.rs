@@ -15,7 +15,7 @@ const REQUESTS_PER_PAUSE: u64 = 64;
 
 /// Advances both safe points to `target`, or as far as the barriers allow. Returns the present safe points.
 pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Result<SafePoints, Error> {
-    let cluster = &if planted!("walk-holds-itself") { cluster.clone() } else { cluster.in_background() };
+    let cluster = &cluster.in_background();
     let points = cluster.oracle().advance(SafePoints { txn: target, gc: Timestamp::ZERO }, cluster.deadline()).await?;
     // The answer counts, and not the target: a barrier may hold the point back, and a recovery may have moved it ahead.
     if points.txn <= points.gc {

@@ -39,7 +39,7 @@ pub fn start(client: &Client, store: StoreId, mvcc: Mvcc, chores: Chores, config
     host.spawn(chores::run(cluster.clone(), chores));
     host.spawn(safe_points::run(cluster.clone(), store, mvcc.clone(), config.clone(), Arc::clone(&reports)));
     if config.walks {
-        host.spawn(walks::run(client.cluster().clone(), config.clone(), Arc::clone(&reports)));
+        host.spawn(walks::run(cluster.clone(), config.clone(), Arc::clone(&reports)));
     }
     host.spawn(sweeps::run(cluster, mvcc.clone(), config, Arc::clone(&reports)));
     Tasks { client: client.clone(), gate: Gate::new(client), mvcc, reports }

@@ -99,6 +99,18 @@ fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
 }
 
 #[test]
+fn a_lost_pessimistic_lock_is_a_conflict() {
+    let mut world = World::new(&[]);
+    world.rule(|request| if matches!(request, Request::HeartBeat(_)) { Fate::Refuse } else { Fate::Serve });
+    let txn = world.begin(Protocol::OnePhase);
+    world.run(txn.get_for_update("a")).unwrap();
+    world.pass(4 * SECOND);
+    world.put(&["a"], "1");
+    txn.put("a", "2");
+    assert_eq!(world.run(txn.commit()), Err(Error::Conflict { key: "a".into() }));
+}
+
+#[test]
 fn a_dropped_request_for_a_lock_ends_the_transaction() {
     let mut world = World::new(&[]);
     let txn = world.begin(Protocol::OnePhase);

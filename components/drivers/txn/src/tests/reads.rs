@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mvcc::Request;
 use types::KeyRange;
 use types::seed::Rng;
 
-use super::world::{World, text};
+use super::world::{Fate, World, text};
 use crate::{Error, Protocol};
 
 #[test]
@@ -39,6 +40,16 @@ fn reads_agree_with_a_map() {
         }
         world.run(txn.commit()).unwrap();
     }
+}
+
+#[test]
+fn a_scan_asks_for_shorter_pages_after_a_refusal() {
+    let mut world = World::new(&[]);
+    world.put(&["a", "b", "c"], "1");
+    world.rule(
+        |request| if matches!(request, Request::Scan(scan) if scan.limit > 2) { Fate::TooLarge } else { Fate::Serve },
+    );
+    assert_eq!(world.data(), "a=1 b=1 c=1");
 }
 
 #[test]

@@ -34,6 +34,7 @@ const PEER: Peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::V
 pub enum Fate {
     Serve,
     Refuse,
+    TooLarge,
     LoseAnswer,
     /// The caller hears of an unknown outcome, and the request waits in `Shared::delayed`.
     Delay,
@@ -215,6 +216,7 @@ impl Shared {
             }
             Fate::Serve => return serve(region, call.request, call.is_background),
             Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
+            Fate::TooLarge => RequestError::Invalid { reason: "the answer would be too large".to_owned() },
             Fate::LoseAnswer => return serve(region, call.request, call.is_background).map(|_| Err(unknown)).boxed(),
             Fate::Delay => {
                 self.delayed.lock().push(call.request);

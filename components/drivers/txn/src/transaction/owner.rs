@@ -96,7 +96,7 @@ impl Owner {
                     for_update_ts = self.cluster.timestamp().await?;
                     conflict
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.or_lost_lock(key)),
             };
             if patience.left().is_zero() {
                 return Err(failure);

@@ -121,7 +121,8 @@ impl Prewrite<'_> {
     /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
     /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
     async fn wait_for_locks(&self, errors: Vec<KeyError>, patience: &mut Patience<'_>) -> Result<(), Error> {
-        let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;
+        let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>();
+        let locks = locks.map_err(|error| error.or_lost_lock(&self.owner.primary))?;
         let timeout = Error::locked(&locks[0]);
         let live = resolve(&self.owner.cluster, locks, Timestamp::ZERO).await?;
         let may_wait = |lock: &LockInfo| {

@@ -17,7 +17,7 @@ use super::owner::Owner;
 use super::state::{Locks, Open, Phase, State};
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Pairs, Snapshot};
 
 /// The transaction behind its handles.
 pub struct Shared {
@@ -83,12 +83,7 @@ impl Shared {
         })
     }
 
-    pub fn scan(
-        &self,
-        range: KeyRange,
-        limit: usize,
-        direction: Direction,
-    ) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>, Error>> {
+    pub fn scan(&self, range: KeyRange, limit: usize, direction: Direction) -> BoxFuture<'_, Result<Pairs, Error>> {
         Box::pin(async move {
             let own = self.with_open(|open| open.buffer.scan(&range, limit, direction))?;
             // Each own delete may hide one pair of the snapshot.
@@ -225,12 +220,7 @@ fn start_heartbeats(owner: Owner) -> oneshot::Sender<()> {
 }
 
 /// The first `limit` pairs of a scan, with the transaction's own keys over those of the snapshot.
-fn merge(
-    stored: Vec<(Bytes, Bytes)>,
-    own: Vec<(Bytes, Option<Bytes>)>,
-    limit: usize,
-    direction: Direction,
-) -> Vec<(Bytes, Bytes)> {
+fn merge(stored: Pairs, own: Vec<(Bytes, Option<Bytes>)>, limit: usize, direction: Direction) -> Pairs {
     if own.is_empty() {
         return stored;
     }
