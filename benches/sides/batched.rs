@@ -211,7 +211,7 @@ fn open(endpoint: &Endpoint) -> Stream {
         }
         frame
     });
-    let (mut stub, frames) = (TikvClient::new(endpoint.connect_lazy()), frames.boxed());
+    let mut stub = TikvClient::new(endpoint.connect_lazy());
     tokio::spawn(async move {
         let Ok(mut replies) = stub.batch_commands(frames).await.map(tonic::Response::into_inner) else { return };
         while let Ok(Some(frame)) = replies.message().await {

@@ -158,6 +158,7 @@ fn message(content: Bytes) -> RegionMessage {
         range: None,
         range_changes: Default::default(),
         is_disk_full: false,
+        is_disk_spent: false,
         fortification: None,
     }
 }

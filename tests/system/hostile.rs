@@ -343,7 +343,7 @@ fn damaged_raft_messages_harm_nobody() {
         let ours = "raftyard_raft_received_message_total{type=\"snapshot\"";
         let status_address = cluster.stores[follower_place].status_address.clone();
         until("the messages are received", async || {
-            let stream = exchange(&cluster, follower_place, impostor, Some(batch.clone()))
+            let stream = exchange(&cluster, follower_place, impostor.clone(), Some(batch.clone()))
                 .await
                 .map_err(|error| error.to_string())?;
             drop(stream.frames);

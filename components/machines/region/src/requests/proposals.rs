@@ -45,7 +45,7 @@ impl Gathered {
         self.commands.into_iter().map(|gathered| gathered.responder)
     }
 
-    fn push(&mut self, Proposal { command, responder, tenure, .. }: Proposal, bytes: u64) {
+    fn push(&mut self, command: Command, responder: WriteResponder, tenure: Option<Tenure>, bytes: u64) {
         self.bytes += bytes;
         self.commands.push(GatheredCommand { command, responder, tenure, bytes });
     }
@@ -111,7 +111,7 @@ impl LeaderRequests {
 
     /// Adds a write that was checked to the next entry.
     pub(crate) fn gather(&mut self, proposal: Proposal, bytes: u64) {
-        self.gathered.push(proposal, bytes);
+        self.gathered.push(proposal.command, proposal.responder, proposal.tenure, bytes);
     }
 
     /// Whether writes wait for an entry.
@@ -190,7 +190,7 @@ mod tests {
     fn sizes(bytes: &[u64], max_entry_bytes: u64) -> Vec<usize> {
         let mut gathered = Gathered::default();
         for bytes in bytes {
-            gathered.push(Command::default(), Responder::new(|_| ()), *bytes);
+            gathered.push(Command::default(), Responder::new(|_| ()), None, *bytes);
         }
         gathered.into_groups(max_entry_bytes).iter().map(|(commands, _)| commands.len()).collect()
     }
