@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use sim::planted::{HUNTS, Hunt};
+use sim::scenes::{SCENES, Scene};
 use sim::{Api, Profile, Topic};
 
 /// Runs whole clusters on one thread each, from seeds, under faults, and checks what they do.
@@ -29,6 +30,10 @@ pub(crate) struct Arguments {
     /// What the runs are about: something that chance alone brings too seldom.
     #[arg(long, value_name = "TOPIC")]
     pub(crate) about: Option<Topic>,
+
+    /// Play a scene in place of clients, faults and moves. Only the seeds count then, and a planted bug.
+    #[arg(long, value_name = "NAME", value_parser = parse_scene, conflicts_with = "about")]
+    pub(crate) scene: Option<&'static str>,
 
     /// How many events a cluster is disturbed for.
     #[arg(long, default_value_t = 50_000)]
@@ -93,6 +98,13 @@ fn parse_planted(name: &str) -> Result<&'static str, String> {
     Ok(hunt.bug)
 }
 
+fn parse_scene(name: &str) -> Result<&'static str, String> {
+    Scene::of(name).map(|scene| scene.name).ok_or_else(|| {
+        let names: Vec<_> = SCENES.iter().map(|scene| scene.name).collect();
+        format!("there is no scene {name:?}; there are: {}", names.join(", "))
+    })
+}
+
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
     let parse = |number: &str| number.parse::<u64>().map_err(|error| format!("{number:?} is not a seed: {error}"));
     let (first, end) = text.split_once("..").ok_or("seeds are given as FIRST..END, like 0..1000")?;
@@ -117,6 +129,12 @@ mod tests {
         let planted = parse_planted("log-deleted-early");
         assert!(planted.is_ok() || planted.is_err_and(|error| error.contains("--features planted")));
         assert!(parse_planted("no-such-bug").is_err_and(|error| error.contains("log-deleted-early")));
+    }
+
+    #[test]
+    fn an_unknown_scene_gets_the_list() {
+        assert_eq!(parse_scene("disks_fill_up"), Ok("disks_fill_up"));
+        assert!(parse_scene("no_such_scene").is_err_and(|error| error.contains("disks_fill_up")));
     }
 
     #[test]

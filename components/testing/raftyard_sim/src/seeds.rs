@@ -38,6 +38,7 @@ impl Seeds {
             verbose: arguments.verbose,
             planted: arguments.planted,
             topic: arguments.about,
+            scene: arguments.scene,
             ..Settings::new(0, profiles[0])
         };
         Self { next: AtomicU64::new(0), seeds, variants, model }

@@ -54,6 +54,7 @@ mod recorder;
 mod reports;
 mod rules;
 pub mod run;
+pub mod scenes;
 mod schedule;
 mod scheduling;
 mod serving;

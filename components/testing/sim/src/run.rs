@@ -20,6 +20,7 @@ use crate::losses::keeps_majority;
 use crate::moves::Moves;
 use crate::profile::Profile;
 use crate::races::Topic;
+use crate::scenes::Scene;
 use crate::settle::SETTLE_BOUND;
 use crate::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
@@ -66,6 +67,8 @@ pub struct Settings {
     pub planted: Option<&'static str>,
     /// What the run is about, if it is about something.
     pub topic: Option<Topic>,
+    /// The name of a [scene](crate::scenes) that takes the place of clients, faults and moves.
+    pub scene: Option<&'static str>,
 }
 
 impl Settings {
@@ -81,6 +84,7 @@ impl Settings {
             verbose: false,
             planted: None,
             topic: None,
+            scene: None,
         }
     }
 }
@@ -129,10 +133,16 @@ pub struct Failure {
 ///
 /// # Errors
 /// When something happened that must not, or did not happen that must.
+///
+/// # Panics
+/// When the settings name a scene that does not exist.
 pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
     let _bug = types::planted::plant(settings.planted);
-    caught(settings, prepare(settings), |simulation| simulation.run_phases(settings))
+    match settings.scene {
+        Some(name) => Scene::of(name).unwrap_or_else(|| panic!("there is no scene {name:?}")).play(settings),
+        None => caught(settings, prepare(settings), |simulation| simulation.run_phases(settings)),
+    }
 }
 
 /// The cluster of a seed, in which nothing runs yet.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use sim::planted::{HUNTS, Hunt, SEEDS};
+use sim::scenes::SCENES;
 
 fn hunt(bug: &str) {
     let hunt = Hunt::of(bug).unwrap();
@@ -18,7 +19,7 @@ fn hunt(bug: &str) {
 
 /// One test for each bug, so that they run beside each other.
 macro_rules! bugs {
-    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)?, $what:literal, $finders:expr;)*) => {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         $(#[test]
         fn $test() {
             hunt($bug);
@@ -50,6 +51,13 @@ fn every_bug_is_hunted_once() {
     assert_eq!(listed.len(), HUNTS.len(), "a bug stands twice in the list");
     let unmatched: Vec<_> = hooks.symmetric_difference(&listed).collect();
     assert!(unmatched.is_empty(), "these bugs lack their hook, or their entry in src/planted/bugs.rs: {unmatched:?}");
+}
+
+/// The hunt plays its scene without the bug too, so no scene needs a test of its own.
+#[test]
+fn every_scene_has_a_hunt() {
+    let hunted: BTreeSet<&str> = HUNTS.iter().filter_map(|hunt| hunt.scene).collect();
+    assert_eq!(hunted, SCENES.iter().map(|scene| scene.name).collect());
 }
 
 #[test]

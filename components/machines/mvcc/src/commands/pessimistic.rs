@@ -232,7 +232,7 @@ impl Wait {
         );
         let (_edge, ended) = oneshot::channel();
         // No transaction waits for one that has no lock.
-        let cycle = (!request.is_first_lock).then(|| {
+        let cycle = (!request.is_first_lock && !planted!("wait-without-edge")).then(|| {
             let (responder, cycle) = context.ask();
             context.mvcc.queue(Chore::Detect { edge, responder, ended });
             cycle

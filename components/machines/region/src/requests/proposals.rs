@@ -134,7 +134,7 @@ impl Requests {
         leader: &mut LeaderRequests,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
-        if !planted!("parked-write-unchecked") && !planted!("write-outlives-tenure") {
+        if !planted!("write-outlives-tenure") {
             leader.gathered.refuse_unbound(core, effects);
         }
         for (commands, responders) in std::mem::take(&mut leader.gathered).into_groups(core.config().max_entry_bytes) {

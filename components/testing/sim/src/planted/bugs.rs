@@ -1,6 +1,7 @@
 // The one list of planted bugs. `mod.rs` makes a `Hunt` of each entry, and `tests/planted.rs` makes a test.
 //
-// test's name: the name in `planted!`, the rule that the bug breaks, the profile [about a topic],
+// test's name: the name in `planted!`, the rule that the bug breaks or the report of another project that had it,
+//     the profile [about a topic] [with an api] [in a scene],
 //     what goes wrong,
 //     the checkers that may find the bug, each with a part of its message;
 
@@ -251,4 +252,195 @@ bugs! {
     all_stores_evicted_as_slow: "all-evicted", "B7", Balance,
         "Stores count as slow although all of them say so, and nothing is balanced any more.",
         &[("rest", "passes the wide band")];
+
+    // Transactions.
+    a_reader_that_skips_the_latch: "reader-skips-latch", "T4", Calm in reads_meet_a_write,
+        "A reader does not wait for the writers that hold its rows.",
+        UNSEEN_COMMIT;
+    a_batch_get_that_waits_for_one_key: "batch-get-waits-for-first", "T4; TiKV 9069", Calm in reads_meet_a_write,
+        "A batch get waits only for the writer of its first key.",
+        UNSEEN_COMMIT;
+    a_scan_that_skips_the_latches: "scan-skips-latches", "T4; TiDB 21339", Calm in reads_meet_a_write,
+        "A scan waits for no writer.",
+        UNSEEN_COMMIT;
+    a_reverse_scan_with_swapped_ends: "reverse-range-swapped", "T4; TiKV 11440", Calm in reads_meet_a_write,
+        "A reverse scan looks for writers between its ends in the wrong order.",
+        UNSEEN_COMMIT;
+    a_max_ts_from_before_the_latch: "max-ts-before-latch", "T9", Calm in a_read_passes_a_queued_write,
+        "A prewrite reads max_ts before it has its latches.",
+        UNSEEN_COMMIT;
+    a_tenure_without_a_sync: "no-sync", "T10; TiKV 8468", Calm in a_new_leader_commits,
+        "A new tenure commits without a question to the oracle.",
+        UNSEEN_COMMIT;
+    a_tenure_that_survives_a_merge: "tenure-survives-absorb", "T10", Calm in a_neighbour_commits,
+        "A region keeps its max_ts and its sync when it absorbs a neighbour.",
+        UNSEEN_COMMIT;
+    a_write_that_outlives_its_tenure: "write-outlives-tenure", "T2", Calm in a_batch_misses_a_leader,
+        "A batch enters the log in a later tenure than the one that evaluated it.",
+        CHANGED_ROW;
+    progress_that_outlives_its_tenure: "progress-outlives-tenure", "T1", Calm in a_resolve_starts_again,
+        "A request keeps its progress when its batch is refused and it starts again.",
+        &[("versions", "is resolved, and keeps")];
+    a_latch_that_is_freed_at_the_deadline: "latch-freed-at-deadline", "T3", Calm in a_client_gives_up,
+        "A request frees its latches at its deadline, while its entry is not applied.",
+        CHANGED_ROW;
+    an_answer_that_is_not_confirmed: "answer-unconfirmed", "T5", Calm in a_deposed_leader_is_asked,
+        "A leader answers in its last tenure without a lease or a quorum.",
+        WRONG_READ;
+    a_border_inside_of_a_row: "border-inside-row", "T7", Calm in a_long_row_is_split,
+        "A split falls between two versions of a key.",
+        &[("tenures", "inside of the row")];
+    a_commit_that_counts_as_growth: "commit-counts-as-growth", "T8", Calm in disks_fill_up,
+        "A full disk refuses the commit that would free a lock.",
+        &[("scene", "must take a commit")];
+    rollbacks_on_a_spent_disk: "frees-when-spent", "T8", Calm in disks_fill_up,
+        "A disk without a reserve takes ever more rollbacks.",
+        &[("scene", "a spent disk must refuse")];
+    a_range_delete_without_latches: "range-delete-unlatched", "T15", Calm in a_range_delete_meets_a_commit,
+        "A range delete does not wait for the writers of its region.",
+        CHANGED_ROW;
+    a_store_that_decides_the_kind: "store-decides-kind", "T21", Calm in two_kinds_race,
+        "A store of an open cluster takes the kind of its first client without a question to the coordinator.",
+        &[("kinds", "")];
+    a_newest_read_that_skips_an_async_lock: "max-read-skips-async", "T9; TiKV 8589", Calm in the_newest_version_is_locked,
+        "A read of the newest version passes the primary lock of an async commit.",
+        WRONG_READ;
+    a_lock_record_that_hides_the_value: "lock-record-hides-value", "TiKV 13839", Calm in a_value_lies_behind_a_lock_record,
+        "A read stops at a record that has changed no value.",
+        WRONG_READ;
+    a_value_with_the_timestamp_of_a_lock_record: "commit-ts-of-lock-record", "TiKV 19393", Calm in a_value_lies_behind_a_lock_record,
+        "A read gives a value with the commit timestamp of a later record that has changed no value.",
+        WRONG_READ;
+    a_scan_without_pessimistic_locks: "scan-lock-skips-pessimistic", "T19; TiKV 15066", Calm in locks_are_scanned,
+        "A scan of locks leaves the pessimistic ones out.",
+        &[("versions", "misses the lock")];
+    a_scan_of_locks_that_leaves_max_ts: "scan-lock-leaves-max-ts", "T9; TiKV 9526", Calm in locks_are_scanned,
+        "A scan of locks does not raise max_ts.",
+        UNSEEN_COMMIT;
+    a_timestamp_from_a_question_in_flight: "shared-timestamp", "T17", Calm in a_question_is_in_flight,
+        "A caller joins a question to the oracle that has left already.",
+        STALE_START;
+    a_commit_that_overtakes_the_oracle: "commit-overtakes-oracle", "T10", Calm in blind_writes_come_quickly,
+        "A blind write commits above a newer version without another sync.",
+        STALE_START;
+    a_read_in_the_future: "future-read-served", "T11; TiDB 56809", Calm in a_read_lies_ahead,
+        "A store serves a read at a timestamp that the oracle has not given.",
+        STALE_START;
+    time_that_stands_still: "time-stands-still", "T17", Calm in the_clock_is_set_back,
+        "The oracle's time stands still while its clock is behind, so no lock expires.",
+        &[("scene", "is still locked")];
+    a_safe_point_that_is_not_confirmed: "safe-point-unconfirmed", "T17", Calm in the_coordinator_restarts,
+        "A coordinator tells safe points before it serves.",
+        &[("versions", "the oracle tells")];
+    a_prewrite_that_is_written_twice: "late-prewrite-written-twice", "TiDB 26359", Calm in a_prewrite_comes_after_its_commit,
+        "A blind prewrite does not look for its own commit.",
+        LOCKED_AGAIN;
+    a_retry_flag_that_is_trusted: "retry-flag-trusted", "TiKV 11187", Calm in a_prewrite_comes_after_its_commit,
+        "A blind prewrite looks for its own commit only if it says that it is a repeat.",
+        LOCKED_AGAIN;
+    another_lock_before_the_own_commit: "locked-before-own-status", "TiDB 34066", Calm in a_prewrite_comes_after_its_commit,
+        "A repeated prewrite tells of another lock before it looks for its own commit.",
+        REFUSED_REPEAT;
+    a_rollback_without_a_record: "rollback-collapsed", "TiKV 7364", Calm in a_prewrite_comes_after_its_expiry,
+        "The rollback of a lock leaves no record.",
+        TWO_ENDS;
+    a_status_without_a_record: "status-without-rollback", "TiKV 16620", Calm in a_primary_comes_after_its_rollback,
+        "A status check says that a transaction without a lock is rolled back, and leaves no record.",
+        TWO_ENDS;
+    a_status_check_that_leaves_max_ts: "status-leaves-max-ts", "T9; TiDB 33641", Calm in a_prewrite_falls_back,
+        "A status check does not raise max_ts.",
+        &[("scene", "must fall back")];
+    a_repeat_that_says_async: "repeat-says-async", "TiDB 23477", Calm in a_prewrite_falls_back,
+        "The repeat of a prewrite that has fallen back is answered as an async commit.",
+        &[("versions", "its lock is not async")];
+    a_held_key_that_counts_as_new: "repeat-skips-not-exist", "TiDB 40114", Calm in a_lock_comes_again,
+        "A request for a held lock does not check that the key is new.",
+        &[("scene", "must not count as new")];
+    a_lock_after_the_end: "late-lock-after-end", "TiDB 43540", Calm in a_lock_comes_again,
+        "A pessimistic lock does not look for the end of its own transaction.",
+        LOCKED_AGAIN;
+    a_pessimistic_lock_that_is_committed: "pessimistic-lock-committed", "TiKV 14551", Calm in a_lock_comes_again,
+        "The commit of a pessimistic lock writes a record.",
+        &[("versions", "without a prewritten lock")];
+    constraints_that_are_not_checked: "constraints-unchecked", "TiKV 14311", Calm in a_forced_lock_comes_late,
+        "A prewrite accepts a pessimistic lock that a late request has taken again.",
+        &[("scene", "since the locked read")];
+    a_cleanup_that_undoes_an_async_commit: "cleanup-undoes-async", "T14", Calm in a_cleanup_meets_an_async_commit,
+        "A cleanup rolls an expired async lock back without a look at the other locks.",
+        TWO_ENDS;
+    a_resolver_that_skips_the_primary: "resolver-skips-primary", "T14", Calm in a_client_rolls_back_behind_a_resolver,
+        "The resolver commits a secondary key of an async commit before the primary key.",
+        TWO_ENDS;
+    a_rollback_that_skips_the_primary: "rollback-skips-primary", "T14", Calm in a_client_rolls_back_behind_its_commit,
+        "A rollback removes a prewritten secondary lock without a question to the primary key.",
+        TWO_ENDS;
+    a_primary_that_is_not_verified: "primary-unverified", "TiDB 42937", Calm in the_primary_has_changed,
+        "A status check judges a transaction by a lock that is not its primary lock.",
+        TWO_ENDS;
+    a_fallback_that_is_ignored: "fallback-ignored", "TiDB 23540", Calm in half_a_commit_is_async,
+        "The resolver commits by the locks of a transaction although one of them is not async.",
+        TWO_ENDS;
+    an_async_lock_that_never_expires: "force-sync-ignored", "TiDB 24384", Calm in half_a_commit_is_async,
+        "A status check leaves an async lock alone although the transaction has fallen back.",
+        &[("scene", "a read fails: Locked")];
+    a_secondary_whose_time_counts: "secondary-ttl-counts", "TiDB 14063", Calm in only_the_secondary_has_expired,
+        "The resolver ends a transaction by the time of a secondary lock.",
+        &[("scene", "a living primary lock")];
+    a_met_lock_that_is_left: "met-lock-left", "TiDB 59494", Calm in the_primary_never_comes,
+        "The resolver rolls an async commit back, and leaves the lock that it has met.",
+        &[("scene", "a read fails: Locked")];
+    a_sync_without_the_safe_points: "sync-without-safe-point", "T10, T18", Calm in a_new_leader_has_an_old_safe_point,
+        "A new tenure keeps the old safe points of its store.",
+        WRONG_READ;
+    a_safe_point_before_the_own_commit: "safe-point-before-own-status", "T18", Calm in the_safe_point_passes_a_prewrite,
+        "A repeated prewrite is checked against the safe point before it looks for its own commit.",
+        REFUSED_REPEAT;
+    a_sweep_before_the_resolves: "sweep-before-resolve", "T19", Calm in a_secondary_outlives_its_primary,
+        "A walk advances the GC safe point, and resolves no lock.",
+        TWO_ENDS;
+    a_walk_that_asks_no_primary: "walk-skips-status", "T19; TiDB 45134", Calm in a_secondary_outlives_its_primary,
+        "A walk rolls old locks back without a question to their primary keys.",
+        TWO_ENDS;
+    a_sweep_that_revives_a_key: "sweep-keeps-hidden-versions", "T20", Calm in a_delete_is_swept,
+        "A sweep removes a delete, and keeps the versions that it hides.",
+        &[("versions", "a sweep changes the put")];
+    a_timer_of_walks_in_the_leader: "walk-timer-in-tenure", "T19", Calm in the_first_region_changes_leaders,
+        "The time until the next walk begins again with each leader of the first region.",
+        &[("garbage", "keeps the old version")];
+    a_walk_that_holds_itself: "walk-holds-itself", "T19", Calm in walks_follow_each_other,
+        "A walk's scans set a barrier, which delays the next walk.",
+        &[("scene", "must not grow old")];
+    a_reader_without_a_barrier: "no-barrier", "T19", Calm in a_reader_takes_long,
+        "A store sets no barrier for its long readers.",
+        &[("scene", "is too old")];
+    one_phase_across_a_split: "one-pc-across-split", "T22", Calm in a_split_divides_a_commit,
+        "A client commits the parts of a divided transaction in one phase each.",
+        TWO_ENDS;
+    a_commit_without_a_second_timestamp: "no-second-timestamp", "T22", Calm in an_older_transaction_commits,
+        "A client takes no new timestamp before a commit in one phase.",
+        &[("isolation", "had begun before the commit was called")];
+    a_wait_without_an_edge: "wait-without-edge", "T16", Calm in two_locks_close_a_cycle,
+        "A waiting request does not tell the graph of its wait.",
+        LASTING_CYCLE;
+    a_prewrite_that_waits_for_any_lock: "prewrite-waits-for-any", "T22", Calm in a_prewrite_closes_a_cycle,
+        "A prewrite waits for every living lock, although the graph does not see its wait.",
+        LASTING_CYCLE;
+    a_rollback_in_doubt: "rollback-in-doubt", "T23", Calm in a_resolver_commits_in_doubt,
+        "A client in doubt rolls its keys back, and reports a failure.",
+        MISINFORMED;
+    doubt_that_counts_as_a_failure: "doubt-as-failure", "T23; client-go 1297", Calm in a_resolver_commits_in_doubt,
+        "A client reports a failure after a prewrite without an answer.",
+        MISINFORMED;
+    a_swept_commit_that_counts_as_a_failure: "swept-means-rolled-back", "T23", Calm in a_commit_is_swept_in_doubt,
+        "A client in doubt takes a missing record below the safe point for a rollback.",
+        MISINFORMED;
+    ranges_that_are_not_validated: "ranges-unchecked", "T24", Calm in two_scans_miss_each_other,
+        "A serializable transaction validates the keys that its scans found, and not their ranges.",
+        SKEW;
+    a_validation_below_the_safe_point: "validate-checks-c", "T24", Calm in a_read_key_is_deleted_and_swept,
+        "A validation compares the safe point with the commit timestamp, and not with the start.",
+        SKEW;
+    an_unknown_outcome_as_a_region_error: "unknown-as-region-error", "T13", Calm with Txn,
+        "An old client-go gets an answer for a write of unknown outcome, and so reports a failure.",
+        &[("isolation", "is misinformed"), ("versions", "has two ends")];
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use crate::profile::Profile;
 use crate::races::Topic;
 use crate::run::{Settings, run};
+use crate::txn::Api;
 
 /// Most seeds that a test tries.
 pub const SEEDS: u64 = 120;
@@ -31,6 +32,10 @@ pub struct Hunt {
     pub profile: Profile,
     /// What the runs are about, if chance hardly ever brings it out.
     pub topic: Option<Topic>,
+    /// The clients of the runs.
+    pub api: Api,
+    /// The name of the [scene](crate::scenes) that is played in place of random runs.
+    pub scene: Option<&'static str>,
     /// Which checkers may find it, each with a part of what it says. Any other failure is one of the wrong reason.
     pub finders: &'static [(&'static str, &'static str)],
 }
@@ -94,7 +99,8 @@ impl Hunt {
     }
 
     fn settings(&self, seed: u64, planted: Option<&'static str>) -> Settings {
-        Settings { steps: STEPS, regions: REGIONS, planted, topic: self.topic, ..Settings::new(seed, self.profile) }
+        let Self { topic, api, scene, .. } = *self;
+        Settings { steps: STEPS, regions: REGIONS, planted, topic, api, scene, ..Settings::new(seed, self.profile) }
     }
 
     /// Tries seeds until the bug is found, and the finding seed without it.
@@ -144,20 +150,36 @@ const UNSETTLED: &[(&str, &str)] = &[
     ("births", "its record is of"),
 ];
 
+/// What the checkers of transactions say of the harm that several bugs do.
+const UNSEEN_COMMIT: &[(&str, &str)] = &[("versions", "was read without this version")];
+const WRONG_READ: &[(&str, &str)] = &[("versions", "and the history has")];
+const CHANGED_ROW: &[(&str, &str)] = &[("tenures", "has changed between the snapshot and the entry")];
+const LOCKED_AGAIN: &[(&str, &str)] = &[("versions", "locks the key again")];
+const REFUSED_REPEAT: &[(&str, &str)] = &[("versions", "repeats a prewrite that has succeeded")];
+const TWO_ENDS: &[(&str, &str)] = &[("versions", "has two ends")];
+const STALE_START: &[(&str, &str)] = &[("isolation", "starts below the commit")];
+const MISINFORMED: &[(&str, &str)] = &[("isolation", "is misinformed")];
+const SKEW: &[(&str, &str)] = &[("isolation", "is not serializable")];
+const LASTING_CYCLE: &[(&str, &str)] = &[("waits", "a cycle has lasted")];
+
 macro_rules! bugs {
-    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)?, $what:literal, $finders:expr;)*) => {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         /// Every hunt.
         pub const HUNTS: &[Hunt] = &[$(Hunt {
             bug: $bug,
             rule: $rule,
             what: $what,
             profile: Profile::$profile,
-            topic: bugs!(@topic $($topic)?),
+            topic: bugs!(@some $(Topic::$topic)?),
+            api: bugs!(@api $($api)?),
+            scene: bugs!(@some $(stringify!($scene))?),
             finders: $finders,
         }),*];
     };
-    (@topic) => { None };
-    (@topic $topic:ident) => { Some(Topic::$topic) };
+    (@some) => { None };
+    (@some $value:expr) => { Some($value) };
+    (@api) => { Api::Raw };
+    (@api $api:ident) => { Api::$api };
 }
 
 include!("bugs.rs");

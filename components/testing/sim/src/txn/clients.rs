@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use layer::{Executor, Links};
+use bytes::Bytes;
+use layer::{Executor, Links, Reply};
 use mvcc::Mvcc;
 use runtime::clock::Clock;
 use txn::Oracle;
-use types::Instant;
+use types::{Instant, RequestHeader, StoreId};
 
 use super::executor::Runner;
 use super::port::Port;
@@ -20,6 +21,8 @@ pub(crate) struct Parts {
     pub(crate) executor: Arc<dyn Executor>,
     pub(crate) links: Arc<dyn Links<Mvcc>>,
     pub(crate) oracle: Arc<dyn Oracle>,
+    /// Sends the put of a raw client.
+    pub(crate) put_raw: Box<dyn Fn(StoreId, RequestHeader, Bytes) -> Reply<()>>,
 }
 
 /// All clients of a run.
@@ -88,7 +91,8 @@ impl Clients {
         let process = Process::new(&self.shared, &mut self.dice);
         let (executor, port) = (process.runner.executor.clone(), Arc::clone(&process.port));
         self.others.push(process);
-        Parts { executor, links: port.clone(), oracle: port }
+        let (links, oracle) = (port.clone(), port.clone());
+        Parts { executor, links, oracle, put_raw: Box::new(move |to, header, key| port.put_raw(to, header, key)) }
     }
 
     pub(super) fn are_idle(&self) -> bool {

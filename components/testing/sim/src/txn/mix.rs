@@ -86,6 +86,8 @@ pub(super) struct Mix {
     /// Each job as often as it is drawn.
     pub(super) jobs: Vec<Job>,
     pub(super) long_values_one_in: u64,
+    /// One write in so many waits for a worker between its snapshot and its evaluation.
+    pub(super) late_writes_one_in: u64,
     /// One transaction in so many stays open for up to three life times.
     pub(super) long_transactions_one_in: u64,
     /// How far an invented timestamp lies ahead. The gate lets it pass if a store's estimate of the oracle's time is so wrong (T11).
@@ -117,6 +119,7 @@ impl Mix {
             foreign: *dice.pick(&[None, Some(Style::Rust), Some(Style::Go)]),
             jobs,
             long_values_one_in: *dice.pick(&[2, 8, 32]),
+            late_writes_one_in: 16,
             long_transactions_one_in: if is_large { u64::MAX } else { *dice.pick(&[30, 200]) },
             invented_lead: Duration::from_secs(if has_jumps || dice.one_in(4) { 300 } else { 8 }),
             mishaps: *dice.pick(&[0, 10, 40, 120]),
@@ -128,6 +131,6 @@ impl Mix {
     /// No clients and no mishaps.
     pub(super) fn none(gc: GcConfig) -> Self {
         let mix = Self::draw(Profile::Calm, &mut Dice::fork(0, "mix", 0));
-        Self { clients: 0, gc, mishaps: 0, deaths: 0, stalls: 0, ..mix }
+        Self { clients: 0, gc, late_writes_one_in: 1, mishaps: 0, deaths: 0, stalls: 0, ..mix }
     }
 }

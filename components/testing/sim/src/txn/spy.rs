@@ -74,6 +74,11 @@ impl Layer for Spy {
         progress: &mut Progress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
+        // A real thread may lose its core between its snapshot and its proposal.
+        let is_write = matches!(progress.declared, Some(Access::Write { .. }));
+        if is_write && !turn.is_long() && self.dice.lock().one_in(self.shared.mix.late_writes_one_in) {
+            return Ok(Step::More);
+        }
         self.shorten_slice(turn)?;
         let step = self.mvcc.evaluate(memory, request, &mut progress.inner, turn)?;
         let event = match (&step, request, &progress.declared) {

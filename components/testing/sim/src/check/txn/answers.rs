@@ -2,7 +2,7 @@
 //!
 //! - A read at a timestamp equals the history there, and is noted for the commits that follow (T4, T5, T9, T18).
 //! - A read of the newest versions shows each transaction that was known to be committed before the call.
-//! - A scan of locks lists each old lock that was there during the whole call.
+//! - A scan of locks lists each old lock that was there during the whole call, and a resolve leaves none.
 //! - A repeated prewrite or commit is not told that it has failed, and an answer names the true commit timestamp (T18).
 //! - Safe points do not go back (T17).
 
@@ -13,7 +13,8 @@ use bytes::Bytes;
 use mvcc::record::Kind;
 use mvcc::{Answer, Request};
 use proto::kvrpcpb::{
-    Context, KvPair, PrewriteRequest, PrewriteResponse, ScanLockRequest, ScanLockResponse, ScanRequest,
+    Context, KvPair, PrewriteRequest, PrewriteResponse, ResolveLockRequest, ScanLockRequest, ScanLockResponse,
+    ScanRequest,
 };
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
@@ -129,6 +130,9 @@ fn check_status(
                 format!("transaction {start_ts} has committed {:?}, and is told that its lock is lost", commit.keys)
             })
         }
+        (Request::ResolveLock(resolve), Answer::ResolveLock(got)) if got.error.is_none() => {
+            check_resolve(history, resolve, called, region)
+        }
         (Request::CheckTxnStatus(status), Answer::CheckTxnStatus(got)) => {
             check_commit_ts(history, &status.primary_key, status.lock_ts, got.commit_version)
         }
@@ -237,6 +241,22 @@ fn check_locks(
     Ok(())
 }
 
+fn check_resolve(
+    history: &History,
+    resolve: &ResolveLockRequest,
+    called: Moment,
+    region: &KeyRange,
+) -> Result<(), String> {
+    let start_ts = Timestamp(resolve.start_version);
+    let is_left = |key: &&Bytes| {
+        history.covers(key)
+            && history.held(key).is_some_and(|held| held.lock.start_ts == start_ts && held.since < called)
+    };
+    let whole = within(region, &Bytes::new(), &Bytes::new()).filter(|_| resolve.keys.is_empty());
+    let left = whole.iter().flat_map(|range| history.keys(range)).chain(&resolve.keys).find(is_left);
+    left.map_or(Ok(()), |key| Err(format!("key {key:?}: transaction {start_ts} is resolved, and keeps its lock")))
+}
+
 fn check_prewrite(
     history: &History,
     prewrite: &PrewriteRequest,
@@ -247,7 +267,7 @@ fn check_prewrite(
     let keys = || prewrite.mutations.iter().map(|mutation| &mutation.key);
     let Some(first) = keys().next().filter(|_| keys().all(|key| history.covers(key))) else { return Ok(()) };
     let prewritten = |key: &Bytes| {
-        history.held(key).filter(|held| held.lock.start_ts == start_ts && !matches!(held.lock.kind, Kind::Pessimistic))
+        history.held(key).filter(|held| held.lock.start_ts == start_ts && held.lock.kind != Kind::Pessimistic)
     };
     if let Some(error) = got.errors.first() {
         let was_there = |key: &Bytes| {

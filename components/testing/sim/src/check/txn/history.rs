@@ -120,14 +120,13 @@ impl History {
 
     /// The writes of a key up to a timestamp, the newest first.
     pub(super) fn writes(&self, key: &[u8], up_to: Timestamp) -> impl Iterator<Item = Write<'_>> + use<'_> {
-        let is_data = |kind: &Kind| matches!(kind, Kind::Put | Kind::Delete);
-        let locked = self.held(key).filter(|held| is_data(&held.lock.kind)).and_then(|held| {
+        let locked = self.held(key).filter(|held| held.lock.kind.is_data()).and_then(|held| {
             let start_ts = held.lock.start_ts;
             let commit_ts = self.commit_ts(start_ts).filter(|commit_ts| *commit_ts <= up_to)?;
             Some(Write { start_ts, commit_ts, value: held.value.as_ref() })
         });
         let versions = self.rows.get(key).into_iter().flat_map(move |row| row.versions.range(..=up_to).rev());
-        let versions = versions.filter(move |(_, version)| is_data(&version.kind));
+        let versions = versions.filter(|(_, version)| version.kind.is_data());
         locked.into_iter().chain(versions.map(|(commit_ts, version)| Write {
             start_ts: version.start_ts,
             commit_ts: *commit_ts,

@@ -86,9 +86,9 @@ impl Checker for Transactions {
                 ident.map_or(Ok(()), |ident| self.kinds.seen(observation.store, ident.kind))
             }
             Event::StateWritten { .. } if self.kinds.decided() == Some(ClusterKind::TXN) => {
-                let changed =
+                let mut changed =
                     ledger.changes().iter().filter_map(|change| ledger.state(observation.store, change.region));
-                changed.into_iter().try_for_each(|state| tenures::check_border(&state.descriptor))?;
+                changed.try_for_each(|state| tenures::check_border(&state.descriptor))?;
                 ledger.committed_writes().iter().try_for_each(|batch| self.written(batch))
             }
             Event::StateWritten { .. } => {

@@ -81,7 +81,7 @@ fn change_row(history: &mut History, key: &Bytes, change: Change, is_prewrite: b
         let is_prewritten = row
             .held
             .as_ref()
-            .is_some_and(|held| held.lock.start_ts == record.start_ts && !matches!(held.lock.kind, Kind::Pessimistic));
+            .is_some_and(|held| held.lock.start_ts == record.start_ts && held.lock.kind != Kind::Pessimistic);
         if !is_prewritten && !is_prewrite {
             return Err(format!("transaction {} commits at {commit_ts} without a prewritten lock", record.start_ts));
         }
@@ -129,10 +129,10 @@ fn commit(
         return Err(format!("{commits}, which is not above the record of {} at {newest}", other.start_ts));
     }
     let read = history.read_mark(key);
-    if matches!(kind, Kind::Put | Kind::Delete) && read >= commit_ts {
+    if kind.is_data() && read >= commit_ts {
         return Err(format!("{commits}, and the key was read without this version at {read}"));
     }
-    let value = value_of(row, &kind, start_ts, value)?;
+    let value = value_of(row, kind, start_ts, value)?;
     row.commits.insert(start_ts, commit_ts);
     row.versions.insert(commit_ts, Version { kind, start_ts, value, since: history.now, is_swept: false });
     Ok(())
@@ -141,7 +141,7 @@ fn commit(
 fn set_lock(history: &mut History, key: &Bytes, row: &mut Row, lock: Option<Lock>) -> Result<(), String> {
     let before = row.held.take();
     let Some(lock) = lock else {
-        let prewritten = before.map(|held| held.lock).filter(|lock| !matches!(lock.kind, Kind::Pessimistic));
+        let prewritten = before.map(|held| held.lock).filter(|lock| lock.kind != Kind::Pessimistic);
         let undone = prewritten.filter(|lock| !row.commits.contains_key(&lock.start_ts));
         return undone.map_or(Ok(()), |lock| history.decide(lock.start_ts, None, Some(key)));
     };
@@ -152,7 +152,7 @@ fn set_lock(history: &mut History, key: &Bytes, row: &mut Row, lock: Option<Lock
     if row.commits.contains_key(&start_ts) || row.rollbacks.contains(&start_ts) {
         return Err(format!("transaction {start_ts} locks the key again after its end there"));
     }
-    let value = value_of(row, &lock.kind, start_ts, lock.value.clone())?;
+    let value = value_of(row, lock.kind, start_ts, lock.value.clone())?;
     let since = before.filter(|held| held.lock.kind == lock.kind).map_or(history.now, |held| held.since);
     row.holders.insert(start_ts);
     row.held = Some(Held { lock, value, since });
@@ -160,8 +160,8 @@ fn set_lock(history: &mut History, key: &Bytes, row: &mut Row, lock: Option<Lock
 }
 
 /// The value of a put, from its lock or record, or else from the long values.
-fn value_of(row: &Row, kind: &Kind, start_ts: Timestamp, short: Option<Bytes>) -> Result<Option<Bytes>, String> {
-    if !matches!(kind, Kind::Put) {
+fn value_of(row: &Row, kind: Kind, start_ts: Timestamp, short: Option<Bytes>) -> Result<Option<Bytes>, String> {
+    if kind != Kind::Put {
         return Ok(None);
     }
     let value = short.or_else(|| row.long_values.get(&start_ts).cloned());
@@ -176,7 +176,7 @@ fn sweep(row: &mut Row, swept: &[Timestamp], safe_point: Timestamp) -> Result<()
     for commit_ts in swept {
         row.versions.entry(*commit_ts).and_modify(|version| version.is_swept = true);
     }
-    let is_data = |(_, version): &(&Timestamp, &Version)| matches!(version.kind, Kind::Put | Kind::Delete);
+    let is_data = |(_, version): &(&Timestamp, &Version)| version.kind.is_data();
     let mut data = row.versions.range(..=safe_point).rev().filter(is_data);
     let visible = data.clone().next();
     let left = data.find(|(_, version)| !version.is_swept);

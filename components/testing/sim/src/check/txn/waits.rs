@@ -73,10 +73,8 @@ impl Waits {
                     return locks.try_for_each(|lock| self.renew(now, waiter, &lock.key, history));
                 }
                 (_, Ok(Answer::PessimisticLock(got))) => {
-                    let deadlocks = got.errors.iter().filter_map(|error| error.deadlock.as_ref());
-                    return deadlocks
-                        .into_iter()
-                        .try_for_each(|deadlock| self.check_cycle(&deadlock.wait_chain, history));
+                    let mut deadlocks = got.errors.iter().filter_map(|error| error.deadlock.as_ref());
+                    return deadlocks.try_for_each(|deadlock| self.check_cycle(&deadlock.wait_chain, history));
                 }
                 _ => {}
             },

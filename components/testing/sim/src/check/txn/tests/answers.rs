@@ -85,6 +85,14 @@ fn a_scan_of_locks_misses_none() {
 }
 
 #[test]
+fn a_resolve_leaves_no_lock() {
+    let resolve = |start_version| kvrpcpb::ResolveLockRequest { start_version, ..Default::default() };
+    let mut script = Script::default();
+    script.lock("a", 10).and(script.serve(resolve(11), Answer::ResolveLock(Default::default()))).fine();
+    script.serve(resolve(10), Answer::ResolveLock(Default::default())).violates("versions", "keeps its lock");
+}
+
+#[test]
 fn a_repeat_is_told_the_truth() {
     let mutations = vec![kvrpcpb::Mutation { key: "a".into(), ..kvrpcpb::Mutation::default() }];
     let prewrite = PrewriteRequest { mutations, start_version: 10, ..PrewriteRequest::default() };

@@ -51,7 +51,7 @@ fn a_reported_wait_has_existed() {
         ..Default::default()
     };
     let report = |script: &mut Script, wait_chain| {
-        let deadlock = Some(Deadlock { wait_chain, ..Deadlock::default() }.into());
+        let deadlock = Some(Deadlock { wait_chain, ..Deadlock::default() });
         let errors = vec![KeyError { deadlock, ..KeyError::default() }];
         let answer = Answer::PessimisticLock(PessimisticLockResponse { errors, ..Default::default() });
         script.serve(PessimisticLockRequest::default(), answer)

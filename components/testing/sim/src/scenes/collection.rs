@@ -1,0 +1,104 @@
+//! Scenes of safe points, walks and sweeps (T18 to T20).
+
+use std::time::Duration;
+
+use proto::kvrpcpb::Op;
+use proto::txn::SweepRequest;
+use types::Timestamp;
+
+use super::requests::{EXPIRY, commit, get, one_phase, one_phase_of, prewrite};
+use super::stage::{Played, Stage, require};
+use crate::check::txn::{TxnEvent, garbage};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Of [`walks_follow_each_other`]. A walk is due at two life times, and a store looks after each quarter.
+pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
+
+/// One store sweeps. Another one takes over before its next question for the safe points, and gets an old read.
+pub(super) fn a_new_leader_has_an_old_safe_point(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    stage.put("a")?;
+    let old = stage.timestamp()?;
+    stage.put("a")?;
+    stage.walk()?;
+    // A store asks at its start.
+    stage.restart(2)?;
+    stage.lead("a", 2)?;
+    let swept = stage.send(SweepRequest::default())?;
+    require(swept.deleted_keys > 0, "the sweep must delete the old version", swept)?;
+    stage.lead("a", 0)?;
+    stage.send(get("a", old)).map(drop)
+}
+
+/// The safe point passes between a commit in one phase and its repeat.
+pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    let start_ts = stage.timestamp()?;
+    stage.send(one_phase("a", start_ts))?;
+    stage.walk()?;
+    stage.sweep()?;
+    stage.send(one_phase("a", start_ts)).map(drop)
+}
+
+/// A client dies after the commit of its primary key. That key is overwritten and swept, and then a reader wants the secondary key.
+pub(super) fn a_secondary_outlives_its_primary(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    let start_ts = stage.timestamp()?;
+    stage.send(prewrite("a", start_ts))?;
+    stage.send(prewrite("x", start_ts))?;
+    let commit_ts = stage.timestamp()?;
+    stage.send(commit("a", start_ts, commit_ts))?;
+    stage.put("a")?;
+    stage.pass(EXPIRY)?;
+    stage.walk()?;
+    stage.sweep()?;
+    stage.read_now("x")
+}
+
+/// The newest version of a key is a delete, and hides a put.
+pub(super) fn a_delete_is_swept(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    stage.put("a")?;
+    let start_ts = stage.timestamp()?;
+    stage.send(one_phase_of(Op::Del, "a", start_ts))?;
+    stage.walk()?;
+    stage.sweep()?;
+    stage.tell(TxnEvent::Collected);
+    Ok(())
+}
+
+/// No store leads the empty key for longer than a life time, and old versions must go all the same.
+pub(super) fn the_first_region_changes_leaders(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    stage.put("second")?;
+    for node in [2, 0].into_iter().cycle().take(6) {
+        if garbage::left(stage.simulation.stores_watch.ledger()).is_some() {
+            stage.lead("a", node)?;
+            stage.pass(SECOND)?;
+        }
+    }
+    stage.tell(TxnEvent::Collected);
+    Ok(())
+}
+
+/// No client does anything, so no barrier may delay the second walk.
+pub(super) fn walks_follow_each_other(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    for _ in 0..20 {
+        stage.pass(LIFE_TIME / 8)?;
+        let client = stage.client.clone();
+        let points = stage.run("the oracle", Box::pin(async move { client.safe_points().await }))?;
+        let age = (points.gc != Timestamp::ZERO).then_some(Timestamp(stage.timestamp()?).since(points.gc));
+        require(age.is_none_or(|age| age < LIFE_TIME * 19 / 8), "the safe point must not grow old", age)?;
+    }
+    Ok(())
+}
+
+/// A reader uses one snapshot for four life times, while its key is overwritten.
+pub(super) fn a_reader_takes_long(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    let reader = stage.begin()?;
+    stage.put("first")?;
+    (0..16).try_for_each(|_| stage.read(&reader, "first").and_then(|()| stage.pass(SECOND / 2)))?;
+    stage.commit(reader).map(drop)
+}

@@ -1,0 +1,104 @@
+//! What a script does to the cluster: leaders move, regions split and merge, threads stand still, old versions go.
+
+use std::time::Duration;
+
+use mvcc::key;
+use proto::txn::SweepRequest;
+use types::{Responder, Timestamp};
+
+use super::requests::get;
+use super::stage::{MOMENT, Played, Stage, require};
+use crate::faults::Fault;
+
+/// How long a store applies nothing. Long enough for six requests to start.
+const STALL: Duration = Duration::from_millis(600);
+
+impl Stage<'_> {
+    /// Makes a node the leader of a key.
+    pub(super) fn lead(&mut self, key: &str, node: usize) -> Played {
+        let to = self.simulation.nodes[node].store;
+        for _ in 0..100 {
+            let (leader, view) = self.leader(key.as_bytes())?;
+            if leader == node {
+                return Ok(());
+            }
+            self.simulation.run(leader, true, |running, _| {
+                running.stepper.handle().transfer_leader(view.descriptor.id, to, Responder::new(|_| {}));
+            })?;
+            self.pass(MOMENT)?;
+        }
+        Err(format!("scene: store {to} does not become the leader of key {key}"))
+    }
+
+    pub(super) fn split(&mut self, key: &str) -> Played {
+        let ((leader, view), row) = (self.leader(key.as_bytes())?, key::encode(key.as_bytes()));
+        let (region, keys) = (view.descriptor, vec![row.clone()]);
+        self.simulation.run(leader, true, |running, _| {
+            running.stepper.handle().split_at(region.id, region.epoch, keys, Responder::new(|_| {}));
+        })?;
+        self.until("the region splits", |simulation| {
+            simulation.led().iter().any(|(_, view)| view.descriptor.range.start == row)
+        })
+    }
+
+    /// Ends the second region in the first one.
+    pub(super) fn merge(&mut self) -> Played {
+        let ((leader, source), (_, target)) = (self.leader(b"x")?, self.leader(b"a")?);
+        let into = target.descriptor.id;
+        self.simulation.merge_this(leader, &source, into)?;
+        self.until("the regions merge", |simulation| {
+            simulation.led().iter().any(|(_, view)| view.descriptor.id == into && view.descriptor.range.end.is_empty())
+        })
+    }
+
+    /// The first store applies nothing for a while, so its writes keep their latches.
+    pub(super) fn stall_apply(&mut self) {
+        self.simulation.rest_apply(0, STALL);
+    }
+
+    /// The first store's read workers get no turn for a while. In a scene each write is evaluated there, after its snapshot.
+    pub(super) fn stall_workers(&mut self, lasts: Duration) {
+        let until = self.simulation.now + lasts;
+        self.simulation.nodes[0].running_mut().into_iter().for_each(|running| running.reads.free_at = until);
+    }
+
+    /// The first store and the other stores do not hear each other for a while. Clients reach all of them.
+    pub(super) fn isolate(&mut self, lasts: Duration) -> Played {
+        self.simulation.carry_out(Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: true, lasts })
+    }
+
+    /// Waits until another node than the first one leads key `a`.
+    pub(super) fn await_successor(&mut self) -> Played {
+        let region = self
+            .simulation
+            .stores_watch
+            .ledger()
+            .regions()
+            .find(|(_, truth)| !truth.has_ended && truth.replay().descriptor.range.start.is_empty());
+        let region = region.map(|(id, _)| id);
+        self.until("another store leads", |simulation| {
+            simulation.led().iter().any(|(node, view)| *node != 0 && Some(view.descriptor.id) == region)
+        })
+    }
+
+    /// One walk: both safe points pass all that has happened so far. No store knows them yet.
+    pub(super) fn walk(&mut self) -> Played {
+        let (client, now) = (self.client.clone(), Timestamp(self.timestamp()?));
+        let points = self.run("a walk", Box::pin(async move { client.collect(now).await }))?;
+        require(points.gc == now, "a walk must reach its target", points)
+    }
+
+    /// The third store takes the first region over, learns the safe points by its sync, and sweeps.
+    pub(super) fn sweep(&mut self) -> Played {
+        self.lead("a", 2)?;
+        let now = self.timestamp()?;
+        self.send(get("first", now))?;
+        self.send(SweepRequest::default()).map(drop)
+    }
+
+    /// Ends a process and starts it again at once.
+    pub(super) fn restart(&mut self, node: usize) -> Played {
+        self.simulation.kill(node, false);
+        self.simulation.start(node)
+    }
+}

@@ -1,0 +1,121 @@
+//! Scenes: short scripts that drive a whole cluster into one interleaving of transactions.
+//!
+//! Random runs meet some interleavings only once in thousands of seeds. A scene meets its own in a few milliseconds, with the real
+//! stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and the network. Each scene
+//! passes as it is, and fails with each of its [planted bugs](crate::planted).
+//!
+//! Every scene has three stores and two regions: keys below `m` are led by the first store, and the others by the second.
+//!
+//! Reading order: `stage` with `faults`, `requests`, `actors`; then the scenes, in the order of [`SCENES`].
+
+mod actors;
+mod clients;
+mod collection;
+mod faults;
+mod oracle;
+mod reads;
+mod repeats;
+mod requests;
+mod resolving;
+mod stage;
+mod tenures;
+
+use std::time::Duration;
+
+use txn::GcConfig;
+use types::ClusterKind;
+
+use self::stage::{Played, Stage};
+use crate::run::{Failure, Report, Settings, caught};
+use crate::txn::prepare_scene;
+
+/// A script, and the cluster that it needs.
+#[derive(Clone, Copy, Debug)]
+pub struct Scene {
+    /// Its name, as hunts and the command line have it.
+    pub name: &'static str,
+    kind: ClusterKind,
+    /// With a life time the stores walk. Without one, only the script moves the safe points.
+    life_time: Option<Duration>,
+    script: fn(&mut Stage<'_>) -> Played,
+}
+
+macro_rules! scene {
+    ($module:ident::$script:ident) => {
+        Scene { name: stringify!($script), kind: ClusterKind::TXN, life_time: None, script: $module::$script }
+    };
+    ($module:ident::$script:ident, $life_time:expr) => {
+        Scene { life_time: Some($life_time), ..scene!($module::$script) }
+    };
+}
+
+/// Every scene.
+pub const SCENES: &[Scene] = &[
+    scene!(tenures::a_new_leader_commits),
+    scene!(tenures::a_neighbour_commits),
+    scene!(tenures::a_batch_misses_a_leader),
+    scene!(tenures::a_resolve_starts_again),
+    scene!(tenures::a_client_gives_up),
+    scene!(tenures::a_deposed_leader_is_asked),
+    scene!(tenures::a_long_row_is_split),
+    scene!(tenures::disks_fill_up),
+    scene!(tenures::a_range_delete_meets_a_commit),
+    Scene { kind: ClusterKind::Open, ..scene!(tenures::two_kinds_race) },
+    scene!(reads::reads_meet_a_write),
+    scene!(reads::a_read_passes_a_queued_write),
+    scene!(reads::the_newest_version_is_locked),
+    scene!(reads::a_value_lies_behind_a_lock_record),
+    scene!(reads::locks_are_scanned),
+    scene!(oracle::a_question_is_in_flight),
+    scene!(oracle::blind_writes_come_quickly),
+    scene!(oracle::a_read_lies_ahead),
+    scene!(oracle::the_clock_is_set_back),
+    scene!(oracle::the_coordinator_restarts),
+    scene!(repeats::a_prewrite_comes_after_its_commit),
+    scene!(repeats::a_prewrite_comes_after_its_expiry),
+    scene!(repeats::a_primary_comes_after_its_rollback),
+    scene!(repeats::a_prewrite_falls_back),
+    scene!(repeats::a_lock_comes_again),
+    scene!(repeats::a_forced_lock_comes_late),
+    scene!(resolving::a_cleanup_meets_an_async_commit),
+    scene!(resolving::a_client_rolls_back_behind_a_resolver),
+    scene!(resolving::a_client_rolls_back_behind_its_commit),
+    scene!(resolving::the_primary_has_changed),
+    scene!(resolving::half_a_commit_is_async),
+    scene!(resolving::only_the_secondary_has_expired),
+    scene!(resolving::the_primary_never_comes),
+    scene!(collection::a_new_leader_has_an_old_safe_point),
+    scene!(collection::the_safe_point_passes_a_prewrite),
+    scene!(collection::a_secondary_outlives_its_primary),
+    scene!(collection::a_delete_is_swept),
+    scene!(collection::the_first_region_changes_leaders, Duration::from_secs(1)),
+    scene!(collection::walks_follow_each_other, collection::LIFE_TIME),
+    scene!(collection::a_reader_takes_long, Duration::from_secs(2)),
+    scene!(clients::a_split_divides_a_commit),
+    scene!(clients::an_older_transaction_commits),
+    scene!(clients::two_locks_close_a_cycle),
+    scene!(clients::a_prewrite_closes_a_cycle),
+    scene!(clients::a_resolver_commits_in_doubt),
+    scene!(clients::a_commit_is_swept_in_doubt),
+    scene!(clients::two_scans_miss_each_other),
+    scene!(clients::a_read_key_is_deleted_and_swept),
+];
+
+impl Scene {
+    /// The scene of this name.
+    pub fn of(name: &str) -> Option<&'static Self> {
+        SCENES.iter().find(|scene| scene.name == name)
+    }
+
+    /// Plays the scene. Of the settings only the seed and `verbose` count.
+    pub(crate) fn play(&self, settings: &Settings) -> Result<Report, Box<Failure>> {
+        let manual = GcConfig { walks: false, ..GcConfig::default() };
+        let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true });
+        let simulation = prepare_scene(settings.seed, &["m"], self.kind, gc, settings.verbose);
+        caught(settings, simulation, |simulation| {
+            let mut stage = Stage::new(simulation);
+            (self.script)(&mut stage)?;
+            stage.finish()
+        })
+    }
+}
