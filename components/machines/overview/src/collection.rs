@@ -41,7 +41,16 @@ pub struct GcState {
     /// The kind of the cluster.
     pub kind: String,
     #[serde(rename = "service_gc_safe_points")]
-    pub barriers: Option<Vec<Barrier>>,
+    entries: Option<Vec<Barrier>>,
+}
+
+impl GcState {
+    /// The barriers. TiKV's `pd-server` lists the safe point itself among them, as `gc_worker`.
+    pub fn barriers(self) -> Vec<Barrier> {
+        let mut barriers = self.entries.unwrap_or_default();
+        barriers.retain(|barrier| !self.kind.is_empty() || barrier.name != "gc_worker");
+        barriers
+    }
 }
 
 /// Holds the safe points back at a timestamp.

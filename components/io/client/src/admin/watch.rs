@@ -123,7 +123,7 @@ impl Watch {
                 poll.balance = or_default(balance, "its schedulers and rules", &mut poll);
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
                 if poll.kind == ClusterKind::TXN {
-                    poll.barriers = or_default(gc, "its safe points", &mut poll).barriers.unwrap_or_default();
+                    poll.barriers = or_default(gc, "its safe points", &mut poll).barriers();
                 }
             }
             Err(error) => {

@@ -14,9 +14,6 @@ const SLACK_SECONDS: u64 = 5;
 /// The barriers of stores have this name, with the store's id behind it.
 const STORE_BARRIER: &str = "raftyard-store-";
 
-/// TiKV's `pd-server` lists the safe point itself as a barrier of this name.
-const COLLECTOR: &str = "gc_worker";
-
 pub(super) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     standstill(poll, census, unix_ms).into_iter().chain(stale_locks(poll)).collect()
 }
@@ -50,9 +47,7 @@ fn standstill(poll: &Poll, census: &Census, unix_ms: u64) -> Option<Problem> {
 
 /// At least one sentence.
 fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_ms: u64) -> Vec<String> {
-    let holds = |barrier: &&Barrier| {
-        barrier.name != COLLECTOR && barrier.safe_point <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64
-    };
+    let holds = |barrier: &&Barrier| barrier.safe_point <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64;
     let oldest = poll.barriers.iter().filter(holds).min_by_key(|barrier| barrier.safe_point);
     let mut causes = Vec::from_iter(oldest.map(held_by));
     if !unavailable.is_empty() {

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::answers::{Store, StoreNow, Vitals};
-use crate::collection::{Barrier, Collection, StaleLocks};
+use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::doubts::GRACE;
 use crate::{Ailment, Doubts, Overview};
 use types::Instant;
@@ -535,7 +535,7 @@ fn a_safe_point_that_stands_still_names_the_cause() {
         now.trouble = (store == 2).then(|| "no answer".to_owned());
     });
     let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
-    let harmless = vec![barrier("gc_worker", 50, i64::MAX), barrier("later", 51, i64::MAX), barrier("expired", 50, 1)];
+    let harmless = vec![barrier("later", 51, i64::MAX), barrier("expired", 50, 1)];
     let said = text(&Poll { barriers: harmless, ..still.clone() });
     assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: no answer."), "{said}");
     for (name, expected) in [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3", "still uses store 3")]
@@ -548,6 +548,14 @@ fn a_safe_point_that_stands_still_names_the_cause() {
     assert!(text(&frozen).contains("Region 9 is unavailable"), "{}", text(&frozen));
     let mixed = collecting(|store, now| (now.age_seconds, now.walks) = (Some(3600), store != 2));
     assert!(text(&mixed).contains("gc.walks is off at store 2"), "{}", text(&mixed));
+}
+
+#[test]
+fn only_pd_server_lists_its_safe_point_as_a_barrier() {
+    for (kind, barriers) in [("", 0), ("txn", 1)] {
+        let answer = json!({ "kind": kind, "service_gc_safe_points": [{ "service_id": "gc_worker" }] });
+        assert_eq!(serde_json::from_value::<GcState>(answer).unwrap().barriers().len(), barriers);
+    }
 }
 
 #[test]
