@@ -9,6 +9,7 @@ mod faults;
 mod full_disk;
 mod idle_logs;
 mod idle_peers;
+mod layers;
 mod lifecycle;
 mod merge_hazards;
 mod merge_races;

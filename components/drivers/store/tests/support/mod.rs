@@ -241,6 +241,10 @@ impl Cluster {
 
     /// The same with stores behind them that hold nothing.
     pub fn with_spare(stores: u64, spare: u64, regions: usize, config: StoreConfig) -> Self {
+        Self::of_kind(ClusterKind::Raw, stores, spare, regions, config)
+    }
+
+    pub fn of_kind(kind: ClusterKind, stores: u64, spare: u64, regions: usize, config: StoreConfig) -> Self {
         let members: Vec<StoreId> = (1..=stores).map(StoreId).collect();
         let regions = static_regions(&members, &Self::split_keys(regions)).unwrap();
         let all = (1..=stores + spare).map(StoreId);
@@ -266,7 +270,7 @@ impl Cluster {
         for at in 0..cluster.nodes.len() {
             let engines = cluster.engines(at);
             let regions = if at < stores as usize { &cluster.regions[..] } else { &[] };
-            store::bootstrap(&engines, cluster.ident(at), regions).unwrap();
+            store::bootstrap(&engines, StoreIdent { kind, ..cluster.ident(at) }, regions).unwrap();
             drop(engines);
             cluster.open(at).unwrap();
         }
