@@ -3,14 +3,17 @@ package main
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
-// course leads workers, which never pause, past milestones. What happens between two milestones happens while all of
+// course leads workers past milestones. What happens between two milestones happens while all of
 // them are at work.
 type course struct {
 	workers int64
 	current atomic.Pointer[milestone]
 	over    atomic.Bool
+	// pause follows each step of a worker for which no milestone waits.
+	pause time.Duration
 }
 
 // milestone is reached when every worker has taken its steps since it was set.
@@ -66,5 +69,8 @@ func (p *pace) step() {
 	p.steps++
 	if p.toward != nil && p.steps == p.toward.steps && p.toward.missing.Add(-1) == 0 {
 		close(p.toward.reached)
+	}
+	if p.toward == nil || p.steps >= p.toward.steps {
+		time.Sleep(p.course.pause)
 	}
 }

@@ -39,6 +39,10 @@ func checkMoves(ctx context.Context, endpoints []string) error {
 	}
 	defer mover.close()
 	load := newLoad(client, watchers)
+	// Without a pause the load takes most of two cores, and the moves take twice as long. `make chaos` has that time.
+	if os.Getenv("CHAOS_SEED") == "" {
+		load.course.pause = 200 * time.Millisecond
+	}
 	mover.cuts = load.cuts(mover.rng)
 	return load.run(ctx, endpoints, func(ctx context.Context, work *errgroup.Group) error {
 		for number := int64(0); number < watchers; number++ {

@@ -135,7 +135,7 @@ async fn round(seed: u64, network: Box<dyn Network>) {
     let clients = [disturber.cluster.tikv_client().await, disturber.cluster.tikv_client().await];
     let ours = disturber.cluster.raw_client_that_writes_once().await;
     let load = Load::start(&clients, 4, Some(&ours));
-    let ledger = Ledger::start(&clients[0], 6);
+    let ledger = Ledger::start(&clients[0], 6, Duration::ZERO);
     let probes = Probes::start(&disturber.cluster).await;
     let timestamps = Timestamps::start(disturber.cluster.endpoints(), 2);
     let counter = clients[1].clone();

@@ -9,6 +9,7 @@ use crate::support::history;
 use crate::support::ledger::{Ledger, Page};
 use crate::support::load::Load;
 use crate::support::process::{DIFFERS, Process};
+use crate::support::settings;
 
 /// Requests that are answered after everything has moved, before it is looked at what was seen.
 const REQUESTS_AFTER: u64 = 500;
@@ -23,7 +24,7 @@ impl Clients {
     pub async fn start(cluster: &Cluster) -> Self {
         let clients = [cluster.tikv_client().await, cluster.tikv_client().await];
         let ours = cluster.raw_client_that_writes_once().await;
-        Self { load: Load::start_on_moving_regions(&clients, 3, &ours), ledger: Ledger::start(&clients[0], 3) }
+        Self { load: Load::start_on_moving_regions(&clients, 3, &ours), ledger: Ledger::start(&clients[0], 3, settings::pause()) }
     }
 
     /// Waits until some requests were answered from now on.

@@ -45,7 +45,7 @@ fn three_stores_become_five_and_then_three_others() {
 }
 
 #[test]
-fn one_region_becomes_a_hundred() {
+fn one_region_becomes_many() {
     run_within(BOUND, growth::of_one_region());
 }
 

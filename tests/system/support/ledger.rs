@@ -33,11 +33,12 @@ pub struct Page {
 }
 
 impl Ledger {
-    pub fn start(client: &RawClient, writers: u64) -> Self {
+    /// Starts writers that make a pause after each write.
+    pub fn start(client: &RawClient, writers: u64, pause: Duration) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
         let mut set = JoinSet::new();
         for writer in 0..writers {
-            set.spawn(write(client.with_cf(ColumnFamily::Write), writer, Arc::clone(&is_over)));
+            set.spawn(write(client.with_cf(ColumnFamily::Write), writer, pause, Arc::clone(&is_over)));
         }
         Self { writers: set, is_over }
     }
@@ -55,7 +56,7 @@ impl Ledger {
     }
 }
 
-async fn write(client: RawClient, writer: u64, is_over: Arc<AtomicBool>) -> Page {
+async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<AtomicBool>) -> Page {
     let mut page = Page::default();
     for number in 0_u64.. {
         if is_over.load(Ordering::Relaxed) {
@@ -69,6 +70,9 @@ async fn write(client: RawClient, writer: u64, is_over: Arc<AtomicBool>) -> Page
                 page.unknown.insert(key, value);
                 tokio::time::sleep(PAUSE_AFTER_ERROR).await;
             }
+        }
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
         }
     }
     page

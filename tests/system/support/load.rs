@@ -1,4 +1,4 @@
-//! Clients that read and write registers without a pause, and take down what they see.
+//! Clients that read and write registers, and take down what they see.
 //!
 //! tikv-client sends a put again when its answer got lost, as it does when a store is killed: one call can then take effect
 //! twice, and with another writer's value in between the first one comes back. No store could help that, so there are
@@ -28,6 +28,7 @@ use types::KeyRange;
 use types::seed::Rng;
 
 use crate::support::history::{History, Operations};
+use crate::support::settings;
 use crate::support::wait::until;
 
 /// Each owner has a register with each of these beginnings, so that they lie in all regions of
@@ -79,13 +80,13 @@ impl Load {
     /// Starts `workers` workers on each of the clients. `batches`, which must not
     /// repeat writes of unknown outcome, writes their batches if they do not.
     pub fn start(clients: &[RawClient], workers: u64, batches: Option<&client::RawClient>) -> Self {
-        Self::begin(clients, workers, batches, None)
+        Self::begin(clients, workers, batches, None, Duration::ZERO)
     }
 
     /// The same for regions that come and go: `ours`, which must not repeat writes of unknown outcome, writes the batches
     /// and scans.
     pub fn start_on_moving_regions(clients: &[RawClient], workers: u64, ours: &client::RawClient) -> Self {
-        Self::begin(clients, workers, Some(ours), Some(ours))
+        Self::begin(clients, workers, Some(ours), Some(ours), settings::pause())
     }
 
     fn begin(
@@ -93,6 +94,7 @@ impl Load {
         workers: u64,
         batches: Option<&client::RawClient>,
         scans: Option<&client::RawClient>,
+        pause: Duration,
     ) -> Self {
         let shared = Arc::new(Shared {
             owners: clients.len() as u64 * workers + SHARED_OWNERS,
@@ -115,7 +117,7 @@ impl Load {
                     rng: Rng::new(number),
                     written: 0,
                 };
-                set.spawn(worker.work());
+                set.spawn(worker.work(pause));
             }
         }
         Self { shared, workers: set }
@@ -198,7 +200,7 @@ struct Worker {
 }
 
 impl Worker {
-    async fn work(mut self) {
+    async fn work(mut self, pause: Duration) {
         while !self.shared.is_over.load(Ordering::Relaxed) {
             match self.rng.below(20) {
                 0..9 => self.put().await,
@@ -206,6 +208,9 @@ impl Worker {
                 12..17 => self.get().await,
                 17..19 => self.batch_get().await,
                 _ => self.scan().await,
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
             }
         }
     }

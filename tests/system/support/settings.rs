@@ -1,6 +1,7 @@
 //! What `make chaos` sets through the environment. Without it, every run of a test has the same seed and one round.
 
 use std::env;
+use std::time::Duration;
 
 /// The seed of a test's first round.
 pub fn seed() -> u64 {
@@ -10,6 +11,12 @@ pub fn seed() -> u64 {
 /// For how long further rounds begin.
 pub fn minutes() -> u64 {
     number("CHAOS_MINUTES").unwrap_or(0)
+}
+
+/// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores, and the moves
+/// take twice as long. `make chaos` has that time.
+pub fn pause() -> Duration {
+    if number("CHAOS_SEED").is_some() { Duration::ZERO } else { Duration::from_millis(20) }
 }
 
 /// A number from the environment.
