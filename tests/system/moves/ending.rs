@@ -24,7 +24,10 @@ impl Clients {
     pub async fn start(cluster: &Cluster) -> Self {
         let clients = [cluster.tikv_client().await, cluster.tikv_client().await];
         let ours = cluster.raw_client_that_writes_once().await;
-        Self { load: Load::start_on_moving_regions(&clients, 3, &ours), ledger: Ledger::start(&clients[0], 3, settings::pause()) }
+        Self {
+            load: Load::start_on_moving_regions(&clients, 3, &ours),
+            ledger: Ledger::start(&clients[0], 3, settings::pause()),
+        }
     }
 
     /// Waits until some requests were answered from now on.

@@ -8,7 +8,8 @@ use engine::Reserve;
 use layer::{Access, Call, Layer, ReadError, Step, Turn, Waker, Wire, WireError, WriteBatch};
 use store::{LayerHandle, Stepper, StoreConfig, StoreState};
 use types::{
-    ClusterKind, ColumnFamily, Growth, NewRegion, PeerId, RegionDescriptor, RegionId, RequestError, Responder, SplitPlan, StoreId, Term,
+    ClusterKind, ColumnFamily, Growth, NewRegion, PeerId, RegionDescriptor, RegionId, RequestError, Responder,
+    SplitPlan, StoreId, Term,
 };
 
 use crate::support::{Answer, Cluster, SECOND};
@@ -72,8 +73,15 @@ impl Layer for Counters {
         }
     }
 
-    fn evaluate(&self, wakers: &Self::Memory, request: &Request, added: &mut u64, turn: &Turn<'_>) -> Result<Step<Count>, ReadError> {
-        let count = turn.get(ColumnFamily::Default, &ROW)?.map_or(0, |value| u64::from_be_bytes(value[..].try_into().unwrap()));
+    fn evaluate(
+        &self,
+        wakers: &Self::Memory,
+        request: &Request,
+        added: &mut u64,
+        turn: &Turn<'_>,
+    ) -> Result<Step<Count>, ReadError> {
+        let count =
+            turn.get(ColumnFamily::Default, &ROW)?.map_or(0, |value| u64::from_be_bytes(value[..].try_into().unwrap()));
         let mut batch = WriteBatch::default();
         batch.put(ColumnFamily::Default, ROW, (count + 1).to_be_bytes().to_vec());
         match *request {
@@ -116,7 +124,8 @@ impl Layered {
 
     fn send_by(&self, request: Request, timeout: Option<Duration>) -> Answer<Outcome> {
         let deadline = timeout.map(|timeout| self.cluster.handle(self.leader).now() + timeout);
-        let (answer, call) = (Answer::default(), Call { header: self.cluster.header("aa"), deadline, is_background: false, request });
+        let (answer, call) =
+            (Answer::default(), Call { header: self.cluster.header("aa"), deadline, is_background: false, request });
         let slot = Arc::clone(&answer);
         self.handles[self.leader].call(call, Responder::new(move |outcome| *slot.lock().unwrap() = Some(outcome)));
         answer
@@ -135,7 +144,8 @@ impl Layered {
     fn split(&mut self, key: &'static str) -> Result<Vec<RegionDescriptor>, RequestError> {
         let (region, answer) = (&self.cluster.regions[0], Answer::default());
         let peers = (0..region.peers.len() as u64).map(|number| PeerId(901 + number)).collect();
-        let plan = SplitPlan { regions: vec![NewRegion { key: key.into(), id: RegionId(900), peers }], right_derive: false };
+        let plan =
+            SplitPlan { regions: vec![NewRegion { key: key.into(), id: RegionId(900), peers }], right_derive: false };
         let slot = Arc::clone(&answer);
         let responder = Responder::new(move |result| *slot.lock().unwrap() = Some(result));
         self.cluster.handle(self.leader).split(region.id, region.epoch, plan, responder);
@@ -155,7 +165,8 @@ fn three() -> Layered {
 #[test]
 fn writers_of_one_row_take_turns_and_a_reader_waits_for_the_holder_alone() {
     let mut layered = three();
-    let answers = [Request::Add(1), Request::Add(1), Request::Read, Request::Add(2)].map(|request| layered.send(request));
+    let answers =
+        [Request::Add(1), Request::Add(1), Request::Read, Request::Add(2)].map(|request| layered.send(request));
     layered.cluster.settle();
     assert_eq!(answers.map(|answer| take(&answer)), [1, 2, 1, 4].map(|count| Some(Ok(Count(count)))));
     assert_eq!(layered.cluster.handle(layered.leader).served(layered.cluster.regions[0].id).puts, 3);
@@ -175,7 +186,11 @@ fn a_deadline_frees_no_latch_of_a_proposed_write() {
 #[test]
 fn a_wait_ends_by_its_waker_its_deadline_or_the_end_of_its_tenure() {
     let mut layered = three();
-    let (woken, late, last) = (layered.send(Request::Await(1)), layered.send_by(Request::Await(9), Some(SECOND)), layered.send(Request::Await(9)));
+    let (woken, late, last) = (
+        layered.send(Request::Await(1)),
+        layered.send_by(Request::Await(9), Some(SECOND)),
+        layered.send(Request::Await(9)),
+    );
     layered.cluster.settle();
     assert_eq!(take(&woken), None);
     assert_eq!((layered.call(Request::Add(1)), take(&woken)), (Ok(Count(1)), Some(Ok(Count(1)))));
@@ -192,11 +207,15 @@ fn a_deposed_leader_answers_nothing_and_its_write_is_lost() {
     let (old, region) = (layered.leader, layered.cluster.regions[0].id);
     layered.cluster.isolate(old);
     let answers = [Request::Add(1), Request::Add(1), Request::Read].map(|request| layered.send(request));
-    let leads = |cluster: &Cluster, at: usize| at != old && cluster.handle(at).region(region).unwrap().role == region::Role::Leader;
+    let leads = |cluster: &Cluster, at: usize| {
+        at != old && cluster.handle(at).region(region).unwrap().role == region::Role::Leader
+    };
     layered.cluster.tick_until("another leader", |cluster| (0..3).any(|at| leads(cluster, at)));
     let unconfirmed = layered.send(Request::Read);
     layered.cluster.heal();
-    layered.cluster.tick_until("all answers", |_| answers.iter().chain([&unconfirmed]).all(|answer| answer.lock().unwrap().is_some()));
+    layered.cluster.tick_until("all answers", |_| {
+        answers.iter().chain([&unconfirmed]).all(|answer| answer.lock().unwrap().is_some())
+    });
     for answer in answers.iter().chain([&unconfirmed]) {
         assert!(matches!(take(answer), Some(Err(RequestError::NotLeader { .. }))));
     }
@@ -263,7 +282,10 @@ fn marked_writes_pass_a_full_disk() {
     };
     for growth in [Growth::Grows, Growth::Frees] {
         let (taken, error) = (0..1000).find_map(|taken| fill(growth).err().map(|error| (taken, error))).unwrap();
-        assert!(taken > 3 && matches!(error, RequestError::DiskFull { .. }), "{growth:?}: {error} after {taken} writes");
+        assert!(
+            taken > 3 && matches!(error, RequestError::DiskFull { .. }),
+            "{growth:?}: {error} after {taken} writes"
+        );
     }
     fill(Growth::Ends).unwrap();
     assert!(layered.cluster.failures.lock().unwrap().is_empty());

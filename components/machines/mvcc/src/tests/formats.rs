@@ -34,13 +34,19 @@ fn lock() -> Lock {
 #[test]
 fn stored_bytes_are_those_of_the_format() {
     let row = key::encode(b"abc");
-    assert_eq!([&key::encode(b""), &row, &key::encode(b"abcdefgh")].map(|row| hex(row)), ["0000000000000000F7", "6162630000000000FA", "6162636465666768FF0000000000000000F7"]);
+    assert_eq!(
+        [&key::encode(b""), &row, &key::encode(b"abcdefgh")].map(|row| hex(row)),
+        ["0000000000000000F7", "6162630000000000FA", "6162636465666768FF0000000000000000F7"]
+    );
     let suffixes = [key::commit(&row, Timestamp(2)), key::rollback(&row, Timestamp(2)), key::value(&row, Timestamp(2))];
     assert_eq!(suffixes.map(|key| hex(&key[9..])), ["FFFFFFFFFFFFFFFD00", "FFFFFFFFFFFFFFFD01", "FFFFFFFFFFFFFFFD"]);
     let numbers: String = (2..=6).map(|number| format!("{number:016X}")).collect();
     assert_eq!(hex(&lock().encode()), format!("010001{numbers}00000001700000000100000001730176"));
     assert_eq!(hex(&lock().to_record().encode()), "010000000000000000020176");
-    assert_eq!(hex(&Record { kind: Kind::Delete, start_ts: Timestamp(2), value: None }.encode()), "0101000000000000000200");
+    assert_eq!(
+        hex(&Record { kind: Kind::Delete, start_ts: Timestamp(2), value: None }.encode()),
+        "0101000000000000000200"
+    );
 }
 
 #[test]
@@ -52,7 +58,10 @@ fn rows_keep_the_order_of_their_keys_and_none_begins_another() {
         assert_eq!((row.cmp(&other), other.starts_with(&row)), (left.cmp(&right), left == right));
         assert_eq!(key::decode(&row).as_deref(), Some(&left[..]));
         let stored = key::rollback(&row, Timestamp::ZERO);
-        assert_eq!((key::row(&stored), key::version(&stored)), (Some(&row[..]), Some((&row[..], Timestamp::ZERO, true))));
+        assert_eq!(
+            (key::row(&stored), key::version(&stored)),
+            (Some(&row[..]), Some((&row[..], Timestamp::ZERO, true)))
+        );
         assert!(stored < key::behind(&row) && (left >= right || key::behind(&row) < other));
     }
 }
@@ -68,7 +77,11 @@ fn parsers_take_only_what_was_written() {
         let mut damage = |bytes: Bytes| {
             let mut bytes = bytes.to_vec();
             let at = rng.below(bytes.len() as u64) as usize;
-            if rng.one_in(2) { bytes.truncate(at) } else { bytes[at] = rng.next_u64() as u8 }
+            if rng.one_in(2) {
+                bytes.truncate(at)
+            } else {
+                bytes[at] = rng.next_u64() as u8
+            }
             bytes
         };
         let (lock, record) = (damage(lock().encode()), damage(lock().to_record().encode()));

@@ -52,7 +52,8 @@ impl Region {
     /// The same data at another store.
     fn next_tenure(&self) -> Self {
         let next = Self::new();
-        let sandbox = Sandbox::on(next.sandbox.layer().clone(), RegionDescriptor::default(), Arc::clone(self.sandbox.state()));
+        let sandbox =
+            Sandbox::on(next.sandbox.layer().clone(), RegionDescriptor::default(), Arc::clone(self.sandbox.state()));
         Self { sandbox, oracle: self.oracle, ..next }
     }
 
@@ -77,7 +78,9 @@ impl Region {
                     responder.respond(Some((Timestamp(self.oracle.0), self.oracle.1)));
                 }
                 Chore::Resolve(resolve, responder) => self.resolves.push((resolve, responder)),
-                Chore::Detect { edge, responder, .. } => responder.respond(Some(self.call(DetectRequest { edge: Some(edge), withdraw: false }).cycle)),
+                Chore::Detect { edge, responder, .. } => {
+                    responder.respond(Some(self.call(DetectRequest { edge: Some(edge), withdraw: false }).cycle))
+                }
             }
             self.sandbox.pass(Duration::ZERO);
         }
@@ -114,7 +117,8 @@ impl Region {
     fn stored(&self) -> [usize; 3] {
         ColumnFamily::ALL.map(|family| {
             let mut keys = self.sandbox.state().iter(family.into(), IterRange::new(KeyRange::all())).unwrap();
-            std::iter::successors(keys.seek_to_first().unwrap().then_some(()), |()| keys.next().unwrap().then_some(())).count()
+            std::iter::successors(keys.seek_to_first().unwrap().then_some(()), |()| keys.next().unwrap().then_some(()))
+                .count()
         })
     }
 }
@@ -142,7 +146,13 @@ fn put(key: &str, value: &str) -> Mutation {
 
 /// An optimistic two-phase prewrite whose first key is the primary. Its locks live for three seconds.
 fn prewrite(mutations: Vec<Mutation>, start_version: u64) -> PrewriteRequest {
-    PrewriteRequest { primary_lock: mutations[0].key.clone(), mutations, start_version, lock_ttl: 3000, ..Default::default() }
+    PrewriteRequest {
+        primary_lock: mutations[0].key.clone(),
+        mutations,
+        start_version,
+        lock_ttl: 3000,
+        ..Default::default()
+    }
 }
 
 fn asynchronous(request: PrewriteRequest) -> PrewriteRequest {

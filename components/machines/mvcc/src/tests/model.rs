@@ -12,7 +12,10 @@ use super::*;
 type Seen = (Bytes, Option<Bytes>);
 
 fn seen(pairs: Vec<KvPair>) -> Vec<Seen> {
-    pairs.into_iter().map(|pair| pair.error.map_or((pair.key, Some(pair.value)), |error| (error.locked.unwrap().key, None))).collect()
+    pairs
+        .into_iter()
+        .map(|pair| pair.error.map_or((pair.key, Some(pair.value)), |error| (error.locked.unwrap().key, None)))
+        .collect()
 }
 
 fn scan(region: &mut Region, (low, high): (&str, &str), version: u64, limit: u32, reverse: bool) -> Vec<Seen> {
@@ -22,7 +25,10 @@ fn scan(region: &mut Region, (low, high): (&str, &str), version: u64, limit: u32
 
 /// Sweeps the whole region, and returns the number of requests.
 fn sweep(region: &mut Region) -> usize {
-    std::iter::successors(Some(Bytes::new()), |start_row| region.call(SweepRequest { start_row: start_row.clone() }).next_row).count()
+    std::iter::successors(Some(Bytes::new()), |start_row| {
+        region.call(SweepRequest { start_row: start_row.clone() }).next_row
+    })
+    .count()
 }
 
 #[test]
@@ -47,8 +53,14 @@ fn reads_equal_the_history_before_and_after_sweeps() {
                     history.entry(key).or_default().push((now + 1, None));
                 }
                 11 | 12 => region.write(mutation(Op::Lock, key), now, now + 1),
-                13 if now > 900 => assert!(region.call(prewrite(vec![put(key, &value)], now)).errors.is_empty() && locked.insert(key)),
-                13 | 14 => drop(region.call(BatchRollbackRequest { start_version: now, keys: all(&[key]), ..Default::default() })),
+                13 if now > 900 => {
+                    assert!(region.call(prewrite(vec![put(key, &value)], now)).errors.is_empty() && locked.insert(key))
+                }
+                13 | 14 => drop(region.call(BatchRollbackRequest {
+                    start_version: now,
+                    keys: all(&[key]),
+                    ..Default::default()
+                })),
                 _ if locked.is_empty() => {
                     safe_point += rng.below(now - safe_point);
                     region.learn(safe_point);
@@ -57,7 +69,10 @@ fn reads_equal_the_history_before_and_after_sweeps() {
                 _ => {}
             }
             let version = if locked.is_empty() { safe_point + rng.below(now + 2 - safe_point) } else { now + 1 };
-            let state = |key: &&str| match history.get(key).and_then(|versions| versions.iter().rfind(|(commit_ts, _)| *commit_ts <= version)) {
+            let state = |key: &&str| match history
+                .get(key)
+                .and_then(|versions| versions.iter().rfind(|(commit_ts, _)| *commit_ts <= version))
+            {
                 _ if locked.contains(key) => Some((bytes(key), None)),
                 Some((_, Some(value))) => Some((bytes(key), Some(value.clone()))),
                 _ => None,
@@ -65,18 +80,30 @@ fn reads_equal_the_history_before_and_after_sweeps() {
             let pairs = region.call(BatchGetRequest { keys: all(&KEYS), version, ..Default::default() }).pairs;
             assert_eq!(seen(pairs), KEYS.iter().filter_map(state).collect::<Vec<_>>(), "seed {seed} at {version}");
             let (limit, reverse) = (rng.below(6) as u32, rng.one_in(2));
-            let mut expected: Vec<Seen> = KEYS.iter().filter(|key| **key >= range.0 && (range.1.is_empty() || **key < range.1)).filter_map(state).collect();
+            let mut expected: Vec<Seen> = KEYS
+                .iter()
+                .filter(|key| **key >= range.0 && (range.1.is_empty() || **key < range.1))
+                .filter_map(state)
+                .collect();
             if reverse {
                 expected.reverse();
             }
             expected.truncate(limit as usize);
-            assert_eq!(scan(&mut region, range, version, limit, reverse), expected, "seed {seed} at {version}: {range:?}, {reverse}");
+            assert_eq!(
+                scan(&mut region, range, version, limit, reverse),
+                expected,
+                "seed {seed} at {version}: {range:?}, {reverse}"
+            );
         }
         if locked.is_empty() {
             region.learn(2000);
             sweep(&mut region);
             let values: Vec<&Bytes> = history.values().filter_map(|versions| versions.last()?.1.as_ref()).collect();
-            assert_eq!(region.stored(), [values.iter().filter(|value| value.len() > 255).count(), 0, values.len()], "seed {seed}");
+            assert_eq!(
+                region.stored(),
+                [values.iter().filter(|value| value.len() > 255).count(), 0, values.len()],
+                "seed {seed}"
+            );
         }
     }
 }
@@ -85,7 +112,10 @@ fn reads_equal_the_history_before_and_after_sweeps() {
 fn a_page_is_filled_across_slices_of_deleted_keys_and_of_locks() {
     let mut region = Region::new();
     let keys = |prefix: &'static str| (0..5000).map(move |number| format!("{prefix}{number:04}"));
-    region.call(one_phase(prewrite(keys("d").map(|key| mutation(Op::Del, &key)).chain([put("a", "1"), put("z", "1")]).collect(), 5)));
+    region.call(one_phase(prewrite(
+        keys("d").map(|key| mutation(Op::Del, &key)).chain([put("a", "1"), put("z", "1")]).collect(),
+        5,
+    )));
     region.call(prewrite(keys("l").map(|key| put(&key, "1")).collect(), 20));
     for reverse in [false, true] {
         assert_eq!(scan(&mut region, ("", ""), 10, 3, reverse).len(), 2);
@@ -98,7 +128,10 @@ fn a_page_is_filled_across_slices_of_deleted_keys_and_of_locks() {
 fn a_deleted_key_stays_deleted_between_the_batches_of_its_sweep() {
     let mut region = Region::new();
     for start_ts in (2..6000).step_by(2) {
-        region.call(one_phase(prewrite(vec![put("hot", "1"), put(&format!("wide{start_ts}"), &"x".repeat(500))], start_ts)));
+        region.call(one_phase(prewrite(
+            vec![put("hot", "1"), put(&format!("wide{start_ts}"), &"x".repeat(500))],
+            start_ts,
+        )));
     }
     region.write(mutation(Op::Del, "hot"), 7000, 7001);
     assert_eq!((sweep(&mut region), region.stored()[2]), (1, 5999), "without a safe point nothing goes");

@@ -1,32 +1,52 @@
 //! Status checks, rollbacks and resolves.
 
 use proto::kvrpcpb::{
-    Action, BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CleanupRequest, ResolveLockRequest, ScanLockRequest, TxnHeartBeatRequest,
-    TxnInfo,
+    Action, BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CleanupRequest,
+    ResolveLockRequest, ScanLockRequest, TxnHeartBeatRequest, TxnInfo,
 };
 
 use super::*;
 use crate::Goal;
 
 fn check(primary: &str, lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest {
-    CheckTxnStatusRequest { primary_key: bytes(primary), lock_ts, current_ts, verify_is_primary: true, ..Default::default() }
+    CheckTxnStatusRequest {
+        primary_key: bytes(primary),
+        lock_ts,
+        current_ts,
+        verify_is_primary: true,
+        ..Default::default()
+    }
 }
 
 #[test]
 fn a_live_lock_is_pushed_and_an_expired_one_is_rolled_back_for_good() {
     let (mut region, start_ts) = (Region::new(), at(1000));
-    let request = PrewriteRequest { min_commit_ts: start_ts + 1, ..prewrite(vec![put("a", &"x".repeat(300)), put("b", "1")], start_ts) };
+    let request = PrewriteRequest {
+        min_commit_ts: start_ts + 1,
+        ..prewrite(vec![put("a", &"x".repeat(300)), put("b", "1")], start_ts)
+    };
     region.call(request.clone());
     let status = region.call(CheckTxnStatusRequest { caller_start_ts: at(2000), ..check("a", start_ts, at(1500)) });
     assert_eq!((status.action(), status.lock_ttl), (Action::MinCommitTsPushed, 3000));
-    assert!(region.get("a", at(2000)).not_found && region.commit(&["a"], start_ts, at(2000)).unwrap().commit_ts_expired.is_some());
+    assert!(
+        region.get("a", at(2000)).not_found
+            && region.commit(&["a"], start_ts, at(2000)).unwrap().commit_ts_expired.is_some()
+    );
     assert!(region.call(check("b", start_ts, MAX)).error.unwrap().primary_mismatch.is_some());
-    let beat = |advise_lock_ttl| TxnHeartBeatRequest { primary_lock: bytes("a"), start_version: start_ts, advise_lock_ttl, ..Default::default() };
+    let beat = |advise_lock_ttl| TxnHeartBeatRequest {
+        primary_lock: bytes("a"),
+        start_version: start_ts,
+        advise_lock_ttl,
+        ..Default::default()
+    };
     assert_eq!([5000, 10].map(|ttl| region.call(beat(ttl)).lock_ttl), [5000; 2]);
     assert_eq!(region.call(check("a", start_ts, at(6000))).lock_ttl, 5000);
     assert_eq!(region.call(check("a", start_ts, at(6001))).action(), Action::TtlExpireRollback);
     assert_eq!((region.call(check("a", start_ts, 0)), region.stored()), (Default::default(), [0, 1, 1]));
-    assert!(region.call(request).errors[0].conflict.is_some() && region.call(beat(9000)).error.unwrap().txn_not_found.is_some());
+    assert!(
+        region.call(request).errors[0].conflict.is_some()
+            && region.call(beat(9000)).error.unwrap().txn_not_found.is_some()
+    );
 }
 
 #[test]
@@ -34,7 +54,10 @@ fn a_missing_primary_is_rolled_back_only_on_request() {
     let mut region = Region::new();
     assert!(region.call(check("a", 10, 20)).error.unwrap().txn_not_found.is_some());
     let insisting = CheckTxnStatusRequest { rollback_if_not_exist: true, ..check("a", 10, 20) };
-    assert_eq!(region.call(CheckTxnStatusRequest { resolving_pessimistic_lock: true, ..insisting.clone() }).action(), Action::LockNotExistDoNothing);
+    assert_eq!(
+        region.call(CheckTxnStatusRequest { resolving_pessimistic_lock: true, ..insisting.clone() }).action(),
+        Action::LockNotExistDoNothing
+    );
     assert_eq!(region.stored(), [0; 3]);
     assert_eq!(region.call(insisting).action(), Action::LockNotExistRollback);
     assert!(region.call(prewrite(vec![put("a", "1")], 10)).errors[0].conflict.is_some());
@@ -47,9 +70,13 @@ fn all_locks_together_decide_an_async_commit() {
     assert_eq!(region.call(check("a", start_ts, at(4500))).lock_info.unwrap().secondaries, ["b"]);
     assert!(region.resolves.is_empty());
     region.call(check("a", start_ts, at(5001)));
-    assert_eq!(region.resolves.pop().unwrap().0, Resolve { primary: bytes("a"), start_ts: Timestamp(start_ts), goal: Goal::Decide });
+    assert_eq!(
+        region.resolves.pop().unwrap().0,
+        Resolve { primary: bytes("a"), start_ts: Timestamp(start_ts), goal: Goal::Decide }
+    );
 
-    let secondaries = |keys| CheckSecondaryLocksRequest { keys: all(keys), start_version: start_ts, ..Default::default() };
+    let secondaries =
+        |keys| CheckSecondaryLocksRequest { keys: all(keys), start_version: start_ts, ..Default::default() };
     assert_eq!(region.call(secondaries(&["b"])).locks.len(), 1);
     assert_eq!(region.call(secondaries(&["b", "c"])), Default::default());
     assert!(region.call(prewrite(vec![put("c", "1")], start_ts)).errors[0].conflict.is_some());
@@ -66,14 +93,18 @@ fn a_secondary_is_rolled_back_only_after_its_primary() {
     for (outcome, value) in [(Outcome::RolledBack, None), (Outcome::Committed(Timestamp(15)), Some("1"))] {
         let mut region = Region::new();
         region.call(PrewriteRequest { primary_lock: bytes("elsewhere"), ..prewrite(vec![put("b", "1")], 10) });
-        let mut rollback = region.send(BatchRollbackRequest { start_version: 10, keys: all(&["b"]), ..Default::default() });
+        let mut rollback =
+            region.send(BatchRollbackRequest { start_version: 10, keys: all(&["b"]), ..Default::default() });
         // The first chore fails.
         assert_eq!(region.resolves.pop().unwrap().0.goal, Goal::RollBack);
         region.pass(200);
         assert!(rollback.poll().is_none());
         region.resolves.pop().unwrap().1.respond(Some(outcome));
         region.pass(0);
-        assert_eq!((rollback.poll().unwrap().error.is_some(), region.value("b", 20).as_deref()), (value.is_some(), value));
+        assert_eq!(
+            (rollback.poll().unwrap().error.is_some(), region.value("b", 20).as_deref()),
+            (value.is_some(), value)
+        );
     }
 }
 
@@ -83,12 +114,18 @@ fn a_whole_region_is_resolved_in_batches() {
     for start_ts in [10, 11, 12] {
         region.call(prewrite((0..700).map(|number| put(&format!("{number:03}/{start_ts}"), "1")).collect(), start_ts));
     }
-    let mut locks = |max_version, limit| region.call(ScanLockRequest { max_version, limit, ..Default::default() }).locks.len();
+    let mut locks =
+        |max_version, limit| region.call(ScanLockRequest { max_version, limit, ..Default::default() }).locks.len();
     assert_eq!([locks(11, 0), locks(MAX, 1500), locks(9, 0)], [1400, 1500, 0]);
     let txn_infos = [(10, 20), (11, 0)].map(|(txn, status)| TxnInfo { txn, status, ..Default::default() }).into();
     assert_eq!(region.call(ResolveLockRequest { txn_infos, ..Default::default() }).error, None);
     assert_eq!(region.stored(), [0, 700, 1400]);
     assert_eq!([region.value("699/10", 20), region.value("699/11", 20)], [Some("1".to_owned()), None]);
-    region.call(ResolveLockRequest { start_version: 12, commit_version: 21, keys: all(&["000/12", "000/10"]), ..Default::default() });
+    region.call(ResolveLockRequest {
+        start_version: 12,
+        commit_version: 21,
+        keys: all(&["000/12", "000/10"]),
+        ..Default::default()
+    });
     assert_eq!(region.stored(), [0, 699, 1401]);
 }

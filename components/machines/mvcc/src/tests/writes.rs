@@ -15,13 +15,18 @@ fn a_lock_blocks_later_readers_until_they_know_its_outcome() {
     assert_eq!(region.value("b", 9).as_deref(), Some("old"));
     assert_eq!(region.get("b", 10).error.unwrap().locked.unwrap().primary_lock, "a");
     assert!(region.get("b", MAX).error.is_some() && region.get("a", MAX).not_found);
-    let mut knowing = |context| region.call(GetRequest { key: bytes("b"), version: 20, context: Some(context), ..Default::default() }).value;
+    let mut knowing = |context| {
+        region.call(GetRequest { key: bytes("b"), version: 20, context: Some(context), ..Default::default() }).value
+    };
     assert_eq!(knowing(Context { resolved_locks: vec![10], ..Default::default() }), "old");
     assert_eq!(knowing(Context { committed_locks: vec![10], ..Default::default() }), long);
     for _ in 0..2 {
         assert_eq!(region.commit(&["a", "b"], 10, 15), None);
     }
-    assert_eq!([region.value("a", 15), region.value("b", 15), region.value("a", 14)], [Some(String::new()), Some(long), None]);
+    assert_eq!(
+        [region.value("a", 15), region.value("b", 15), region.value("a", 14)],
+        [Some(String::new()), Some(long), None]
+    );
 }
 
 #[test]
@@ -32,14 +37,26 @@ fn a_prewrite_writes_all_keys_or_none() {
     region.call(prewrite(vec![put("locked", "1")], 5));
     let before = region.stored();
     let mut error = |second| {
-        let request = PrewriteRequest { assertion_level: AssertionLevel::Fast.into(), ..prewrite(vec![put("free", "1"), second], 10) };
+        let request = PrewriteRequest {
+            assertion_level: AssertionLevel::Fast.into(),
+            ..prewrite(vec![put("free", "1"), second], 10)
+        };
         region.call(request).errors.remove(0)
     };
     assert_eq!(error(put("locked", "2")).locked.unwrap().lock_version, 5);
     let conflict = error(put("read", "2")).conflict.unwrap();
     assert_eq!((conflict.conflict_ts, conflict.conflict_commit_ts, conflict.reason()), (4, 12, Reason::Optimistic));
-    assert!(error(mutation(Op::Insert, "taken")).already_exist.is_some() && error(mutation(Op::CheckNotExists, "taken")).already_exist.is_some());
-    assert_eq!(error(Mutation { assertion: Assertion::NotExist.into(), ..put("taken", "2") }).assertion_failed.unwrap().existing_commit_ts, 3);
+    assert!(
+        error(mutation(Op::Insert, "taken")).already_exist.is_some()
+            && error(mutation(Op::CheckNotExists, "taken")).already_exist.is_some()
+    );
+    assert_eq!(
+        error(Mutation { assertion: Assertion::NotExist.into(), ..put("taken", "2") })
+            .assertion_failed
+            .unwrap()
+            .existing_commit_ts,
+        3
+    );
     assert_eq!(region.stored(), before);
 }
 
@@ -60,7 +77,8 @@ fn a_computed_commit_is_above_all_reads_of_this_and_earlier_tenures() {
 #[test]
 fn a_blind_write_asks_the_oracle_before_it_commits_above_a_computed_version() {
     let mut region = Region::new();
-    let blind = |start_ts| PrewriteRequest { for_update_ts: start_ts, ..one_phase(prewrite(vec![put("a", "1")], start_ts)) };
+    let blind =
+        |start_ts| PrewriteRequest { for_update_ts: start_ts, ..one_phase(prewrite(vec![put("a", "1")], start_ts)) };
     assert_eq!(region.call(blind(10)).one_pc_commit_ts, 11);
     region.oracle.0 = 20;
     assert_eq!((region.call(blind(9)).one_pc_commit_ts, region.syncs), (21, 2));
@@ -93,7 +111,10 @@ fn a_rollback_and_a_version_may_share_a_timestamp() {
     let mut region = Region::new();
     region.call(BatchRollbackRequest { start_version: 11, keys: all(&["a"]), ..Default::default() });
     assert_eq!(region.call(one_phase(prewrite(vec![put("a", "1")], 10))).one_pc_commit_ts, 11);
-    assert_eq!(region.call(prewrite(vec![put("a", "2")], 11)).errors[0].conflict.as_ref().unwrap().reason(), Reason::SelfRolledBack);
+    assert_eq!(
+        region.call(prewrite(vec![put("a", "2")], 11)).errors[0].conflict.as_ref().unwrap().reason(),
+        Reason::SelfRolledBack
+    );
     assert!(region.commit(&["a"], 11, 12).unwrap().retryable.contains("TxnLockNotFound"));
     assert_eq!(region.value("a", 11).as_deref(), Some("1"));
 }
@@ -108,7 +129,11 @@ fn the_safe_point_refuses_old_reads_and_new_locks_also_at_the_next_leader() {
     assert!(region.get("b", 20).not_found);
     assert!(region.call(prewrite(vec![put("b", "1")], 20)).errors[0].abort.contains("too old"));
     assert_eq!(region.commit(&["a"], 10, 25), None);
-    assert!(region.commit(&["b"], 15, 25).is_some_and(|error| error.txn_lock_not_found.is_none() && !error.abort.is_empty()));
+    assert!(
+        region
+            .commit(&["b"], 15, 25)
+            .is_some_and(|error| error.txn_lock_not_found.is_none() && !error.abort.is_empty())
+    );
     assert_eq!([(); 2].map(|()| region.sandbox.layer().take_oldest_used()), [Some(Timestamp(20)), None]);
 }
 
@@ -122,7 +147,10 @@ fn validation_fails_on_each_change_between_start_and_commit() {
     region.call(prewrite(vec![put("a", "own")], 10));
     region.call(prewrite(vec![put("f", "other")], 13));
     let mut validate = |start: &str, end: &str| {
-        let ranges = vec![Range { start_key: bytes("x"), end_key: Bytes::new() }, Range { start_key: bytes(start), end_key: bytes(end) }];
+        let ranges = vec![
+            Range { start_key: bytes("x"), end_key: Bytes::new() },
+            Range { start_key: bytes(start), end_key: bytes(end) },
+        ];
         region.call(ValidateRequest { ranges, start_ts: 10, commit_ts: 20 }).error
     };
     assert_eq!(validate("", "d"), None);
