@@ -138,7 +138,8 @@ impl Layered {
     fn call(&mut self, request: Request) -> Outcome {
         let answer = self.send(request);
         self.cluster.settle();
-        take(&answer).expect("a settled cluster answers")
+        self.cluster.tick_until("the answer", |_| answer.lock().unwrap().is_some());
+        take(&answer).unwrap()
     }
 
     fn split(&mut self, key: &'static str) -> Result<Vec<RegionDescriptor>, RequestError> {
@@ -177,6 +178,7 @@ fn a_deadline_frees_no_latch_of_a_proposed_write() {
     let mut layered = three();
     layered.cluster.holds_apply = true;
     let (first, second) = (layered.send_by(Request::Add(1), Some(SECOND / 20)), layered.send(Request::Add(1)));
+    layered.cluster.settle();
     (0..4).for_each(|_| layered.cluster.tick());
     layered.cluster.holds_apply = false;
     layered.cluster.settle();
@@ -228,6 +230,7 @@ fn an_interruption_after_the_first_write_is_an_unknown_outcome() {
     let mut layered = three();
     layered.call(Request::Read).unwrap();
     let answer = layered.send(Request::Add(u64::MAX));
+    layered.cluster.pass(20);
     let next = StoreId((layered.leader as u64 + 1) % 3 + 1);
     layered.cluster.handle(layered.leader).transfer_leader(layered.cluster.regions[0].id, next, Responder::new(drop));
     layered.cluster.tick_until("the answer", |_| answer.lock().unwrap().is_some());
