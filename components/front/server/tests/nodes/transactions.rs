@@ -87,15 +87,14 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
     let (pd, client) = connect(&cluster);
     cluster.runtime.block_on(async {
         let (name, hour) = (Bytes::from_static(b"export"), Duration::from_secs(3600));
+        // First: on a slow machine, a transaction may take longer than the life time.
+        pd.set_barrier(&name, Timestamp(1), hour).await.unwrap();
         put_all(&client, "old").await.unwrap();
         let held = client.timestamp().await.unwrap();
         pd.set_barrier(&name, held, hour).await.unwrap();
         put_all(&client, "new").await.unwrap();
-        let reaches = async |gc: Timestamp| {
-            let walked = async || pd.safe_points().await.unwrap().gc >= gc;
-            eventually_within(Duration::from_secs(60), "a walk", walked).await;
-        };
-        reaches(held).await;
+        let walked = async || pd.safe_points().await.unwrap().gc >= held;
+        eventually_within(Duration::from_secs(60), "a walk", walked).await;
         let present = client.timestamp().await.unwrap();
         let to_present = SafePoints { gc: Timestamp::ZERO, txn: present };
         assert_eq!(pd.advance_safe_points(to_present).await.unwrap(), SafePoints { gc: held, txn: held });
