@@ -281,6 +281,7 @@ where
             this.ended = true;
             return Poll::Ready(Some(Err(status)));
         }
+        let in_flight = this.in_flight;
         let message = this.collect(cx);
         if !message.request_ids.is_empty() {
             return Poll::Ready(Some(Ok(message)));
@@ -288,6 +289,10 @@ where
         if this.is_done() {
             this.ended = true;
             return Poll::Ready(None);
+        }
+        if this.in_flight < in_flight {
+            // Requests that ended without an answer (T13) may have kept `begin_requests` from reading.
+            cx.waker().wake_by_ref();
         }
         Poll::Pending
     }

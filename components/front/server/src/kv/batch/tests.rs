@@ -163,6 +163,18 @@ fn a_client_that_does_not_read_its_answers_is_not_read() {
 }
 
 #[test]
+fn a_stream_reads_on_after_many_requests_without_an_answer() {
+    let mut test = Test::new(2, &[1]);
+    let stream = test.stream.as_mut().unwrap();
+    stream.in_flight = 2;
+    (0..2).for_each(|_| stream.inbox.put(None));
+    test.poll();
+    assert_eq!((test.under_way(), test.wakes()), (0, 1));
+    test.poll();
+    assert_eq!(test.under_way(), 1);
+}
+
+#[test]
 fn what_one_round_answers_wakes_the_stream_once_and_leaves_in_one_message() {
     let mut test = Test::new(1000, &[100]);
     assert_eq!(test.poll(), None);
