@@ -346,7 +346,7 @@ mod tests {
     fn no_message_is_lost_or_comes_after_its_acknowledgement() {
         let seeds = std::env::var("RAFTYARD_QUEUE_SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
         let scenario = Scenario::new(0).layer(|| Queues).split_keys(["m\0"]);
-        scenario.run_seeds(0..seeds, play).unwrap_or_else(|failure| panic!("{failure}\n{}", failure.trace));
+        scenario.run_seeds(0..seeds, play).unwrap_or_else(|failure| panic!("{failure}"));
     }
 
     #[test]

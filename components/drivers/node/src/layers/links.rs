@@ -48,11 +48,11 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
     }
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
-        let store = match self.store() {
+        let region = call.header.region_id;
+        let store = match self.store().and_then(|store| check_leader(&store, region, to).map(|()| store)) {
             Ok(store) => store,
             Err(error) => return Box::pin(ready(Err(error))),
         };
-        let region = call.header.region_id;
         // The timers and the stores may have different clocks.
         let timeout = call.deadline.map(|deadline| deadline.since(self.timers.now()));
         // A send fails when the caller has stopped waiting. That caller has reported an unknown outcome.
@@ -71,7 +71,13 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
         let store = self.store.clone();
         Box::pin(receiver.map(move |answer| {
             let answer = answer.unwrap_or(Err(RequestError::Undetermined { reason: "the call was lost" }));
-            answer.map_err(|error| after_failure(&store, region, to, error))
+            if answer.as_ref().is_err_and(RequestError::is_retryable)
+                && let Some(store) = store.upgrade()
+            {
+                // This store's peer may sleep, and not know that its leader is gone.
+                store.miss_leader(region);
+            }
+            answer
         }))
     }
 
@@ -89,21 +95,15 @@ fn decode<A: Wire>(response: RegionResponse) -> Result<A, RequestError> {
     answer.ok_or(RequestError::Undetermined { reason: "the answer of the leader's store does not decode" })
 }
 
-/// Adds the knowledge of the member's own peer to the error of a call to store `to`.
-fn after_failure(store: &WeakStoreHandle, region: RegionId, to: StoreId, error: RequestError) -> RequestError {
-    let may_be_gone = matches!(
-        error,
-        RequestError::ServerIsBusy { .. } | RequestError::NotLeader { .. } | RequestError::Undetermined { .. }
-    );
-    let Some(store) = store.upgrade().filter(|_| may_be_gone) else { return error };
-    // This store's peer may sleep, and not know that its leader is gone.
-    store.miss_leader(region);
-    let leader = store.region(region).and_then(|view| view.leader);
-    match error {
-        // A store that cannot be reached is "busy" too, and a host would ask that store again and again.
-        RequestError::ServerIsBusy { .. } if leader.is_none_or(|leader| leader.store_id != to) => {
-            RequestError::NotLeader { region, leader }
+/// Checks a host's route against the member's own peer, which hears of each election. A call to a guessed leader that is dead would
+/// end with an unknown outcome.
+fn check_leader(store: &StoreHandle, region: RegionId, to: StoreId) -> Result<(), RequestError> {
+    match store.region(region).ok_or(RequestError::RegionNotFound { region })?.leader {
+        Some(leader) if leader.store_id == to => Ok(()),
+        Some(leader) => Err(RequestError::NotLeader { region, leader: Some(leader) }),
+        None => {
+            store.miss_leader(region);
+            Err(RequestError::NotLeader { region, leader: None })
         }
-        error => error,
     }
 }
