@@ -72,6 +72,39 @@ impl KeyClient {
         Ok(())
     }
 
+    /// The values of keys, in their order. A transactional cluster reads them at one moment.
+    pub async fn get_all(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, KeyClientError> {
+        match self {
+            Self::Raw(client) => {
+                let mut values = Vec::with_capacity(keys.len());
+                for key in keys {
+                    values.push(client.get(key).await?);
+                }
+                Ok(values)
+            }
+            Self::Txn(client) => Ok(client.snapshot(client.timestamp().await?).batch_get(keys).await?),
+        }
+    }
+
+    /// Sets keys. A transactional cluster sets all of them or none.
+    pub async fn put_all(&self, pairs: Vec<(Bytes, Bytes)>) -> Result<(), KeyClientError> {
+        match self {
+            Self::Raw(client) => {
+                for (key, value) in pairs {
+                    client.put(key, value).await?;
+                }
+            }
+            Self::Txn(client) => {
+                let put = move |txn: Transaction| {
+                    pairs.iter().for_each(|(key, value)| txn.put(key.clone(), value.clone()));
+                    std::future::ready(Ok::<_, txn::Error>(()))
+                };
+                client.transact(put).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Begins a scan of one or more pages.
     pub async fn scanner(&self) -> Result<Scanner, KeyClientError> {
         Ok(match self {

@@ -1,7 +1,8 @@
 //! The load: writes keys through the public protocol, reads every one of them back, and compares. In a transactional
-//! cluster each write and each read is a transaction.
+//! cluster each transaction has many keys, in many regions.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use slog::{Logger, error, info};
@@ -14,7 +15,11 @@ use super::progress::Progress;
 use super::words::Readable;
 use crate::key_client::{KeyClient, KeyClientError};
 
-/// Most requests under way at a time.
+/// Most keys in a transaction, and most bytes of their values.
+const TRANSACTION_KEYS: u64 = 128;
+const TRANSACTION_BYTES: u64 = 1 << 20;
+
+/// Most keys under way at a time.
 const IN_FLIGHT: u64 = 512;
 
 /// Most bytes of values under way at a time.
@@ -40,21 +45,22 @@ impl Load {
     /// # Errors
     /// When a request fails, or a key was not read back as it was written.
     pub async fn run(self, client: &KeyClient, logger: &Logger) -> Result<(), PlaygroundError> {
-        let began = Instant::now();
-        self.for_each("writing", |number| {
-            let (client, value) = (client.clone(), load_value(self.run, number, self.value_bytes));
-            async move { client.write(load_key(number), Some(value)).await.map(|()| None) }
+        let (began, group) = (Instant::now(), self.group(matches!(client, KeyClient::Txn(_))));
+        let value = move |number| load_value(self.run, number, self.value_bytes);
+        self.for_each("writing", group, |numbers| {
+            let (client, pairs) = (client.clone(), numbers.map(|number| (load_key(number), value(number))).collect());
+            async move { client.put_all(pairs).await.map(|()| Vec::new()) }
         })
         .await?;
         self.tell("wrote", began.elapsed(), logger)?;
 
         let began = Instant::now();
-        let wrong = self.for_each("reading", |number| {
-            let (client, expected) = (client.clone(), load_value(self.run, number, self.value_bytes));
+        let wrong = self.for_each("reading", group, |numbers| {
+            let client = client.clone();
             async move {
-                let found = client.get(load_key(number)).await?;
-                let is_missing = found.is_none();
-                Ok((found != Some(expected)).then_some(WrongKey { number, is_missing }))
+                let found = client.get_all(numbers.clone().map(load_key).collect()).await?;
+                let wrong = numbers.zip(found).filter(|(number, found)| *found != Some(value(*number)));
+                Ok(wrong.map(|(number, found)| WrongKey { number, is_missing: found.is_none() }).collect())
             }
         });
         let wrong = wrong.await?;
@@ -63,15 +69,16 @@ impl Load {
         lost(&wrong, self.keys)
     }
 
-    /// Does `request` for each key, many at a time, and shows how far it is. Gives the keys that were found wrong, and ends
+    /// Does `request` for each `group` of keys, many at a time, and shows how far it is. Gives the keys that were found wrong, and ends
     /// at the first error.
     async fn for_each<F>(
         self,
         doing: &'static str,
-        request: impl Fn(u64) -> F,
+        group: u64,
+        request: impl Fn(Range<u64>) -> F,
     ) -> Result<Vec<WrongKey>, PlaygroundError>
     where
-        F: Future<Output = Result<Option<WrongKey>, KeyClientError>> + Send + 'static,
+        F: Future<Output = Result<Vec<WrongKey>, KeyClientError>> + Send + 'static,
     {
         let mut progress = Progress::begin(doing, self.keys);
         let mut show = tokio::time::interval(SHOW_INTERVAL);
@@ -80,13 +87,16 @@ impl Load {
         let (mut begun, mut done) = (0, 0);
         while done < self.keys {
             while begun < self.keys && begun - done < self.in_flight() {
-                under_way.spawn(request(begun));
-                begun += 1;
+                let count = group.min(self.keys - begun);
+                let request = request(begun..begun + count);
+                under_way.spawn(async move { (count, request.await) });
+                begun += count;
             }
             tokio::select! {
                 Some(ended) = under_way.join_next() => {
-                    wrong.extend(ended.expect("a request does not panic and is not cancelled")?);
-                    done += 1;
+                    let (count, found) = ended.expect("a request does not panic and is not cancelled");
+                    wrong.extend(found?);
+                    done += count;
                 }
                 _ = show.tick() => progress.update(done)?,
             }
@@ -94,6 +104,12 @@ impl Load {
         progress.update(done)?;
         progress.end();
         Ok(wrong)
+    }
+
+    /// How many keys go together.
+    fn group(self, is_transactional: bool) -> u64 {
+        let most = if is_transactional { TRANSACTION_KEYS } else { 1 };
+        (TRANSACTION_BYTES / (self.value_bytes as u64).max(1)).clamp(1, most)
     }
 
     fn in_flight(self) -> u64 {
@@ -149,5 +165,9 @@ mod tests {
         assert_eq!(load(0).in_flight(), IN_FLIGHT);
         assert_eq!(load(100).in_flight(), IN_FLIGHT);
         assert!(load(6 << 20).in_flight() < 16);
+        assert_eq!(
+            [load(100).group(false), load(100).group(true), load(6 << 20).group(true)],
+            [1, TRANSACTION_KEYS, 1]
+        );
     }
 }

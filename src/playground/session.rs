@@ -354,7 +354,7 @@ fn kind(kind: ClusterKind) -> &'static str {
         ClusterKind::Open => {
             "kind: open (a transactional client makes it txn; a raw write, `put` or `split` makes it raw)"
         }
-        ClusterKind::Layer(_) => "kind: txn (each read and write is a transaction)",
+        ClusterKind::Layer(_) => "kind: txn (each command for keys is a transaction)",
     }
 }
 
