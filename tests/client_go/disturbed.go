@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
+	"os"
 	"sort"
 	"strings"
 	"sync"
@@ -144,11 +145,15 @@ func outcomeOf(ctx context.Context, err error) outcome {
 	case err == nil:
 		return committed
 	// The client may call a commit failed when its context has ended. Behind the safe point a commit's record may be gone.
-	case tikverr.IsErrorUndetermined(err), ctx.Err() != nil, strings.Contains(err.Error(), "safe point"):
+	case tikverr.IsErrorUndetermined(err), ctx.Err() != nil, isTooOld(err):
 		return undetermined
 	default:
 		return failed
 	}
+}
+
+func isTooOld(err error) bool {
+	return strings.Contains(err.Error(), "safe point")
 }
 
 // outcomes counts how the transactions of all workers have ended.
@@ -174,8 +179,13 @@ func (o *outcomes) add(job string, txn *txn, err error) {
 		o.counts["deadlocks"]++
 	case tikverr.IsErrorUndetermined(err):
 		o.counts["undetermined"]++
+	case isTooOld(err):
+		o.counts["too old"]++
+	case errors.Is(err, context.DeadlineExceeded):
+		o.counts["given up"]++
 	default:
 		o.counts["other errors"]++
+		fmt.Fprintf(os.Stderr, "%s has failed: %v\n", job, err)
 	}
 }
 
