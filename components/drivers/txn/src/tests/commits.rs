@@ -133,7 +133,8 @@ fn below_the_safe_point_a_missing_record_proves_nothing() {
             if !decides(protocol, request) {
                 return Fate::Serve;
             }
-            shared.safe_points.lock().gc = start_ts;
+            // As after a recovery of the coordinator, the GC safe point is unknown.
+            shared.safe_points.lock().txn = start_ts;
             Fate::Delay
         });
         assert!(world.run(txn.commit()).unwrap_err().is_undetermined());

@@ -154,8 +154,9 @@ impl Commit {
             return Ok(commit_ts);
         }
         // The safe point is read after the keys: a sweep before that read may have deleted the record of the commit.
+        // Only the txn safe point bounds all sweeps: a recovered coordinator does not know the earlier GC safe point (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
-        if safe_points.gc >= self.owner.start_ts && !planted!("swept-means-rolled-back") {
+        if safe_points.txn >= self.owner.start_ts && !planted!("swept-means-rolled-back") {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
             return Err(Error::Undetermined { reason });
         }

@@ -129,7 +129,7 @@ async fn regions_are_found_by_id_and_by_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tools_learn_whom_they_talk_to() {
     let port = Port::laid_out().await;
-    assert_eq!(get(&port, "/cluster").await, json!({ "id": CLUSTER, "max_peer_count": 3 }));
+    assert_eq!(get(&port, "/cluster").await, json!({ "id": CLUSTER, "max_peer_count": 3, "kind": "raw" }));
     assert_eq!(get(&port, "/cluster/status").await["is_initialized"], true);
     let members = get(&port, "/members").await;
     let leader = get(&port, "/leader").await;
