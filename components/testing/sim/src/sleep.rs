@@ -73,9 +73,10 @@ impl Simulation {
         let (mut since, mut stirs) = (self.now, self.stirs);
         while self.now < since + lasts {
             self.step()?;
-            // A store that stands still, or hangs in its disk, is not asleep.
+            // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each walk (T19).
             let hangs = |node: &Node| {
-                node.is_paused(self.now) || node.running().is_some_and(|running| running.writer.is_planned)
+                let writes = node.running().is_some_and(|running| running.writer.is_planned);
+                node.is_paused(self.now) || writes && (node.part == Part::Store || !self.is_transactional())
             };
             if self.stirs != stirs || self.nodes.iter().any(hangs) {
                 (since, stirs) = (self.now, self.stirs);
