@@ -50,7 +50,7 @@ impl Waits {
         match event {
             TxnEvent::Faults(strike) => self.calm_since = (!strike).then_some(now),
             TxnEvent::Begins { txn, level: Level::Snapshot | Level::Serializable, .. } => {
-                drop(self.own_tries.insert(*txn))
+                _ = self.own_tries.insert(*txn)
             }
             TxnEvent::Started { txn, start_ts } if self.own_tries.contains(txn) => drop(self.own.insert(*start_ts)),
             TxnEvent::Waits { start_ts, keys } => {
