@@ -64,7 +64,8 @@ impl Simulation {
     /// The ident that a node with an empty disk takes.
     fn fresh_ident(&mut self, at: usize) -> StoreIdent {
         let instance = self.nodes[at].draw_instance();
-        StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance, kind: ClusterKind::Raw }
+        let kind = if self.nodes[at].part == Part::Store { self.shape.kind } else { ClusterKind::Raw };
+        StoreIdent { cluster: CLUSTER, store: self.nodes[at].store, instance, kind }
     }
 
     fn begin(&mut self, at: usize) -> Result<(), Wrong> {
