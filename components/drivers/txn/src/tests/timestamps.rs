@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use mvcc::Request;
-use proto::kvrpcpb::GetRequest;
+use proto::kvrpcpb::{Context, GetRequest};
 use types::Timestamp;
 
 use super::world::{SECOND, World};
@@ -65,4 +65,17 @@ fn an_invented_timestamp_waits_or_is_refused() {
     assert!(matches!(admit(5 * SECOND, SECOND), Err(Refusal::Oracle(_))));
     assert_eq!(admit(5 * SECOND, 10 * SECOND), Ok(()));
     assert!(world.run(client.timestamp()).unwrap() > now.plus(5 * SECOND));
+}
+
+#[test]
+fn a_stale_read_gets_no_slack() {
+    let mut world = World::new(&[]);
+    world.pass(SECOND);
+    let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
+    let soon = world.run(client.timestamp()).unwrap().plus(Duration::from_millis(80));
+    let context = Some(Context { stale_read: true, ..Default::default() });
+    let stale = GetRequest { context, version: soon.get(), ..Default::default() }.into();
+    assert!(gate.admits(&read_at(soon)) && !gate.admits(&stale));
+    assert_eq!(world.run(gate.admit(&stale, client.host().now() + SECOND)), Ok(()));
+    assert!(world.run(client.timestamp()).unwrap() > soon);
 }
