@@ -40,7 +40,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
     /// The kind; without one, a fresh cluster is open, and any other keeps its kind.
-    pub api: Option<Api>,
+    pub(crate) api: Option<Api>,
     /// Stores, unless the data directory holds more of them.
     pub stores: usize,
     /// Regions that a fresh cluster begins with.

@@ -16,9 +16,10 @@ fn config(data: &Path, network: &Arc<LocalNetwork>, id: StoreId) -> Config {
 }
 
 struct Members {
-    data: TempDir,
     network: Arc<LocalNetwork>,
     stores: Vec<Option<Store>>,
+    /// Last, because a store that still runs would write its files again.
+    data: TempDir,
 }
 
 impl Members {

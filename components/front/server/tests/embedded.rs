@@ -22,9 +22,10 @@ const FOUR: StoreId = StoreId(4);
 
 /// A cluster of up to nine members. Each has its own address on the loopback interface, with the same port.
 struct Members {
-    data: TempDir,
     port: u16,
     stores: BTreeMap<StoreId, Store>,
+    /// Last, because a store that still runs would write its files again.
+    data: TempDir,
 }
 
 impl Members {

@@ -11,10 +11,11 @@ use types::{RegionId, StoreId};
 pub const MEMBERS: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
 
 pub struct Members {
-    pub data: TempDir,
     pub network: Arc<LocalNetwork>,
     pub stores: Vec<Store>,
     configure: fn(Config) -> Config,
+    /// Last, because a store that still runs would write its files again.
+    pub data: TempDir,
 }
 
 impl Members {

@@ -14,7 +14,6 @@ use testkit::ports::free_address;
 use tokio::runtime::Runtime;
 
 pub struct Cluster {
-    pub data: TempDir,
     pub registry: Registry,
     pub coordinator: Option<CoordinatorNode>,
     pub coordinator_address: String,
@@ -22,6 +21,8 @@ pub struct Cluster {
     pub addresses: Vec<String>,
     pub runtime: Runtime,
     change: fn(&mut Config),
+    /// Last, because a store that still runs would write its files again.
+    pub data: TempDir,
 }
 
 pub fn logger() -> Logger {
