@@ -427,7 +427,7 @@ bugs! {
         LASTING_CYCLE;
     a_rollback_in_doubt: "rollback-in-doubt", "T23", Calm in a_resolver_commits_in_doubt,
         "A client in doubt rolls its keys back, and reports a failure.",
-        MISINFORMED;
+        TWO_ENDS;
     doubt_that_counts_as_a_failure: "doubt-as-failure", "T23; client-go 1297", Calm in a_resolver_commits_in_doubt,
         "A client reports a failure after a prewrite without an answer.",
         MISINFORMED;

@@ -96,6 +96,25 @@ impl Stage<'_> {
         self.send(SweepRequest::default()).map(drop)
     }
 
+    /// Lets every store write all that it has to its disk.
+    pub(super) fn flush(&mut self) -> Played {
+        self.pass(MOMENT * 4)?;
+        (0..self.simulation.home()).try_for_each(|node| {
+            self.simulation.run(node, true, |running, _| {
+                running.stepper.handle().engines().state.flush().expect("the disk is sound");
+            })
+        })
+    }
+
+    /// Other programs take all but so many bytes of each store's disk, until the stores have noticed that.
+    pub(super) fn leave_free(&mut self, bytes: u64) -> Played {
+        (0..25).try_for_each(|_| {
+            let stores = &self.simulation.nodes[..self.simulation.home()];
+            stores.iter().for_each(|node| node.disk.set_capacity(node.disk.used_bytes() + bytes));
+            self.pass(MOMENT)
+        })
+    }
+
     /// Ends a process and starts it again at once.
     pub(super) fn restart(&mut self, node: usize) -> Played {
         self.simulation.kill(node, false);

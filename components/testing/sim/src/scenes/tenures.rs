@@ -97,24 +97,21 @@ pub(super) fn a_long_row_is_split(stage: &mut Stage<'_>) -> Played {
 /// All disks fill up between a prewrite and its commit. Then they lose most of their reserve, and clients go on rolling back.
 pub(super) fn disks_fill_up(stage: &mut Stage<'_>) -> Played {
     const KEPT_BACK: u64 = 64 << 10;
-    let leave_free = |stage: &mut Stage<'_>, bytes: u64| {
-        stage.simulation.nodes[..3].iter().for_each(|node| node.disk.set_capacity(node.disk.used_bytes() + bytes));
-        stage.pass(Duration::from_secs(2))
-    };
     let is_refused = |result: &Result<_, _>| matches!(result, Err(RequestError::DiskFull { .. }));
     stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
     stage.open()?;
     let (first, second, third) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     let mutations = vec![mutation(Op::Put, "a", value_of(&[first], KEPT_BACK as usize))];
     stage.send(PrewriteRequest { mutations, ..prewrite("a", first) })?;
+    stage.flush()?;
 
-    leave_free(stage, KEPT_BACK * 3 / 4)?;
+    stage.leave_free(KEPT_BACK * 3 / 4)?;
     let put = stage.try_send(one_phase("b", second))?;
     require(is_refused(&put), "a full disk must refuse a put", put)?;
     let undone = stage.try_send(rollback("b", second))?;
     require(undone.is_ok(), "a full disk must take a rollback", undone)?;
 
-    leave_free(stage, KEPT_BACK / 4)?;
+    stage.leave_free(KEPT_BACK / 4)?;
     let undone = stage.try_send(rollback("b", third))?;
     require(is_refused(&undone), "a spent disk must refuse a rollback without a lock", undone)?;
     let now = stage.timestamp()?;
