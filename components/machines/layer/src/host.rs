@@ -39,7 +39,7 @@ pub trait Executor: Send + Sync + 'static {
 pub trait Links<L: Layer>: Send + Sync + 'static {
     /// A region and its leader, as far as that is known. The answer may be stale.
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)>;
-    /// Sends a call to one store, once. A failure after the call may have left is `Undetermined`.
+    /// Delivers a call to one store at most once. A failure after the call may have left is `Undetermined`.
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer>;
     /// See [`Host::led`].
     fn led(&self, _from: &[u8], _limit: usize) -> Vec<Led> {

@@ -37,7 +37,7 @@ impl From<ReadError> for RequestError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Refused(error) => error,
-            // To ask again changes nothing.
+            // A repeated request would fail in the same way.
             ReadError::Engine(error) => Self::Invalid { reason: format!("the data cannot be read: {error}") },
         }
     }

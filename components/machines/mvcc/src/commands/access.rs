@@ -110,7 +110,7 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
         Request::ScanLock(scan) if !planted!("scan-lock-leaves-max-ts") => only(scan.max_version),
         Request::Cleanup(cleanup) => only(cleanup.start_version),
         Request::CheckSecondaryLocks(check) => only(check.start_version),
-        // With `current_ts` a late async prewrite of an expired transaction passes its max_commit_ts, and falls back.
+        // max_ts rises to `current_ts`. So a late async prewrite of an expired transaction exceeds its max_commit_ts, and falls back.
         Request::CheckTxnStatus(check) if !planted!("status-leaves-max-ts") => {
             [check.lock_ts, check.current_ts, check.caller_start_ts]
         }

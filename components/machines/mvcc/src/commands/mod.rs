@@ -57,7 +57,7 @@ impl Layer for Mvcc {
             Ok(step) => step,
             Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
             Err(Stop::Chore) => Step::Wait(turn.now() + CHORE_PAUSE),
-            // Each command notes its progress before a move of a cursor, or not at all.
+            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next slice repeats it.
             Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
             Err(Stop::Read(error)) => return Err(error),
         };

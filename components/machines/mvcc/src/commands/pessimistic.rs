@@ -243,7 +243,7 @@ impl Wait {
     /// Why the wait ends although the holder still has its lock.
     fn end(&mut self, request: &PessimisticLockRequest, key: &Bytes, lock: &Lock, now: Instant) -> Option<KeyError> {
         let wait_chain = self.cycle.as_mut().and_then(|cycle| cycle.try_recv().ok().flatten()).unwrap_or_default();
-        // The wait before the request's own one is for a key that the request's transaction holds.
+        // The second-last edge of the cycle waits for a key that this transaction holds.
         if let [.., held, _] = &wait_chain[..] {
             let (deadlock_key, deadlock_key_hash) = (held.key.clone(), held.key_hash);
             let deadlock =

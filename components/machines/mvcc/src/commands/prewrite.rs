@@ -94,7 +94,7 @@ pub(super) fn prewrite(
         if newest_version > max_ts.max(prewrite.for_update_ts).max(prewrite.start_ts)
             && !planted!("commit-overtakes-oracle")
         {
-            // A blind write must commit above that version. One above it may be a timestamp that the oracle has not given yet (T10).
+            // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet (T10).
             return Err(context.sync_again());
         }
         let held = free
