@@ -44,11 +44,7 @@ fn safe_points_advance_as_far_as_services_let_them() {
     assert_eq!(advance_txn(&mut bench, 10).unwrap().new, Timestamp(10));
     assert_eq!(hold(&mut bench, "backup", 60, 9), (Bytes::from_static(b"gc_worker"), i64::MAX, 10), "too late");
     assert_eq!(hold(&mut bench, "backup", 60, 20), (Bytes::from_static(b"backup"), 60, 20));
-    assert_eq!(
-        hold(&mut bench, "other", 5, 15),
-        (Bytes::from_static(b"other"), 5, 15),
-        "behind the oldest, and in time"
-    );
+    assert_eq!(hold(&mut bench, "other", 5, 15), (Bytes::from_static(b"backup"), 60, 20), "behind the oldest");
     assert_eq!(hold(&mut bench, "other", 0, 0), (Bytes::from_static(b"backup"), 60, 20));
     let held = advance_txn(&mut bench, 30).unwrap();
     assert_eq!((held.old.get(), held.new.get(), held.blocker), (10, 20, Some(Bytes::from_static(b"backup"))));
@@ -63,6 +59,27 @@ fn safe_points_advance_as_far_as_services_let_them() {
     bench.restart();
     assert_eq!(safe_points(&mut bench), Ok((35, 35)));
     assert!(bench.durable.keys().all(|key| key[0] != 0x09), "lapsed and given up");
+}
+
+#[test]
+fn the_safe_points_of_a_raw_cluster_are_any_numbers() {
+    let mut bench = Bench::serving();
+    set_barrier(&mut bench, "export", 10).unwrap();
+    assert_eq!(advance_gc(&mut bench, u64::MAX), Ok(u64::MAX));
+    assert!(timestamp(&mut bench).physical_ms() < bench.at.unix_ms + 10_000);
+}
+
+#[test]
+fn the_collector_of_an_application_leaves_no_barrier() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    let mut hold = |service: &'static str, safe_point| {
+        let (service, safe_point) = (Bytes::from_static(service.as_bytes()), Timestamp(safe_point));
+        let answer =
+            bench.ask(|reply| Change::UpdateServiceSafePoint { service, ttl_seconds: i64::MAX, safe_point, reply });
+        answer.unwrap().min_safe_point.get()
+    };
+    assert_eq!([hold("backup", 40), hold("export", 30), hold("gc_worker", 10)], [40, 30, 10]);
+    assert_eq!(advance_txn(&mut bench, 50).unwrap().new, Timestamp(30));
 }
 
 #[test]

@@ -18,7 +18,7 @@ const EXPIRE_AT_ONCE: usize = 64;
 impl MetaUpdate<'_> {
     /// Versions that may be collected must not be read, so the transaction safe point comes along.
     pub(super) fn advance_gc(&mut self, at: Moment, target: Timestamp) -> Result<Timestamp, CoordinatorError> {
-        let txn = self.plan_txn(at, target)?.new;
+        let txn = if self.is_raw() { self.meta.safe_points.txn.max(target) } else { self.plan_txn(at, target)?.new };
         let gc = self.meta.safe_points.gc.max(target.min(txn));
         self.set_safe_points(at, SafePoints { gc, txn });
         Ok(gc)
@@ -27,7 +27,7 @@ impl MetaUpdate<'_> {
     pub(super) fn advance_txn(&mut self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
         let current = self.meta.safe_points.txn;
         // In other clusters the stores advance the safe points too, so an application cannot know where they stand (T19).
-        if target < current && self.meta.cluster.kind == ClusterKind::Raw {
+        if target < current && self.is_raw() {
             return Err(CoordinatorError::SafePointBehind { target, current });
         }
         let advance = self.plan_txn(at, target)?;
@@ -35,10 +35,15 @@ impl MetaUpdate<'_> {
         Ok(advance)
     }
 
+    /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be timestamps of the oracle.
+    fn is_raw(&self) -> bool {
+        self.meta.cluster.kind == ClusterKind::Raw
+    }
+
     /// How far the transaction safe point can go towards a target.
     fn plan_txn(&self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
         let (old, present) = (self.meta.safe_points.txn, self.oracle.present(at));
-        if target > present.max(old) {
+        if target > present.max(old) && !self.is_raw() {
             return Err(CoordinatorError::SafePointAhead { target, present });
         }
         let blocker = self.meta.oldest_barrier(at.unix_ms).filter(|(_, barrier)| barrier.at < target && old < target);
@@ -52,7 +57,7 @@ impl MetaUpdate<'_> {
         }
         // In the same write: the safe point may be newer than every given timestamp, and later timestamps must lie above it,
         // also after a restart with a clock that was set back.
-        if points.txn > self.meta.safe_points.txn {
+        if points.txn > self.meta.safe_points.txn && !self.is_raw() {
             self.oracle.pass(points.txn);
             if points.txn.physical_ms() >= self.meta.timestamp_bound_ms {
                 self.set_timestamp_bound(self.oracle.bound_ahead(at));
@@ -98,12 +103,18 @@ impl MetaUpdate<'_> {
     ) -> Result<ServiceAnswer, CoordinatorError> {
         check_name(&service)?;
         self.forget_expired(at);
+        let is_collector = service == COLLECTOR && !self.is_raw();
+        // The collector of a raw cluster acts by the oldest service, and does not move the transaction safe point.
+        let oldest = self.meta.oldest_barrier(at.unix_ms).filter(|_| self.is_raw()).map(|(_, barrier)| barrier.at);
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
-        } else if safe_point >= self.meta.safe_points.txn {
+        } else if is_collector {
+            // An application's collector announces its target so. As a barrier it would stop all walks after the collector's last run.
+            self.advance_txn(at, safe_point)?;
+        } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;
         }
-        Ok(match self.meta.oldest_barrier(at.unix_ms) {
+        Ok(match self.meta.oldest_barrier(at.unix_ms).filter(|_| !is_collector) {
             Some((service, barrier)) => ServiceAnswer {
                 service: service.clone(),
                 ttl_seconds: barrier.ttl_seconds(at.unix_ms),
