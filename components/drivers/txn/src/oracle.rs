@@ -55,7 +55,7 @@ trait Shareable: Copy + Send + 'static {
     fn queue(shared: &SharedOracle) -> &Queue<Self>;
     fn ask(oracle: &dyn Oracle, callers: u32) -> Reply<Self>;
     fn note(self, _shared: &SharedOracle) {}
-    /// The part of one caller, who has so many callers behind it.
+    /// One caller's part of the answer. `behind` is the number of callers after this one.
     fn share(self, _behind: u64) -> Self {
         self
     }

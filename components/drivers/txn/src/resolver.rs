@@ -208,6 +208,10 @@ impl Resolver<'_> {
                     Some(error) if error.primary_mismatch.is_some() && question.resolving_pessimistic_lock => {
                         return Ok(Status::Unlocked);
                     }
+                    // The named primary has a lock of another primary, and so never commits this one. Only a faulty client leaves such locks.
+                    Some(error) if error.primary_mismatch.is_some() && question.rollback_if_not_exist => {
+                        return Ok(Status::Ended(Outcome::RolledBack));
+                    }
                     error => Error::check(error)?,
                 }
                 let Some(lock) = response.lock_info else {

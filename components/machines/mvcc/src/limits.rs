@@ -16,6 +16,9 @@ pub const MAX_KEYS_PER_WRITE: usize = 20_000;
 /// Most bytes of these keys together, for the same reason.
 const MAX_KEY_BYTES_PER_WRITE: usize = 3 << 19;
 
+/// Most bytes of the other keys in the primary's lock of an async commit. Each reader that meets the lock gets them.
+const MAX_SECONDARY_BYTES: usize = 256 << 10;
+
 /// Checks what can be checked without the data. The error is a text for the client.
 pub(crate) fn check(request: &Request) -> Result<(), String> {
     match request {
@@ -29,11 +32,16 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                     || op == Op::CheckNotExists && prewrite.for_update_ts == 0
             };
             check_mutations(&prewrite.mutations, is_served)?;
+            check_locks(&prewrite.mutations, &prewrite.primary_lock)?;
+            let secondaries =
+                prewrite.secondaries.iter().filter(|_| prewrite.use_async_commit).map(|key| key.len() + 4);
+            check_size("bytes of secondary keys", secondaries.sum(), MAX_SECONDARY_BYTES, "commit in two phases")?;
             check_finite(prewrite.for_update_ts.max(prewrite.min_commit_ts))
         }
         Request::PessimisticLock(lock) => {
             check_start(lock.start_version, false)?;
             check_key(&lock.primary_lock)?;
+            check_locks(&lock.mutations, &lock.primary_lock)?;
             require(lock.return_values || !lock.lock_only_if_exists, "lock_only_if_exists needs return_values")?;
             let is_forced = lock.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock;
             require(!is_forced || lock.mutations.len() == 1, "a request in the mode ForceLock must have one key")?;
@@ -118,6 +126,16 @@ fn check_written<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes>) -> Result<(
     check_size("keys in one request", keys.len(), MAX_KEYS_PER_WRITE, REMEDY)?;
     let bytes = keys.map(|key| check_key(key).map(|()| key.len())).sum::<Result<usize, _>>()?;
     check_size("bytes of keys in one request", bytes, MAX_KEY_BYTES_PER_WRITE, REMEDY)
+}
+
+/// Each lock has a copy of the primary key.
+fn check_locks(mutations: &[Mutation], primary: &[u8]) -> Result<(), String> {
+    check_size(
+        "bytes of locks in one request",
+        mutations.len() * primary.len(),
+        MAX_ENTRY_BYTES,
+        "use a shorter primary key",
+    )
 }
 
 fn check_mutations(mutations: &[Mutation], is_served: impl Fn(Op) -> bool) -> Result<(), String> {

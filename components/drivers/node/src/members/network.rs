@@ -39,7 +39,7 @@ pub trait Network: Send + Sync + 'static {
     /// dropped did not arrive; networks that drop all of them leave such members behind.
     fn carry(&self, _: StoreId, _: Sealed<Shipment>) {}
 
-    /// Carries a request to another store and its answer back. The answer is `Undetermined` when the connection broke
+    /// Carries a request to another store, at most once, and its answer back. The answer is `Undetermined` when the connection broke
     /// after a write, and `ServerIsBusy` when the store could not be reached at all.
     fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder);
 

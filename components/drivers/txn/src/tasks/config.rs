@@ -22,7 +22,7 @@ impl GcConfig {
     /// The shortest life time.
     pub const MIN_LIFE_TIME: Duration = Duration::from_secs(1);
 
-    /// So many life times.
+    /// The duration of `count` life times.
     pub(super) fn lives(&self, count: u32) -> Duration {
         self.life_time.max(Self::MIN_LIFE_TIME).saturating_mul(count)
     }

@@ -60,7 +60,7 @@ impl PdClient {
             }
         }
         let oldest = self.update_service(name, at, ttl_seconds).await?;
-        // pd-server has dropped a wish behind the oldest service.
+        // pd-server ignores a service safe point below the oldest one, so it is set again at the oldest one.
         if oldest > at {
             self.update_service(name, oldest, ttl_seconds).await?;
         }

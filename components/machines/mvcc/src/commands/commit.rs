@@ -31,8 +31,9 @@ pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Byte
                 Some(Outcome::RolledBack) => return Err(errors::lock_not_found(key, start_ts).into()),
                 None => {
                     // The version may be swept, and "not found" would make the client run its transaction again (T18).
+                    // After the recovery of a coordinator only the txn safe point bounds the earlier sweeps.
                     context.await_sync()?;
-                    let safe_point = context.mvcc.safe_points().gc;
+                    let safe_point = context.mvcc.safe_points().txn;
                     let is_old = start_ts <= safe_point;
                     return Err(if is_old {
                         context.too_old(start_ts, safe_point)
@@ -56,7 +57,7 @@ pub(super) fn roll_back(
     let (mut locked, mut untouched) = (Vec::new(), Vec::new());
     for row in &progress.rows {
         match versions.own_lock(row, start_ts)? {
-            Some(lock) => locked.push((row, lock)),
+            Some(lock) => locked.push((row, Lock { secondaries: Vec::new(), ..lock })),
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(commit_ts)) => {
                     return Err(errors::already_committed(start_ts, commit_ts).into());

@@ -32,10 +32,16 @@ enum Found {
         newest: Timestamp,
     },
     /// An earlier copy of the request has locked the key.
-    Prewritten(Lock),
+    Prewritten(Prewritten),
     /// The transaction has committed, so the request is a late copy.
     Committed(Timestamp),
     Refused(Box<KeyError>),
+}
+
+/// What an earlier copy of the request has chosen.
+struct Prewritten {
+    is_async: bool,
+    min_commit_ts: Timestamp,
 }
 
 impl From<KeyError> for Found {
@@ -75,7 +81,10 @@ pub(super) fn prewrite(
     for (index, (mutation, row)) in request.mutations.iter().zip(&progress.rows).enumerate() {
         match prewrite.examine(index, mutation, row)? {
             Found::Committed(commit_ts) => return Ok(Step::Answer(response(wanted, commit_ts))),
-            Found::Refused(error) => errors.push(*error),
+            Found::Refused(error) => {
+                context.turn.take_room(prost::Message::encoded_len(&*error))?;
+                errors.push(*error);
+            }
             Found::Prewritten(lock) => prewritten.push(lock),
             Found::Free { .. } if mutation.op() == Op::CheckNotExists => {}
             Found::Free { held, newest } => {
@@ -108,7 +117,8 @@ pub(super) fn prewrite(
     let is_too_late = request.max_commit_ts != 0
         && commit_ts.0 > request.max_commit_ts
         && (!free.is_empty() || prewritten.is_empty());
-    let keeps_mode = |lock: &Lock| wanted == CommitMode::Async && (lock.is_async || planted!("repeat-says-async"));
+    let keeps_mode =
+        |lock: &Prewritten| wanted == CommitMode::Async && (lock.is_async || planted!("repeat-says-async"));
     let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
     let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
     let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
@@ -181,7 +191,7 @@ impl Prewrite<'_> {
 
     fn examine_own(&self, index: usize, mutation: &Mutation, row: &[u8], lock: Lock) -> Result<Found, Stop> {
         if lock.kind != Kind::Pessimistic {
-            return Ok(Found::Prewritten(lock));
+            return Ok(Found::Prewritten(Prewritten { is_async: lock.is_async, min_commit_ts: lock.min_commit_ts }));
         }
         if self.action(index).is_none() {
             let key = HexKey(&mutation.key);

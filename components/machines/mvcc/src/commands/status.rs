@@ -126,7 +126,9 @@ pub(super) fn check_secondaries(
         let mut response = CheckSecondaryLocksResponse::default();
         match versions.own_lock(row, start_ts)? {
             Some(lock) if lock.kind != Kind::Pessimistic => {
-                locks.push(lock_info(key, &lock));
+                let info = lock_info(key, &lock);
+                context.turn.take_room(prost::Message::encoded_len(&info))?;
+                locks.push(info);
                 continue;
             }
             Some(lock) => changes.roll_back(row, &lock),

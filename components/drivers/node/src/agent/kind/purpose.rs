@@ -59,6 +59,7 @@ impl Purpose {
                  --api txn (coordinator.api; under pd-server, storage.api)"
             )),
             (_, ClusterKind::Raw) | (Self::SplitAtRows, _) | (Self::RawRead, ClusterKind::Open) => Verdict::Serve,
+            // A cluster of another kind has no raw key, and client-rust's own tests begin with this request.
             (Self::RawDeleteRange, _) | (Self::RawDelete, ClusterKind::Open) => Verdict::Skip,
             _ => Verdict::Refuse(format!(
                 "this cluster is of kind {kind} and serves no raw requests: use a transactional client, or make a new cluster \

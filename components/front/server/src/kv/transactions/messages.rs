@@ -26,7 +26,7 @@ macro_rules! messages {
             }
         }
 
-        /// What a request counts as, and what it says of its region.
+        /// The metric label of a request, and its context, which names the region.
         pub(super) fn describe(request: &Request) -> (RequestType, Option<&Context>) {
             match request {
                 $(Request::$layer(request) => (RequestType::$label, request.context.as_ref()),)*
