@@ -53,7 +53,7 @@ struct Route {
 }
 
 impl Batched {
-    /// Opens one stream to each store.
+    /// Opens one stream to each store, and learns the routes, so that a turn does not begin with questions to the coordinator.
     ///
     /// # Errors
     /// When the coordinator does not answer.
@@ -63,7 +63,12 @@ impl Batched {
             let endpoint = Endpoint::from_shared(format!("http://{}", store.address));
             streams.insert(StoreId(store.id), open(&endpoint.map_err(|error| error.to_string())?));
         }
-        Ok(Self(Arc::new(Inner { pd, oracle, streams, routes: RwLock::default() })))
+        let (client, mut next) =
+            (Self(Arc::new(Inner { pd, oracle, streams, routes: RwLock::default() })), Bytes::new());
+        while let Some(route) = client.learn(&next).await.filter(|route| !route.range.end.is_empty()) {
+            next = route.range.end.clone();
+        }
+        Ok(client)
     }
 
     /// A raw put.

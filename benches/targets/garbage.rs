@@ -1,7 +1,8 @@
 //! GARBAGE: one key with a million versions, and a million deleted keys. Reads must stay fast, and the space must come back without
 //! a command.
 //!
-//! Two waits are shortened: `gc.life-time`, and the interval of the checks that compact a region after deletes.
+//! Three waits of ten minutes are shortened: `gc.life-time`, the time between a delete and the check that compacts its region, and
+//! the age at which memtables are flushed. The last deletions slow a scan down until that flush.
 //!
 //! One key takes one commit for each write of the log, so a million commits take many minutes; `--large` makes them all. Otherwise the
 //! key is rewritten for one turn, and the other versions are written into the engines of the stopped stores. That is the harder case for
@@ -32,12 +33,17 @@ const VALUE_BYTES: usize = 64;
 /// Keys of one transaction or batch, and transactions at once.
 const BATCH_KEYS: u64 = 1000;
 const WRITERS: usize = 8;
-const SETTINGS: [(&str, &str); 2] =
-    [("GC__LIFE_TIME", "5s"), ("RAFTSTORE__SPLIT_REGION_CHECK_TICK_INTERVAL_MS", "200")];
+const SETTINGS: [(&str, &str); 3] = [
+    ("GC__LIFE_TIME", "5s"),
+    ("RAFTSTORE__SPLIT_REGION_CHECK_TICK_INTERVAL_MS", "200"),
+    ("RAFTSTORE__MAX_UNFLUSHED_AGE_MS", "12s"),
+];
 /// The space is back when the state engines hold less than this share of their largest size.
 const LEFT_SHARE: f64 = 0.1;
 /// After this time the bench reports the space as it is.
 const PATIENCE: Duration = Duration::from_secs(180);
+/// The time for the last flush, and for the compaction after it.
+const LAST_FLUSH: Duration = Duration::from_secs(15);
 /// The most reads, and the longest time, for one median.
 const READS: (usize, Duration) = (200, Duration::from_secs(1));
 
@@ -84,8 +90,10 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
             largest = largest.max(site.mib());
             wait::pause(Duration::from_millis(200));
         }
-        let (seconds, last) = (began.elapsed().as_secs_f64(), site.look()?);
-        println!("  {seconds:.0} s later {last:.2?}; {} keys were swept", swept()?);
+        let seconds = began.elapsed().as_secs_f64();
+        wait::pause(LAST_FLUSH);
+        let last = site.look()?;
+        println!("  at the end {last:.2?}; {} keys were swept", swept()?);
         let mut add = |id, what: &str, figure: f64, goal| {
             report.add(id, format!("{count} {part}: {what}"), Spread::of([figure]), goal);
         };
