@@ -98,7 +98,13 @@ impl Stage<'_> {
 
     /// Lets every store write all that it has to its disk.
     pub(super) fn flush(&mut self) -> Played {
-        self.pass(MOMENT * 4)?;
+        self.until("all stores have applied everything", |simulation| {
+            let (ledger, stores) = (simulation.stores_watch.ledger(), &simulation.nodes[..simulation.home()]);
+            ledger.regions().all(|(region, truth)| {
+                let applied = |store| ledger.state(store, region).map(|state| state.apply_state.applied);
+                stores.iter().all(|node| applied(node.store) == Some(truth.frontier()))
+            })
+        })?;
         (0..self.simulation.home()).try_for_each(|node| {
             self.simulation.run(node, true, |running, _| {
                 running.stepper.handle().engines().state.flush().expect("the disk is sound");
