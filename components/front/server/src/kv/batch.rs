@@ -196,6 +196,10 @@ impl<S> BatchStream<S> {
             self.in_flight -= 1;
             let Some((id, reply, reservation)) = answer else { continue };
             self.reservations.add(reservation);
+            if let Some(Reply::GetHealthFeedback(answer)) = &reply {
+                // client-go asks for the store's health, but reads it only from the message around the answer.
+                message.health_feedback = answer.health_feedback;
+            }
             let response = Response { cmd: reply };
             bytes += response.encoded_len();
             message.request_ids.push(id);

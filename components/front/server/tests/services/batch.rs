@@ -70,6 +70,15 @@ fn get(store: &TestStore, key: &str) -> Option<Command> {
 }
 
 #[tokio::test]
+async fn the_message_around_a_health_feedback_has_it_too() {
+    let store = TestStore::start(&["m"]).await;
+    let mut stream = Stream::open(&store).await;
+    stream.send(vec![(1, Some(Command::GetHealthFeedback(GetHealthFeedbackRequest::default())))]).await;
+    let message = stream.next().await.unwrap().unwrap();
+    assert_eq!(message.health_feedback.map(|feedback| feedback.slow_score), Some(1));
+}
+
+#[tokio::test]
 async fn every_raw_command() {
     let store = TestStore::start(&["m"]).await;
     let mut stream = Stream::open(&store).await;
