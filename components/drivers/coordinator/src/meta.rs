@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use placement::PlacementConfig;
 use placement::config::SETTINGS;
-use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, StoreId, Term};
+use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, StoreId, Term, Timestamp};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -108,6 +108,12 @@ impl Meta {
             Some(name) => Err(CoordinatorError::Failed { cause: format!("it holds an unknown setting {name:?}") }),
             None => Ok(placement),
         }
+    }
+
+    /// The time by which barriers expire. By a wall clock that is set back, a store's barrier would stop all collection for as long.
+    /// So only raw clusters, whose safe points need not be timestamps, go by the wall clock.
+    pub(crate) fn barrier_time_ms(&self, unix_ms: u64, present: Timestamp) -> u64 {
+        if self.cluster.kind == ClusterKind::Raw { unix_ms } else { present.physical_ms() }
     }
 
     /// The barriers that have not expired, by name.

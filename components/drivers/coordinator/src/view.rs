@@ -261,7 +261,7 @@ impl<'a> View<'a> {
 
     /// The barriers that have not expired, by name.
     pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
-        self.leader.meta.live_barriers(self.unix_ms)
+        self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.unix_ms, self.present()))
     }
 
     /// The time by the oracle, for the ages of timestamps. It is not given away: another caller may get the same.

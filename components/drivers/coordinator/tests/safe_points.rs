@@ -143,9 +143,23 @@ fn locks_expire_while_the_clock_is_behind() {
 }
 
 #[test]
+fn barriers_hold_and_expire_while_the_clock_is_behind() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    timestamp(&mut bench);
+    set_barrier(&mut bench, "before", 10).unwrap();
+    bench.at.unix_ms -= 3_600_000;
+    bench.pass(MINUTE);
+    set_barrier(&mut bench, "after", 20).unwrap();
+    for held in [10, 20, 30] {
+        assert_eq!(advance_gc(&mut bench, 30), Ok(held));
+        bench.pass(MINUTE + Duration::from_secs(1));
+    }
+}
+
+#[test]
 fn barriers_are_bounded_and_expired_ones_make_room() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
-    let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 1000 };
+    let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 30_000 };
     let records =
         (1..MAX_BARRIERS).map(|store| coordinator::record::Record::Barrier(format!("store-{store}").into(), barrier));
     bench.durable.extend(records.map(|record| (record.key(), record.encode())));
@@ -153,7 +167,7 @@ fn barriers_are_bounded_and_expired_ones_make_room() {
     set_barrier(&mut bench, "last", 7).unwrap();
     assert!(matches!(set_barrier(&mut bench, "one more", 7), Err(CoordinatorError::Busy { .. })));
     set_barrier(&mut bench, "store-1", 7).unwrap();
-    bench.pass(Duration::from_secs(1));
+    bench.pass(MINUTE / 2);
     set_barrier(&mut bench, "one more", 7).unwrap();
     assert_eq!(bench.view().barriers().count(), 3);
 }

@@ -1,7 +1,7 @@
 //! Seeds that found a bug of the product once. What each of them does changes with every change of the order of events, so
 //! the bug has a test of its own beside the code that had it; a seed costs little and is kept all the same.
 
-use sim::{Profile, Settings, run};
+use sim::{Api, Profile, Settings, run};
 
 fn passes(settings: Settings) {
     if let Err(failure) = run(&settings) {
@@ -112,4 +112,11 @@ fn a_coordinator_that_writes_while_the_regions_sleep() {
 #[test]
 fn a_store_that_hangs_while_leaders_are_balanced() {
     passes(Settings { steps: 50_000, ..Settings::new(5004, Profile::Idle) });
+}
+
+/// A barrier expired by the coordinator's wall clock. The clock was set back, and the barrier stopped all collection for as long.
+/// `coordinator/tests/safe_points.rs`.
+#[test]
+fn a_barrier_whose_clock_is_set_back() {
+    passes(Settings { api: Api::Txn, steps: 40_000, regions: 6, ..Settings::new(7, Profile::Everything) });
 }

@@ -46,7 +46,10 @@ impl MetaUpdate<'_> {
         if target > present.max(old) && !self.is_raw() {
             return Err(CoordinatorError::SafePointAhead { target, present });
         }
-        let blocker = self.meta.oldest_barrier(at.unix_ms).filter(|(_, barrier)| barrier.at < target && old < target);
+        let blocker = self
+            .meta
+            .oldest_barrier(self.barrier_time_ms(at))
+            .filter(|(_, barrier)| barrier.at < target && old < target);
         let new = blocker.map_or(target, |(_, barrier)| barrier.at).max(old);
         Ok(TxnAdvance { old, new, blocker: blocker.map(|(name, _)| name.clone()) })
     }
@@ -80,7 +83,7 @@ impl MetaUpdate<'_> {
         if self.meta.barriers.len() >= MAX_BARRIERS && !self.meta.barriers.contains_key(&name) {
             return Err(CoordinatorError::Busy { queue: "the list of barriers" });
         }
-        let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), at.unix_ms, ttl);
+        let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
         self.write(&Record::Barrier(name.clone(), barrier));
         Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
         Ok(barrier)
@@ -105,7 +108,8 @@ impl MetaUpdate<'_> {
         self.forget_expired(at);
         let is_collector = service == COLLECTOR && !self.is_raw();
         // The collector of a raw cluster acts by the oldest service, and does not move the transaction safe point.
-        let oldest = self.meta.oldest_barrier(at.unix_ms).filter(|_| self.is_raw()).map(|(_, barrier)| barrier.at);
+        let oldest =
+            self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| self.is_raw()).map(|(_, barrier)| barrier.at);
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
@@ -114,10 +118,10 @@ impl MetaUpdate<'_> {
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;
         }
-        Ok(match self.meta.oldest_barrier(at.unix_ms).filter(|_| !is_collector) {
+        Ok(match self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| !is_collector) {
             Some((service, barrier)) => ServiceAnswer {
                 service: service.clone(),
-                ttl_seconds: barrier.ttl_seconds(at.unix_ms),
+                ttl_seconds: barrier.ttl_seconds(self.barrier_time_ms(at)),
                 min_safe_point: barrier.at,
             },
             None => ServiceAnswer {
@@ -128,8 +132,12 @@ impl MetaUpdate<'_> {
         })
     }
 
+    fn barrier_time_ms(&self, at: Moment) -> u64 {
+        self.meta.barrier_time_ms(at.unix_ms, self.oracle.present(at))
+    }
+
     fn forget_expired(&mut self, at: Moment) {
-        let expired = self.meta.barriers.iter().filter(|(_, barrier)| barrier.is_expired(at.unix_ms));
+        let expired = self.meta.barriers.iter().filter(|(_, barrier)| barrier.is_expired(self.barrier_time_ms(at)));
         let expired: Vec<Bytes> = expired.map(|(name, _)| name.clone()).take(EXPIRE_AT_ONCE).collect();
         for name in expired {
             self.delete_barrier(&name);
