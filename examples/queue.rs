@@ -16,6 +16,7 @@
 //! `cargo run --example queue` runs three members. The test at the end runs the layer under faults.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -147,9 +148,9 @@ impl Consumers {
         cursor.seek_to_first()?;
         while let Some((key, message)) = cursor.entry().filter(|_| self.hidden.len() < MAX_HIDDEN) {
             let number = stored_number(&key[row.len()..])?;
-            if !self.hidden.contains_key(&number) {
+            if let Entry::Vacant(hidden) = self.hidden.entry(number) {
                 turn.take_room(message.len())?;
-                self.hidden.insert(number, turn.now() + HIDDEN_FOR);
+                hidden.insert(turn.now() + HIDDEN_FOR);
                 return Ok(Step::Answer(Answer::Message(number, Bytes::copy_from_slice(message))));
             }
             cursor.forward()?;

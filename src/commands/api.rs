@@ -5,7 +5,7 @@ use types::ClusterKind;
 
 /// The kinds that a person can choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Api {
+pub(crate) enum Api {
     /// Keys and values without transactions: TiKV's raw API.
     Raw,
     /// Transactions: TiKV's transactional API.

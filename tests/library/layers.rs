@@ -94,7 +94,8 @@ fn calls_find_the_leaders_over_tcp_after_a_split_and_after_the_loss_of_a_member(
 
 #[test]
 fn members_with_another_layer_or_none_refuse_each_other() {
-    let others: [(fn(Config) -> Config, &str); 2] =
+    type Change = fn(Config) -> Config;
+    let others: [(Change, &str); 2] =
         [(|config| config.layer(Other::<true>), "the layer other"), (|config| config, "no layer")];
     for (other, in_words) in others {
         let expected = format!("(Config::layer): store 2 was created with {in_words}, store 1 with the layer queue");

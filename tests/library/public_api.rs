@@ -116,7 +116,7 @@ fn a_layer_needs_no_other_module<L: layer::Layer>(
     error: layer::ReadError,
 ) {
     let _: (Vec<layer::Led>, &Arc<dyn layer::Executor>) = (host.led(b"", 1), host.executor());
-    let _: layer::BoxFuture<'static, ()> = host.sleep(Duration::ZERO);
+    let _sleep: layer::BoxFuture<'static, ()> = host.sleep(Duration::ZERO);
     let _: Result<layer::Cursor<'_>, layer::ReadError> = turn.iter(ColumnFamily::Write, layer::IterRange::default());
     let _: Vec<layer::Mutation> = layer::WriteBatch::marked(layer::Growth::Frees).mutations;
     if let layer::ReadError::Engine(layer::EngineError::Record { source, .. }) = error {

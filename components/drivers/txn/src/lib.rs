@@ -24,6 +24,7 @@ mod resolver;
 mod snapshot;
 mod tasks;
 #[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 mod transaction;
 mod walk;

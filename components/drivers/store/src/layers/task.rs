@@ -144,7 +144,7 @@ impl Task {
         });
     }
 
-    fn finish(self: Box<Self>, layers: &Layers, result: Result<(), RequestError>) {
+    fn finish(self, layers: &Layers, result: Result<(), RequestError>) {
         let (metrics, kind) =
             (&layers.env.metrics, if self.has_written { ProposalKind::Write } else { ProposalKind::Read });
         if !self.is_background {
