@@ -56,7 +56,11 @@ fn old_versions_go_but_those_of_a_long_reader() {
             if points.gc.0 > forgotten.version() { Ok(()) } else { Err(format!("the safe points are {points:?}")) }
         })
         .await;
-        assert_eq!(client.get_at("key", &read).await.unwrap().as_deref(), Some("read"));
+        until("the store has learnt the safe point", async || {
+            assert_eq!(client.get_at("key", &read).await.unwrap().as_deref(), Some("read"));
+            client.get_at("key", &forgotten).await.err().ok_or_else(|| "it serves an older read".to_owned())
+        })
+        .await;
         assert_refused(client.get_at("key", &forgotten).await, "safe point");
 
         until("both old versions are swept after the reader's last read", async || {
