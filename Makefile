@@ -22,7 +22,7 @@ endif
 RELEASE :=
 CARGO := scripts/cargo
 
-.PHONY: help run dashboards test chaos balance upgrade power-cuts sim sim-soak hunts verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards test chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
@@ -106,9 +106,11 @@ sim-soak: setup ## run simulated clusters under every profile for MINUTES=10, JO
 hunts: setup ## choose anew the seeds that find the planted bugs, after a change of the order of events
 	@$(SIMULATOR) --hunts components/testing/sim/tests/hunts.txt --jobs $$(nproc)
 
-verify: setup ## check formatting, lints, documentation, layers and dependencies; changes nothing
+lint: setup ## check formatting and lints; changes nothing
 	cargo fmt --all --check
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
+
+verify: lint ## the same, and check documentation, layers and dependencies
 	@# With an example, the dependencies have the features of the tests, and clippy has checked them already.
 	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --example run-tests --no-deps --document-private-items
 	$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test tools
