@@ -273,7 +273,9 @@ fn the_number_of_waiting_requests_has_a_bound() {
 
 #[test]
 fn marked_writes_pass_a_full_disk() {
-    let config = StoreConfig { reserve: Reserve { percent: 50, ..Reserve::default() }, ..StoreConfig::default() };
+    // A flush must fit into the reserve.
+    let reserve = Reserve { percent: 50, ..Reserve::default() };
+    let config = StoreConfig { reserve, max_unflushed_log_bytes: 32 << 10, ..StoreConfig::default() };
     let mut layered = Layered::new(3, config);
     // Only the followers fill up, so the leader must hear of their reserve.
     (0..3).filter(|at| *at != layered.leader).for_each(|at| layered.cluster.nodes[at].disk.set_capacity(1 << 20));
