@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
-use layer::{Call, Layer, Led, Links, Reply, Wire};
+use layer::{Call, Executor, Layer, Led, Links, Reply, Wire};
 use routes::Seek;
 use store::{LayerHandle, StoreHandle, StoreState, WeakStoreHandle};
 use types::{Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
 
 use crate::members::{MemberStatus, Network, Sealed};
-use crate::route::{Routing, Timers, find};
+use crate::route::find;
 use crate::serve::request::{RegionRequest, RegionResponse};
 
 /// The links of one member. Regions are found in the table of the member's own store.
@@ -20,13 +20,20 @@ pub(super) struct MemberLinks<L: Layer> {
     local: LayerHandle<L>,
     network: Arc<dyn Network>,
     status: MemberStatus,
-    timers: Timers,
+    executor: Arc<dyn Executor>,
 }
 
 impl<L: Layer> MemberLinks<L> {
-    pub(super) fn new(routing: &Routing, local: LayerHandle<L>) -> Self {
-        let Routing { store, network, status, timers, .. } = routing.clone();
-        Self { store: store.downgrade(), local, network, status, timers }
+    /// Attaches the layer to the store.
+    pub(super) fn new(
+        store: &StoreHandle,
+        layer: L,
+        network: &Arc<dyn Network>,
+        status: &MemberStatus,
+        executor: &Arc<dyn Executor>,
+    ) -> Self {
+        let (network, status, executor) = (Arc::clone(network), status.clone(), Arc::clone(executor));
+        Self { store: store.downgrade(), local: store.attach_layer(layer), network, status, executor }
     }
 
     /// The member's store, or a final error.
@@ -53,8 +60,8 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
             Ok(store) => store,
             Err(error) => return Box::pin(ready(Err(error))),
         };
-        // The timers and the stores may have different clocks.
-        let timeout = call.deadline.map(|deadline| deadline.since(self.timers.now()));
+        // The executor and the stores may have different clocks.
+        let timeout = call.deadline.map(|deadline| deadline.since(self.executor.now()));
         // A send fails when the caller has stopped waiting. That caller has reported an unknown outcome.
         let (sender, receiver) = oneshot::channel();
         if to == store.ident().store {

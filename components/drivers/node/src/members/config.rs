@@ -9,8 +9,8 @@ use store::{Engines, StoreError};
 use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
 use super::agreement::layer_in_words;
+use super::any_layer::AnyLayer;
 use crate::error::Error;
-use crate::layers::AnyLayer;
 
 /// The place of a store in a static cluster.
 #[derive(Clone, Debug)]

@@ -10,6 +10,7 @@
 //! - No id is given twice.
 
 pub mod agreement;
+mod any_layer;
 mod config;
 pub mod ids;
 pub mod member;
@@ -17,6 +18,8 @@ mod network;
 pub mod sealed;
 mod status;
 
+pub(crate) use any_layer::AnyHost;
+pub use any_layer::AnyLayer;
 pub use config::MemberConfig;
 pub use ids::IdAllocator;
 pub use member::Member;
