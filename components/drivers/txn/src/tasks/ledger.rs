@@ -19,6 +19,8 @@ const LIVES_REMEMBERED: u32 = 16;
 pub struct Ledger {
     life_time: Duration,
     accounts: BTreeMap<RegionId, Account>,
+    /// When regions were noted last.
+    noted_at: Timestamp,
 }
 
 /// A region that should be swept.
@@ -54,14 +56,20 @@ struct Account {
 
 impl Ledger {
     pub fn new(life_time: Duration) -> Self {
-        Self { life_time, accounts: BTreeMap::new() }
+        Self { life_time, accounts: BTreeMap::new(), noted_at: Timestamp::ZERO }
     }
 
     /// Notes regions that the store leads. `now` must have been taken after they were listed.
     pub fn note(&mut self, regions: Vec<Led>, now: Timestamp) {
         for led in regions {
-            self.accounts.entry(led.region.id).or_insert_with(|| Account::new(led.clone(), now)).note(led, now);
+            let account = self.accounts.entry(led.region.id).or_insert_with(|| Account::new(led.clone(), now));
+            // While another store led, this one may have got writes by a snapshot, which counts none.
+            if account.seen_at < self.noted_at {
+                (account.latest, account.own_writes) = (Mark { writes: account.latest.writes + 1, at: now }, 0);
+            }
+            account.note(led, now);
         }
+        self.noted_at = now;
     }
 
     /// The due regions among those that were noted at `now`. Urgent ones come first, and a region that fails does not stay in front.
@@ -203,6 +211,14 @@ mod tests {
         // The region's size has not been measured again, but it has only half of its keys.
         rounds.written_keys += KEYS / 8;
         assert_eq!(rounds.until_due(0), Some((2, true)));
+    }
+
+    #[test]
+    fn a_region_that_was_led_elsewhere_is_swept_again() {
+        let mut rounds = Rounds::new();
+        rounds.now = rounds.now.plus(LIFE);
+        rounds.ledger.note(Vec::new(), rounds.now);
+        assert_eq!(rounds.until_due(0), Some((142, false)));
     }
 
     #[test]
