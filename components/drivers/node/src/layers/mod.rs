@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A call for this member's own store is not encoded. Other calls travel as [`RegionRequest::Layer`], so every
-//!   [`Network`](crate::members::Network) carries them.
+//!   [`Network`] carries them.
 //! - A host does not keep its store open, so a layer may keep a host.
 //!
 //! [`RegionRequest::Layer`]: crate::serve::request::RegionRequest::Layer

@@ -1,4 +1,4 @@
-//! Runs the requests of a [layer](::layer) at the leaders of their regions (T1 to T7).
+//! Runs the requests of a [layer] at the leaders of their regions (T1 to T7).
 //!
 //! A request goes round these steps until it is answered:
 //!
