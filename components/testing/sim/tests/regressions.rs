@@ -120,3 +120,10 @@ fn a_store_that_hangs_while_leaders_are_balanced() {
 fn a_barrier_whose_clock_is_set_back() {
     passes(Settings { api: Api::Txn, steps: 40_000, regions: 6, ..Settings::new(7, Profile::Everything) });
 }
+
+/// A store led a region again, and had not counted the writes under the other leader. Their old versions stayed. Also in
+/// `txn/src/tasks/ledger.rs`.
+#[test]
+fn a_region_that_comes_back_is_swept() {
+    passes(Settings { api: Api::Txn, steps: 50_000, regions: 20, ..Settings::new(1_798_307_559, Profile::Network) });
+}
