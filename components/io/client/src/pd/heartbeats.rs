@@ -48,8 +48,11 @@ impl RegionHeartbeats {
 
     /// The next event. Loses nothing when it is cancelled.
     pub async fn next(&mut self) -> HeartbeatEvent {
-        let event = self.events.recv().await;
-        event.expect("the task that holds the other end runs until this is dropped")
+        match self.events.recv().await {
+            Some(event) => event,
+            // A runtime that shuts down drops its tasks in any order. The caller's task goes next.
+            None => std::future::pending().await,
+        }
     }
 }
 
