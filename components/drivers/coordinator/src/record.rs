@@ -57,7 +57,7 @@ pub struct ClusterRecord {
     pub replicas: u32,
     /// When it was made, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
-    /// What it stores.
+    /// The kind of data that the cluster stores.
     pub kind: ClusterKind,
 }
 

@@ -27,10 +27,12 @@ impl TxnOptions {
 /// Which other transactions make a transaction fail. One that neither writes nor locks never fails by a conflict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// Those that have written what it has read or written. Serializable transactions behave as if they ran one after the other (T24).
+    /// Transactions that have written a key that this one has read or written.
+    /// Serializable transactions behave as if they ran one after the other (T24).
     #[default]
     Serializable,
-    /// Only those that have written what it has written. Two transactions may each overwrite a key that the other one has read.
+    /// Only transactions that have written a key that this one has written.
+    /// Two transactions may each overwrite a key that the other one has read.
     Snapshot,
 }
 

@@ -15,7 +15,7 @@ pub(super) trait RawRequest: Send + 'static {
     type Response: RawResponse;
     /// What it counts as.
     const KIND: RequestType;
-    /// What it means for the kind of the cluster (T21).
+    /// The meaning of the request for the kind of the cluster (T21).
     const PURPOSE: Purpose = Purpose::RawRead;
 
     /// What it says of its region.

@@ -61,7 +61,7 @@ pub enum TxnEvent {
         txn: u64,
         /// What its values mean.
         purpose: Purpose,
-        /// What it is promised.
+        /// The guarantee that the transaction is promised.
         level: Level,
     },
     /// The client has its start timestamp.

@@ -42,7 +42,7 @@ pub(super) struct Transaction {
     after_commit: Timestamp,
     /// The newest snapshot that had begun before its commit was called.
     after_start: Timestamp,
-    /// What it has read from its snapshot.
+    /// The transaction's reads from its snapshot.
     reads: Vec<SnapshotRead>,
     /// The values that it has got with locks.
     locked: BTreeMap<Bytes, Option<Bytes>>,
