@@ -9,7 +9,7 @@
 //!   replicas, and repairs can proceed. A question without an answer is a problem too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
+//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`hosting`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
 
 pub mod ailment;
 pub mod answers;
@@ -17,6 +17,7 @@ pub mod balance;
 mod census;
 pub mod collection;
 pub mod doubts;
+pub mod hosting;
 pub mod overview;
 pub mod poll;
 pub mod problem;
