@@ -1,6 +1,7 @@
 //! Rules of splits and changes of members that need a hand on the inputs rather than a script.
 use std::sync::{Arc, Mutex};
 
+use apply::RegionApplier;
 use engine::StateBatch;
 use region::{
     Completion, ConsistencyEffect, Effect, Input, RangeInput, Read, ReadGrant, RegionConfig, RegionStatus, Request,
@@ -163,6 +164,27 @@ fn a_read_that_meets_a_split_is_refused() {
     cluster.member(1).holds_apply = false;
     cluster.round(1, Vec::new());
     assert!(matches!(answer(&cluster, "read"), Some(Answer::Error(RequestError::EpochNotMatch { .. }))));
+}
+
+/// A split that apply refuses keeps the version, so only the tenure tells that a waiting write has lost its latches (T2).
+#[test]
+fn a_write_that_waits_behind_a_refused_split_has_lost_its_tenure() {
+    let mut cluster = cluster(&[1], &[]);
+    let (header, tenure) = (cluster.header_of(1), granted(&mut cluster, 1).tenure);
+    let Input::Request(Request::Write(mut bound)) = cluster.proposal(header, "bound") else { unreachable!() };
+    bound.tenure = Some(tenure.expect("the member leads"));
+    // Apply knows a later change of members, and so refuses the split.
+    let mut later = cluster.region_of(1);
+    later.epoch.conf_ver += 1;
+    let member = cluster.member(1);
+    member.applier = RegionApplier::new(Arc::new(later), PeerId(1), member.apply_state());
+
+    let split = cluster.split(&cluster.region_of(1), &[("m", 2)], false, "split");
+    let inputs = vec![split, Input::Request(Request::Write(bound)), cluster.proposal(header, "free")];
+    cluster.round(1, inputs);
+    assert!(matches!(answer(&cluster, "split"), Some(Answer::Error(RequestError::EpochNotMatch { .. }))));
+    assert!(matches!(answer(&cluster, "bound"), Some(Answer::Error(RequestError::StaleCommand { .. }))));
+    assert_eq!(answer(&cluster, "free"), Some(Answer::Written));
 }
 
 /// The next read that a member grants: what it may be read by is taken away from it.
