@@ -40,7 +40,7 @@ func (c *course) await(ctx context.Context, steps int) error {
 	}
 }
 
-// end tells every worker to return after what it is doing.
+// end tells every worker to return after its present job.
 func (c *course) end() {
 	c.over.Store(true)
 }

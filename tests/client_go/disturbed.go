@@ -36,7 +36,7 @@ const (
 	undetermined
 )
 
-// job is one transaction of a worker. It tells what it found wrong by a mismatch; any other error may happen.
+// job is one transaction of a worker. A mismatch means a wrong result; any other error may happen.
 type job func(ctx context.Context, txn *txn, rng *rand.Rand) error
 
 // checkDisturbed runs the bank and the lists in every style while the harness disturbs the cluster.

@@ -257,7 +257,7 @@ func (c *cluster) expectAt(ctx context.Context, at uint64, values contents) erro
 		return fmt.Errorf("a batch at %d: %w", at, err)
 	}
 	for key, wanted := range values {
-		// A snapshot remembers what it has read, so each read takes a new one.
+		// A snapshot caches its reads, so each read takes a new one.
 		single, err := c.client.GetSnapshot(at).Get(ctx, []byte(key))
 		if err != nil && !tikverr.IsErrNotFound(err) {
 			return fmt.Errorf("%s at %d: %w", show([]byte(key)), at, err)

@@ -1,4 +1,4 @@
-//! What a layer is, and what it tells the store.
+//! The contract between a layer and the store.
 
 use bytes::Bytes;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Term};
@@ -117,6 +117,14 @@ pub struct Call<R> {
     pub is_background: bool,
     /// The request.
     pub request: R,
+}
+
+impl<R> Call<R> {
+    /// The same call, with its request in another form.
+    pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> Call<T> {
+        let Self { header, deadline, is_background, request } = self;
+        Call { header, deadline, is_background, request: convert(request) }
+    }
 }
 
 /// A value that can travel between processes.

@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 use parking_lot::RwLock;
 use routes::{RegionCache, Route, Seek};
 use types::backoff::Backoff;
-use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId};
+use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 
@@ -52,6 +52,8 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
 pub struct Led {
     /// The region.
     pub region: Arc<RegionDescriptor>,
+    /// The term of the leadership.
+    pub term: Term,
     /// About how many stored keys the region has; zero before the first measurement.
     pub keys: u64,
     /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with the peer's start.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use layer::{Call, Layer, Led, Wire};
-use types::{ClusterKind, RegionDescriptor, RequestError, Responder};
+use types::{ClusterKind, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
-use crate::env::catch;
+use crate::env::{RegionView, catch};
 use crate::layers::{Typed, Work};
 use crate::reads::AnswerRoom;
 use crate::reads::query::MemoryBudget;
@@ -49,17 +49,15 @@ impl<L: Layer> LayerHandle<L> {
         let Some(store) = self.store.upgrade() else {
             return responder.respond(Err(RequestError::ServerIsBusy { reason: "the store is stopped" }));
         };
-        let Call { header, deadline, is_background, request } = call;
-        let request: Box<dyn Work> = Box::new(Typed::new(Arc::clone(&self.layer), request, responder));
-        store.call_layer(L::NAME, Call { header, deadline, is_background, request }, budget);
+        let work = |request| Box::new(Typed::new(Arc::clone(&self.layer), request, responder)) as Box<dyn Work>;
+        store.call_layer(L::NAME, call.map(work), budget);
     }
 
     fn call_encoded(&self, call: Call<Bytes>, responder: Responder<Result<Bytes, RequestError>>) {
-        let Call { header, deadline, is_background, request } = call;
-        match L::Request::decode(request) {
+        match L::Request::decode(call.request.clone()) {
             Ok(request) => {
                 let encode = |answer: Result<L::Answer, _>| responder.respond(answer.map(|answer| answer.encode()));
-                self.call(Call { header, deadline, is_background, request }, Responder::new(encode));
+                self.call(call.map(|_| request), Responder::new(encode));
             }
             Err(error) => responder.respond(Err(error.into())),
         }
@@ -100,7 +98,8 @@ impl StoreHandle {
 
     /// See [`Host::led`](layer::Host::led).
     pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
-        let led = |region: Arc<RegionDescriptor>| Led {
+        let led = |RegionView { descriptor: region, term, .. }| Led {
+            term,
             keys: self.region_size(region.id).unwrap_or_default().keys,
             written_keys: self.region_flow(region.id).unwrap_or_default().written_keys,
             region,

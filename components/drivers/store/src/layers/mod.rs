@@ -54,8 +54,7 @@ pub(crate) struct Layers {
     regions: Arc<Regions>,
     router: Arc<Router>,
     reads: Arc<Reads>,
-    row_of: OnceLock<RowOf>,
-    encoded: OnceLock<ServeEncoded>,
+    attached: OnceLock<(RowOf, ServeEncoded)>,
     tenures: RwLock<BTreeMap<RegionId, Arc<TenureState>>>,
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
@@ -74,8 +73,7 @@ impl Layers {
             regions: Arc::clone(regions),
             router: Arc::clone(router),
             reads: Arc::clone(reads),
-            row_of: OnceLock::new(),
-            encoded: OnceLock::new(),
+            attached: OnceLock::new(),
             tenures: RwLock::default(),
             cursor: Mutex::default(),
             sleepers: Sleepers::new(),
@@ -86,12 +84,16 @@ impl Layers {
 
     /// Takes the rows of the store's one layer, and its entrance for encoded calls.
     pub(crate) fn attach(&self, row_of: RowOf, encoded: ServeEncoded) {
-        assert!(self.row_of.set(row_of).is_ok() && self.encoded.set(encoded).is_ok(), "a store has one layer");
+        assert!(self.attached.set((row_of, encoded)).is_ok(), "a store has one layer");
     }
 
     /// The entrance for encoded calls, once the store has its layer.
     pub(crate) fn encoded(&self) -> Option<&ServeEncoded> {
-        self.encoded.get()
+        self.attached.get().map(|(_, encoded)| encoded)
+    }
+
+    fn row_of(&self) -> Option<RowOf> {
+        self.attached.get().map(|(row_of, _)| *row_of)
     }
 
     /// See [`StoreHandle::border`](crate::StoreHandle::border).
@@ -99,7 +101,7 @@ impl Layers {
         if self.env.kind.get() == ClusterKind::Raw || planted!("border-inside-row") {
             return Some(key.clone());
         }
-        self.row_of.get()?(key).map(|row| key.slice(..row.len()))
+        self.row_of()?(key).map(|row| key.slice(..row.len()))
     }
 
     /// Checks that a region may be split at a key (T7).
@@ -107,7 +109,7 @@ impl Layers {
         if self.border(key).as_ref() == Some(key) {
             return Ok(());
         }
-        if self.row_of.get().is_none() || self.env.kind.get() == ClusterKind::Open {
+        if self.row_of().is_none() || self.env.kind.get() == ClusterKind::Open {
             return Err(RequestError::ServerIsBusy { reason: "the store does not know yet which keys may be borders" });
         }
         let (key, kind) = (HexKey(key), self.env.kind.get());

@@ -264,7 +264,7 @@ impl Holding {
     }
 
     fn propose(self, layers: &Layers, mut batch: WriteBatch, is_last: bool) {
-        let row_of = *layers.row_of.get().expect("a layer's handle comes after its rows");
+        let row_of = layers.row_of().expect("a layer's handle comes after its rows");
         let checked = self.claim.check_batch(&mut batch, self.running.tenure.region(), row_of);
         if checked.is_ok() && batch.is_empty() {
             return self.go_on(layers, is_last);

@@ -176,11 +176,11 @@ impl RegionTable {
     }
 
     /// At most `limit` regions that are led here, from the first one that starts at or after a key.
-    pub(crate) fn led_from(&self, from: &[u8], limit: usize) -> Vec<Arc<RegionDescriptor>> {
+    pub(crate) fn led_from(&self, from: &[u8], limit: usize) -> Vec<RegionView> {
         let inner = self.inner.read();
         let ids = inner.by_start.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)).map(|(_, id)| id);
         let led = ids.filter_map(|id| inner.by_id.get(id)).filter(|view| view.role == Role::Leader);
-        led.take(limit).map(|view| Arc::clone(&view.descriptor)).collect()
+        led.take(limit).cloned().collect()
     }
 
     /// How many regions are led here.

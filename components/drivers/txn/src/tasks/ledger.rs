@@ -19,8 +19,6 @@ const LIVES_REMEMBERED: u32 = 16;
 pub struct Ledger {
     life_time: Duration,
     accounts: BTreeMap<RegionId, Account>,
-    /// When regions were noted last.
-    noted_at: Timestamp,
 }
 
 /// A region that should be swept.
@@ -56,20 +54,19 @@ struct Account {
 
 impl Ledger {
     pub fn new(life_time: Duration) -> Self {
-        Self { life_time, accounts: BTreeMap::new(), noted_at: Timestamp::ZERO }
+        Self { life_time, accounts: BTreeMap::new() }
     }
 
     /// Notes regions that the store leads. `now` must have been taken after they were listed.
     pub fn note(&mut self, regions: Vec<Led>, now: Timestamp) {
         for led in regions {
             let account = self.accounts.entry(led.region.id).or_insert_with(|| Account::new(led.clone(), now));
-            // While another store led, this one may have got writes by a snapshot, which counts none.
-            if account.seen_at < self.noted_at {
+            // Another store may have led between two terms, and sent its writes in a snapshot, which counts none.
+            if account.led.term != led.term {
                 (account.latest, account.own_writes) = (Mark { writes: account.latest.writes + 1, at: now }, 0);
             }
             account.note(led, now);
         }
-        self.noted_at = now;
     }
 
     /// The due regions among those that were noted at `now`. Urgent ones come first, and a region that fails does not stay in front.
@@ -156,7 +153,7 @@ impl Account {
 
 #[cfg(test)]
 mod tests {
-    use types::{KeyRange, RegionEpoch};
+    use types::{KeyRange, RegionEpoch, Term};
 
     use super::*;
 
@@ -167,6 +164,7 @@ mod tests {
     struct Rounds {
         ledger: Ledger,
         now: Timestamp,
+        term: Term,
         version: u64,
         written_keys: u64,
     }
@@ -174,8 +172,13 @@ mod tests {
     impl Rounds {
         /// The region has had its first sweep.
         fn new() -> Self {
-            let mut rounds =
-                Self { ledger: Ledger::new(LIFE), now: Timestamp(1).plus(LIFE), version: 1, written_keys: 0 };
+            let mut rounds = Self {
+                ledger: Ledger::new(LIFE),
+                now: Timestamp(1).plus(LIFE),
+                term: Term(6),
+                version: 1,
+                written_keys: 0,
+            };
             assert_eq!(rounds.until_due(0), Some((2, false)));
             rounds
         }
@@ -186,7 +189,8 @@ mod tests {
                 (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);
                 let epoch = RegionEpoch { conf_ver: 1, version: self.version };
                 let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: Vec::new() };
-                let led = Led { region: Arc::new(region), keys: KEYS, written_keys: self.written_keys };
+                let led =
+                    Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
                 self.ledger.note(vec![led], self.now);
                 let due = self.ledger.due(self.now, self.now.minus(LIFE)).pop()?;
                 self.ledger.note_sweep(due.region.id, 0, true);
@@ -214,11 +218,10 @@ mod tests {
     }
 
     #[test]
-    fn a_region_that_was_led_elsewhere_is_swept_again() {
+    fn a_region_that_was_led_elsewhere_between_two_looks_is_swept_again() {
         let mut rounds = Rounds::new();
-        rounds.now = rounds.now.plus(LIFE);
-        rounds.ledger.note(Vec::new(), rounds.now);
-        assert_eq!(rounds.until_due(0), Some((142, false)));
+        rounds.term = Term(8);
+        assert_eq!(rounds.until_due(0), Some((143, false)));
     }
 
     #[test]

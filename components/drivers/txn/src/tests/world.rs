@@ -276,7 +276,10 @@ impl Links<Mvcc> for Wire {
         let written_keys = self.0.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count() as u64;
         let regions = self.0.regions.lock();
         let regions = regions.iter().map(|region| region.region()).filter(|region| &region.range.start[..] >= from);
-        regions.take(limit).map(|region| Led { region: Arc::new(region.clone()), keys: 0, written_keys }).collect()
+        regions
+            .take(limit)
+            .map(|region| Led { region: Arc::new(region.clone()), term: types::Term(1), keys: 0, written_keys })
+            .collect()
     }
 }
 

@@ -102,9 +102,7 @@ impl<L: Layer> Links<L> for GrpcLinks {
     }
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
-        let Call { header, deadline, is_background, request } = call;
-        let answer =
-            self.send_encoded(to, L::NAME, Call { header, deadline, is_background, request: request.encode() });
+        let answer = self.send_encoded(to, L::NAME, call.map(|request| request.encode()));
         Box::pin(async move {
             // The request was served, so a plain refusal would be a false promise.
             let unreadable = |_| RequestError::Undetermined { reason: "the store's answer does not decode" };

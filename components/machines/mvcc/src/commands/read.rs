@@ -1,4 +1,4 @@
-//! Reads of single keys, and what a lock means for a read.
+//! Reads of single keys, and the meaning of a lock for a read.
 
 use bytes::Bytes;
 use layer::Step;
@@ -14,7 +14,7 @@ use crate::errors::{self, Rival};
 use crate::record::Lock;
 use crate::versions::Version;
 
-/// A reader: its timestamp, and what it knows of other transactions.
+/// A reader: its timestamp, and its knowledge of other transactions.
 pub(super) struct Reader<'a> {
     pub(super) at: Timestamp,
     isolation: IsolationLevel,
