@@ -163,6 +163,35 @@ async fn another_cluster_behind_the_endpoint_is_noticed() {
     assert!(matches!(error, PdError::OtherCluster { expected: CLUSTER, found: 78 }), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_search_passes_an_address_of_another_cluster() {
+    let (a, b) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    a.fake.own.lock().cluster_id = 78;
+    let client = PdClient::of_cluster(config(&[&a, &b]), CLUSTER.into(), Logger::root(slog::Discard, slog::o!()));
+    soon(client.alloc_id()).await.unwrap();
+    assert_eq!((a.fake.own.lock().last_id, b.fake.own.lock().last_id), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_leader_ends_the_wait_for_a_silent_one() {
+    let (silent, next) = (Member::start(Shared::default()).await, Member::start(Shared::default()).await);
+    let hour = Duration::from_secs(3600);
+    let client =
+        connect(PdConfig { attempt_timeout: hour, request_timeout: hour, ..config(&[&silent]) }).await.unwrap();
+    let mut heartbeats = client.region_heartbeats();
+    assert_eq!(beat(&mut heartbeats, 4).await, 4);
+    let delay = silent.fake.own.lock().tso_delay.clone();
+    let _silence = delay.lock().await;
+    let asker = client.clone();
+    let timestamp = tokio::spawn(async move { asker.timestamps(1).await });
+    eventually("the question is on its way", || silent.fake.own.lock().tso_streams == 1).await;
+
+    client.follow(&next.server.address);
+    soon(timestamp).await.unwrap().unwrap();
+    assert_eq!(beat(&mut heartbeats, 5).await, 5);
+    assert_eq!(next.fake.own.lock().heartbeats.len(), 1);
+}
+
 /// Sends a heartbeat for a region once the stream is open, and gives the id of the region that is answered.
 async fn beat(heartbeats: &mut RegionHeartbeats, id: u64) -> u64 {
     loop {

@@ -71,6 +71,18 @@ struct Task {
 impl Task {
     /// Opens streams, one after the other, until it is aborted.
     async fn run(mut self) {
+        let caller = Arc::clone(&self.caller);
+        loop {
+            tokio::select! {
+                // First: the former leader may have vanished, and its orders count no longer (C7, C12).
+                biased;
+                () = caller.followed() => {}
+                () = self.reopen() => {}
+            }
+        }
+    }
+
+    async fn reopen(&mut self) {
         let mut backoff = backoff(self.caller.config());
         loop {
             let (channel, generation) = self.caller.current();

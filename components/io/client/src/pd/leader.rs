@@ -3,11 +3,14 @@
 use std::error::Error;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use net::{DialError, grpc, host_and_port};
 use parking_lot::RwLock;
 use proto::pdpb::pd_client::PdClient as Stub;
 use proto::pdpb::{GetMembersRequest, GetMembersResponse, Member};
 use slog::Logger;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -29,6 +32,7 @@ pub(crate) struct LeaderCaller {
     current: RwLock<Current>,
     /// Held while the leader is looked for, so that one caller of many does it.
     search: tokio::sync::Mutex<()>,
+    followed: Notify,
 }
 
 struct Current {
@@ -59,7 +63,7 @@ impl LeaderCaller {
         let deadline = Instant::now() + config.request_timeout;
         let mut backoff = backoff(&config);
         loop {
-            match find(&config, &config.endpoints).await {
+            match find(&config, &config.endpoints, None).await {
                 Ok(found) => {
                     let caller = Self::of_cluster(config, found.cluster_id, logger);
                     *caller.current.write() = Current::led_by(found, 0);
@@ -78,7 +82,7 @@ impl LeaderCaller {
     /// Looks for the leader at the first call, and takes no other cluster's.
     pub(crate) fn of_cluster(config: PdConfig, cluster_id: u64, logger: Logger) -> Self {
         let current = RwLock::new(Current { channel: None, generation: 0, learned: Vec::new() });
-        Self { config, logger, cluster_id, current, search: tokio::sync::Mutex::default() }
+        Self { config, logger, cluster_id, current, search: tokio::sync::Mutex::default(), followed: Notify::new() }
     }
 
     pub(crate) fn cluster_id(&self) -> u64 {
@@ -99,6 +103,25 @@ impl LeaderCaller {
         (current.channel.clone(), current.generation)
     }
 
+    /// See [`PdClient::follow`](super::PdClient::follow).
+    pub(crate) fn follow(&self, address: &str) {
+        let Some(channel) = grpc::connect_lazily(address, self.config.connect_timeout, &self.config.security) else {
+            return;
+        };
+        let mut current = self.current.write();
+        (current.channel, current.generation) = (Some(channel), current.generation + 1);
+        current.learned.retain(|known| known != address);
+        current.learned.truncate(MAX_LEARNED - 1);
+        current.learned.insert(0, address.to_owned());
+        drop(current);
+        self.followed.notify_waiters();
+    }
+
+    /// Completes at the next [`follow`](Self::follow) after this call.
+    pub(crate) fn followed(&self) -> Notified<'_> {
+        self.followed.notified()
+    }
+
     /// Calls the leader. What may pass is tried again, with a search for the leader between two attempts.
     pub(crate) async fn call<R, F, Fut>(&self, call: &'static str, send: F) -> Result<R, PdError>
     where
@@ -108,34 +131,60 @@ impl LeaderCaller {
         let deadline = Instant::now() + self.config.request_timeout;
         let mut backoff = backoff(&self.config);
         loop {
+            // Before the channel is taken: no later leader may be missed.
+            let followed = self.followed();
             let (channel, generation) = self.current();
-            let Some(channel) = channel else {
-                // Without a pause when it is found: the first call of a client is as quick as the others.
-                if self.search(generation).await? {
-                    continue;
+            let attempt = async {
+                let Some(channel) = channel else { return Err(None) };
+                let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
+                match timeout_at(limit, send(channel)).await {
+                    Ok(Ok(answer)) => Ok(Ok(answer.into_inner())),
+                    Ok(Err(status)) if !may_pass(&status) => {
+                        Ok(Err(PdError::Status { call, code: status.code(), message: status.message().to_owned() }))
+                    }
+                    Ok(Err(status)) => Err(Some(told(&status))),
+                    Err(_) => Err(Some("no answer".to_owned())),
                 }
-                if Instant::now() >= deadline {
-                    return Err(self.unreachable(call, "no leader was found yet".to_owned()));
-                }
-                pause(&mut backoff, deadline).await;
-                continue;
             };
-            let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
-            let cause = match timeout_at(limit, send(channel)).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                Ok(Err(status)) if !may_pass(&status) => {
-                    return Err(PdError::Status { call, code: status.code(), message: status.message().to_owned() });
+            let turn = async {
+                match attempt.await {
+                    Ok(outcome) => Some(outcome),
+                    Err(cause) => self.prepare(call, cause, generation, deadline, &mut backoff).await.err().map(Err),
                 }
-                Ok(Err(status)) => told(&status),
-                Err(_) => "no answer".to_owned(),
             };
-            if Instant::now() >= deadline {
-                return Err(self.unreachable(call, cause));
+            tokio::select! {
+                biased;
+                outcome = turn => if let Some(outcome) = outcome { return outcome },
+                () = followed => {}
             }
-            slog::debug!(self.logger, "coordinator did not answer"; "call" => call, "cause" => cause);
-            self.search(generation).await?;
-            pause(&mut backoff, deadline).await;
         }
+    }
+
+    /// Looks for the leader, and pauses before the next attempt. `cause` has ended the last attempt, if there was one.
+    fn prepare<'a>(
+        &'a self,
+        call: &'static str,
+        cause: Option<String>,
+        generation: u64,
+        deadline: Instant,
+        backoff: &'a mut Backoff,
+    ) -> BoxFuture<'a, Result<(), PdError>> {
+        Box::pin(async move {
+            if let Some(cause) = cause {
+                if Instant::now() >= deadline {
+                    return Err(self.unreachable(call, cause));
+                }
+                slog::debug!(self.logger, "coordinator did not answer"; "call" => call, "cause" => cause);
+                self.search(generation).await?;
+            } else if self.search(generation).await? {
+                // Without a pause: the first call of a client is as quick as the others.
+                return Ok(());
+            } else if Instant::now() >= deadline {
+                return Err(self.unreachable(call, "no leader was found yet".to_owned()));
+            }
+            pause(backoff, deadline).await;
+            Ok(())
+        })
     }
 
     fn unreachable(&self, call: &'static str, cause: String) -> PdError {
@@ -151,14 +200,16 @@ impl LeaderCaller {
         }
         let mut endpoints = self.config.endpoints.clone();
         endpoints.extend(self.current.read().learned.iter().cloned());
-        match find(&self.config, &endpoints).await {
-            Ok(found) if found.cluster_id != self.cluster_id => {
-                Err(PdError::OtherCluster { expected: self.cluster_id, found: found.cluster_id })
-            }
+        match find(&self.config, &endpoints, Some(self.cluster_id)).await {
             Ok(found) => {
-                *self.current.write() = Current::led_by(found, generation + 1);
+                let mut current = self.current.write();
+                // A leader that was named during the search is the newer one.
+                if current.generation == generation {
+                    *current = Current::led_by(found, generation + 1);
+                }
                 Ok(true)
             }
+            Err(error @ PdError::OtherCluster { .. }) => Err(error),
             Err(error) => {
                 slog::debug!(self.logger, "coordinator's leader was not found"; "cause" => %error);
                 Ok(false)
@@ -191,15 +242,22 @@ fn may_pass(status: &Status) -> bool {
     )
 }
 
-/// Asks the endpoints one after the other who leads, and connects to the leader.
-async fn find(config: &PdConfig, endpoints: &[String]) -> Result<Found, PdError> {
+/// Asks the endpoints one after the other who leads, and connects to the leader. The leader of another cluster than `expected` is
+/// skipped: an address may have a new owner (C7).
+async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) -> Result<Found, PdError> {
     let mut last = None;
     for address in endpoints {
-        match ask(config, address).await {
+        let found = ask(config, address).await.and_then(|found| match expected {
+            Some(expected) if expected != found.cluster_id => {
+                Err(PdError::OtherCluster { expected, found: found.cluster_id })
+            }
+            _ => Ok(found),
+        });
+        match found {
             Ok(found) => return Ok(found),
             Err(error @ PdError::BadEndpoint(_)) => return Err(error),
             // A coordinator that is silent may come back.
-            Err(PdError::NoPd(_)) if last.is_some() => {}
+            Err(PdError::NoPd(_) | PdError::OtherCluster { .. }) if last.is_some() => {}
             Err(error) => last = Some(error),
         }
     }

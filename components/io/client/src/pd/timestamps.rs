@@ -30,6 +30,10 @@ struct TsoStream {
 }
 
 impl IdleStreams {
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     async fn ask(&self, pd: Stub<Channel>, question: TsoRequest) -> Result<Response<TsoResponse>, Status> {
         let idle = self.0.lock().pop();
         let mut stream = match idle {
@@ -39,7 +43,7 @@ impl IdleStreams {
         };
         let answer = stream.answers.message().await.and_then(|answer| answer.ok_or_else(closed));
         // The other streams lead to the same member.
-        let answer = answer.inspect_err(|_| self.0.lock().clear())?;
+        let answer = answer.inspect_err(|_| self.clear())?;
         let mut idle = self.0.lock();
         if idle.len() < MAX_IDLE_STREAMS {
             idle.push(stream);
