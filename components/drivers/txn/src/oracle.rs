@@ -50,6 +50,27 @@ pub struct SharedOracle {
 /// The callers that wait for the next question. `None` while no task asks.
 type Queue<T> = Mutex<Option<VecDeque<oneshot::Sender<Result<T, RequestError>>>>>;
 
+/// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final error.
+struct Asker {
+    shared: Arc<SharedOracle>,
+    on_drop: Option<fn(&SharedOracle)>,
+}
+
+impl Asker {
+    /// The queue may belong to the next task by now.
+    fn finish(&mut self) {
+        self.on_drop = None;
+    }
+}
+
+impl Drop for Asker {
+    fn drop(&mut self) {
+        if let Some(refuse) = self.on_drop {
+            refuse(&self.shared);
+        }
+    }
+}
+
 /// An answer that several callers can share.
 trait Shareable: Copy + Send + 'static {
     fn queue(shared: &SharedOracle) -> &Queue<Self>;
@@ -153,22 +174,34 @@ impl SharedOracle {
         queue.get_or_insert_default().push_back(sender);
         drop(queue);
         if is_first {
-            self.host.spawn(Arc::clone(self).serve::<T>());
+            let mut asker = Asker { shared: Arc::clone(self), on_drop: Some(Self::refuse_callers::<T>) };
+            self.host.spawn(async move {
+                asker.shared.serve::<T>().await;
+                asker.finish();
+            });
         }
         Box::pin(async move { receiver.await.unwrap_or(Err(SILENT)) })
     }
 
-    async fn serve<T: Shareable>(self: Arc<Self>) {
+    fn refuse_callers<T: Shareable>(&self) {
+        let callers = T::queue(self).lock().take();
+        for caller in callers.into_iter().flatten() {
+            let reason = "the store is closed: open it, and begin a new transaction".to_owned();
+            let _ = caller.send(Err(RequestError::Invalid { reason }));
+        }
+    }
+
+    async fn serve<T: Shareable>(&self) {
         // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
         while let Some(mut callers) = self.next_callers::<T>() {
             let count = if planted!("shared-timestamp") { MAX_SHARERS } else { callers.len() };
             let question = T::ask(&*self.oracle, count as u32);
             let answer = self.host.before(self.host.now() + QUESTION_TIMEOUT, question).await.unwrap_or(Err(SILENT));
             if let Ok(answer) = &answer {
-                answer.note(&self);
+                answer.note(self);
             }
             if planted!("shared-timestamp")
-                && let Some(late) = T::queue(&self).lock().as_mut()
+                && let Some(late) = T::queue(self).lock().as_mut()
             {
                 callers.extend(late.drain(..late.len().min(count - callers.len())));
             }

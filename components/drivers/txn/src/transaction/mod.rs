@@ -16,6 +16,7 @@ mod validate;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use types::{KeyRange, Timestamp};
 
 pub use self::buffer::MAX_TRANSACTION_BYTES;
@@ -26,11 +27,13 @@ use self::shared::Shared;
 use self::state::{Open, Phase};
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
+use crate::pending::{Pending, TxnOperation};
 
 /// Reads and writes that take effect together, or not at all.
 ///
 /// Reads see the data at the start timestamp, and the transaction's own writes over it. Writes wait in memory until the commit.
-/// Clones are the same transaction, and dropping the last one rolls it back.
+/// Clones are the same transaction, and dropping the last one rolls it back. Each result is a future, with
+/// [`wait`](Pending::wait) for blocking callers.
 ///
 /// A failed read leaves the transaction open. A failed [`get_for_update`](Self::get_for_update), or a write beyond a limit, ends
 /// it: each later read and the commit then return that error.
@@ -46,27 +49,23 @@ impl Transaction {
     ///
     /// # Errors
     /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all reads.
-    pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        self.0.get(key.into()).await
+    pub fn get(&self, key: impl Into<Bytes>) -> TxnOperation<'_, Option<Bytes>> {
+        Pending(self.0.get(key.into()))
     }
 
     /// The values of keys, in the order of the keys.
-    pub async fn batch_get(
-        &self,
-        keys: impl IntoIterator<Item = impl Into<Bytes>>,
-    ) -> Result<Vec<Option<Bytes>>, Error> {
-        let keys: Vec<Bytes> = keys.into_iter().map(Into::into).collect();
-        self.0.batch_get(keys).await
+    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+        Pending(self.0.batch_get(keys.into_iter().map(Into::into).collect()))
     }
 
     /// The first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no more.
-    pub async fn scan(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        self.0.scan(range, limit, Direction::Forward).await
+    pub fn scan(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
+        Pending(self.0.scan(range, limit, Direction::Forward))
     }
 
     /// The last `limit` pairs of a range, from the largest key down.
-    pub async fn scan_back(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        self.0.scan(range, limit, Direction::Backward).await
+    pub fn scan_back(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
+        Pending(self.0.scan(range, limit, Direction::Backward))
     }
 
     /// Locks a key until the transaction ends, and reads its *newest* value. Later reads of the key give that value too. Writers of
@@ -74,9 +73,9 @@ impl Transaction {
     ///
     /// # Errors
     /// `Deadlock`, `Locked` after the timeout, and those of a read. Each of them ends the transaction, and so does a dropped future.
-    pub async fn get_for_update(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
-        let result = self.0.lock(key.into()).await;
-        result.inspect_err(|error| self.0.fail(error.clone()))
+    pub fn get_for_update(&self, key: impl Into<Bytes>) -> TxnOperation<'_, Option<Bytes>> {
+        let lock = self.0.lock(key.into());
+        Pending(async move { lock.await.inspect_err(|error| self.0.fail(error.clone())) }.boxed())
     }
 
     /// Sets the value of a key.
@@ -99,17 +98,23 @@ impl Transaction {
     ///
     /// # Errors
     /// After [`Error::Undetermined`] the transaction may be committed, now or later. After any other error it never will be.
-    pub async fn commit(self) -> Result<Timestamp, Error> {
-        Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await
+    pub fn commit(self) -> TxnOperation<'static, Timestamp> {
+        // The block delays the `Detached`: a commit that is dropped before its first poll must not begin.
+        Pending(
+            async move { Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await }.boxed(),
+        )
     }
 
     /// Drops the writes, and frees the locks. Does nothing after a commit.
-    pub async fn rollback(self) {
-        let ended = Phase::Failed(Error::aborted("the transaction was used after its rollback: begin a new one"));
-        let open = self.0.state.lock().leave(ended);
-        if let Some(release) = open.and_then(Open::release) {
-            Detached::new(self.0.cluster.host().executor(), release).await;
-        }
+    pub fn rollback(self) -> Pending<dyn Future<Output = ()> + Send> {
+        let rollback = async move {
+            let ended = Phase::Failed(Error::aborted("the transaction was used after its rollback: begin a new one"));
+            let open = self.0.state.lock().leave(ended);
+            if let Some(release) = open.and_then(Open::release) {
+                Detached::new(self.0.cluster.host().executor(), release).await;
+            }
+        };
+        Pending(rollback.boxed())
     }
 
     /// The timestamp of the snapshot. A transaction from `transact` takes it at its first read, or at its commit.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use layer::BoxFuture;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, TxnHeartBeatRequest};
-use types::Timestamp;
+use types::{RequestError, Timestamp};
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -56,7 +56,11 @@ impl Owner {
                     ..Default::default()
                 };
                 // The lock may not exist yet. If it is lost, the commit fails.
-                let _ = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
+                let result = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
+                // A closed store refuses at once, and its sleeps end at once: this loop would never yield.
+                if let Err(Error::Request(RequestError::Invalid { .. })) = result {
+                    return std::future::pending().await;
+                }
             }
         })
     }

@@ -1,0 +1,36 @@
+//! A future that a thread can also wait for.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use crate::error::Error;
+
+/// Work of a transaction. It runs while it is awaited or [waited for](Self::wait).
+#[must_use = "nothing happens until this is awaited or waited for"]
+pub struct Pending<F: ?Sized>(pub(crate) Pin<Box<F>>);
+
+/// One operation of a transaction.
+pub type TxnOperation<'a, T> = Pending<dyn Future<Output = Result<T, Error>> + Send + 'a>;
+
+impl<F: Future + ?Sized> Pending<F> {
+    #[doc(hidden)]
+    pub fn new(future: Pin<Box<F>>) -> Self {
+        Self(future)
+    }
+
+    /// Blocks the calling thread until the work is done.
+    ///
+    /// # Panics
+    /// Inside of another `wait`, or of another executor of the `futures` crate. So the body of `transact` must await.
+    pub fn wait(self) -> F::Output {
+        futures::executor::block_on(self.0)
+    }
+}
+
+impl<F: Future + ?Sized> Future for Pending<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.as_mut().poll(context)
+    }
+}
