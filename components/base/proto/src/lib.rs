@@ -39,12 +39,14 @@ mod raftyard {
         members = "raftyard.members";
         /// What our stores and our coordinator say to each other beyond `pdpb`.
         coordinator = "raftyard.coordinator";
+        /// What the stores of a cluster with a hosted coordinator ask each other.
+        cluster = "raftyard.cluster";
         /// Requests of transactions beyond `kvrpcpb`, and the service that carries the calls of a layer.
         txn = "raftyard.txn";
     }
 }
 
-pub use raftyard::{coordinator, log, members, transport, txn};
+pub use raftyard::{cluster, coordinator, log, members, transport, txn};
 
 packages! {
     /// Stores, regions and peers.
