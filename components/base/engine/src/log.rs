@@ -1,5 +1,6 @@
 //! The log engine: raft entries, hard states and lifecycle records of all regions, one fsynced batch per round.
 
+use bytes::Bytes;
 use raft_proto::eraftpb::Entry;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
@@ -222,6 +223,19 @@ impl Told {
     }
 }
 
+/// A roster as a record: version, the roster's bytes behind their length, checksum.
+pub fn encode_roster(roster: &[u8]) -> Vec<u8> {
+    Writer::record(LOG_FORMAT_VERSION).bytes(roster).seal(crc32fast::hash)
+}
+
+/// Reads what [`encode_roster`] wrote.
+pub fn decode_roster(bytes: &[u8]) -> std::result::Result<Bytes, DecodeError> {
+    let (_, mut reader) = Reader::open("roster", LOG_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let roster = Bytes::copy_from_slice(reader.bytes()?);
+    reader.finish()?;
+    Ok(roster)
+}
+
 /// One change of the log engine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LogOp {
@@ -289,6 +303,8 @@ pub enum LogOp {
     },
     /// Replaces the last state from the coordinator.
     PutTold(Told),
+    /// Replaces the roster (C7), whose bytes the engine does not interpret. Only after [`LogEngine::raise_format`].
+    PutRoster(Bytes),
 }
 
 /// Changes of many regions that become visible and durable together.
@@ -366,6 +382,13 @@ pub trait LogEngine: Send + Sync + 'static {
 
     /// The last state from the coordinator; `None` before the first one.
     fn told(&self) -> Result<Option<Told>>;
+
+    /// The roster; `None` unless the store's cluster has a hosted coordinator.
+    fn roster(&self) -> Result<Option<Bytes>>;
+
+    /// Makes releases without system regions refuse the store, for ever. Durable when it returns; a repetition does nothing. It
+    /// must come before the first write of a roster or a system peer, to either engine (C1).
+    fn raise_format(&self) -> Result<()>;
 
     /// The markers of unfinished snapshots, ordered by region (D8, D10).
     fn markers(&self) -> Result<Vec<SnapshotMarker>>;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{
-    End, EndedRegion, Freeze, Gap, KeyRange, LogIndex, PeerId, RangeChanges, RegionDescriptor, RegionEpoch, RegionId,
-    Term,
+    End, EndedRegion, Freeze, Gap, KeyRange, LogIndex, PeerId, RangeChanges, Records, RegionDescriptor, RegionEpoch,
+    RegionId, Term,
 };
 
 use crate::log::StoreIdent;
@@ -21,6 +21,7 @@ const ROUND_TAG: u8 = 0x03;
 const IDENT_TAG: u8 = 0x04;
 const GAP_TAG: u8 = 0x05;
 const END_TAG: u8 = 0x06;
+const RECORD_TAG: u8 = 0x07;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -30,7 +31,7 @@ const FREEZE_SUFFIX: u8 = 0x04;
 /// A writer of the state engine, which numbers its batches (D3). Two writers never share an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WriterId {
-    /// The store's bootstrap.
+    /// The store's bootstrap, and after it the creation of a system peer (C2).
     Bootstrap,
     /// Destroys and snapshots, which run in one queue.
     Lifecycle,
@@ -88,6 +89,17 @@ pub fn gap_key(region: RegionId) -> Bytes {
 /// The key of a region's end: `06 | region: u64`.
 pub fn end_key(region: RegionId) -> Bytes {
     Writer::default().u8(END_TAG).u64(region.0).into_bytes().into()
+}
+
+/// The key of a system region's record: `07 | region: u64 | key`.
+pub fn record_key(region: RegionId, key: &[u8]) -> Bytes {
+    [&[RECORD_TAG][..], &region.0.to_be_bytes(), key].concat().into()
+}
+
+/// The keys of all records of a system region.
+pub fn record_keys(region: RegionId) -> KeyRange {
+    let behind = region.0.checked_add(1).map(|next| record_key(RegionId(next), &[]));
+    KeyRange::new(record_key(region, &[]), behind.unwrap_or(Bytes::from_static(&[RECORD_TAG + 1])))
 }
 
 /// A descriptor as a record: version, descriptor, checksum.
@@ -295,6 +307,29 @@ pub fn put_end(batch: &mut StateBatch, end: &End) {
     batch.put(Family::Meta, end_key(end.ended.region), encode_end(end));
 }
 
+/// Adds to a batch that a system region has these records, and no others (C1).
+pub fn replace_records(batch: &mut StateBatch, region: RegionId, records: &[(Bytes, Bytes)]) {
+    batch.delete_range(Family::Meta, record_keys(region));
+    records.iter().for_each(|(key, value)| batch.put(Family::Meta, record_key(region, key), value.clone()));
+}
+
+/// The records of a system region, ordered by key.
+///
+/// # Errors
+/// The engine's.
+pub fn read_records(state: &dyn StateRead, region: RegionId) -> Result<Records> {
+    let keys = record_keys(region);
+    let prefix = keys.start.len();
+    let mut iter = state.iter(Family::Meta, IterRange::new(keys))?;
+    let mut records = Vec::new();
+    let mut valid = iter.seek_to_first()?;
+    while valid {
+        records.push((Bytes::copy_from_slice(&iter.key()[prefix..]), Bytes::copy_from_slice(iter.value())));
+        valid = iter.next()?;
+    }
+    Ok(records)
+}
+
 /// Adds to a batch that the records of a region's peer are removed.
 pub fn delete_region(batch: &mut StateBatch, region: RegionId) {
     for key in [descriptor_key(region), apply_state_key(region), range_changes_key(region), freeze_key(region)] {
@@ -306,6 +341,9 @@ pub fn delete_region(batch: &mut StateBatch, region: RegionId) {
 /// Adds to a batch that a peer is gone: its records are removed, and what is still to be done for it is noted (D9).
 pub fn put_gone(batch: &mut StateBatch, gone: &Gone) {
     delete_region(batch, gone.region);
+    if gone.range.is_system() {
+        replace_records(batch, gone.region, &[]);
+    }
     batch.put(Family::Meta, gone_key(gone.region, gone.peer), gone.encode());
 }
 

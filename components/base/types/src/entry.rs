@@ -6,8 +6,11 @@ use crate::epoch::CommandKind;
 /// must come with a new version: two replicas of different builds would apply it differently.
 pub const ENTRY_VERSION: u32 = 2;
 
-/// The version of entries that freeze, thaw or absorb a region, and the newest that this build reads.
+/// The version of entries that freeze, thaw or absorb a region.
 pub const MERGE_ENTRY_VERSION: u32 = 3;
+
+/// The version of entries that change records of the system region (C1), and the newest that this build reads.
+pub const RECORDS_ENTRY_VERSION: u32 = 4;
 
 /// The oldest version of entries that this build reads.
 pub const OLDEST_ENTRY_VERSION: u32 = 1;

@@ -4,7 +4,7 @@
 //! and depends on no other crate of the workspace.
 //!
 //! Reading order: [`id`], [`range`], [`descriptor`], [`epoch`] with [`split`], [`membership`] and [`merge`], which
-//! change it, [`range_changes`], [`request`], [`error`], [`reserved`], [`store_state`] and [`bounds`], then the
+//! change it, [`range_changes`], [`request`], [`error`], [`reserved`], [`system`], [`store_state`] and [`bounds`], then the
 //! helpers.
 
 pub mod backoff;
@@ -31,6 +31,7 @@ pub mod reserved;
 pub mod seed;
 pub mod split;
 pub mod store_state;
+pub mod system;
 pub mod time;
 pub mod timestamp;
 pub mod units;
@@ -50,5 +51,6 @@ pub use range_changes::{Gap, RangeChanges};
 pub use request::{CommandOutput, Growth, RequestHeader, Responder, WriteOutput, WriteResponder, WriteResult};
 pub use split::{NewRegion, NewRegionIds, SplitPlan, SplitRegions};
 pub use store_state::StoreState;
+pub use system::{RecordChanges, Records};
 pub use time::Instant;
 pub use timestamp::{SafePoints, Timestamp};

@@ -102,6 +102,9 @@ impl RegionDescriptor {
     /// # Errors
     /// `Invalid`, with the reason, when the two do not fit. The same on every replica.
     pub fn absorb(&self, source: &Self) -> Result<Self, RequestError> {
+        if self.is_system() || source.is_system() {
+            return Err(invalid("the system region has no neighbours".to_owned()));
+        }
         if self.is_joint() || source.is_joint() {
             return Err(invalid("a region is between two configurations: merge behind the change".to_owned()));
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{EngineError, IterRange, SstWriter, StateEngine};
+use engine::{EngineError, IterRange, SstWriter, StateEngine, meta};
 use types::{ColumnFamily, ErrorCode, KeyRange, successor};
 
 use crate::digest::FileDigest;
@@ -170,6 +170,10 @@ impl Builder {
 
     /// Reads the region until it is known to be tiny or not.
     fn begin(&mut self) -> Result<Phase, BuildError> {
+        if self.source.region.is_system() {
+            let records = meta::read_records(&*self.source.data, self.source.region.id)?;
+            return Ok(Phase::Seal { content: Content::Records(records) });
+        }
         let limit = self.config.inline_bytes.min(MAX_INLINE_BYTES);
         if let Some(pairs) = self.read_inline(limit)? {
             return Ok(Phase::Seal { content: Content::Inline(pairs) });

@@ -3,10 +3,13 @@
 use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};
 use types::range::HexKey;
-use types::{ColumnFamily, ErrorCode, KeyRange, LogIndex, RegionDescriptor, Term};
+use types::{ColumnFamily, ErrorCode, KeyRange, LogIndex, Records, RegionDescriptor, Term};
 
-/// The version of the manifest's record.
+/// The version of the manifest's record, unless it holds records.
 pub const MANIFEST_FORMAT_VERSION: u8 = 1;
+
+/// The version of a manifest with records, and the newest that this build reads.
+const RECORDS_VERSION: u8 = 2;
 
 /// Largest manifest, in bytes: what one message between stores carries easily. [`MAX_INLINE_BYTES`] and the
 /// number of files of any sane region lie far below.
@@ -18,6 +21,7 @@ pub const MAX_INLINE_BYTES: usize = 1 << 20;
 const RECORD: &str = "snapshot manifest";
 const INLINE: u8 = 1;
 const FILES: u8 = 2;
+const RECORDS: u8 = 3;
 
 /// A key and its value inside a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +58,8 @@ pub enum Content {
     Inline(Vec<InlinePair>),
     /// In files. Ascending by column family and key, without overlaps.
     Files(Vec<FileEntry>),
+    /// In the manifest: the records of a system region, which has no other content (C1). Ascending by key.
+    Records(Records),
 }
 
 /// What a snapshot consists of: `docs/format.md` shows the record byte by byte.
@@ -133,16 +139,16 @@ impl Manifest {
     /// The sorted files; none when the data is in the manifest itself.
     pub fn files(&self) -> &[FileEntry] {
         match &self.content {
-            Content::Inline(_) => &[],
+            Content::Inline(_) | Content::Records(_) => &[],
             Content::Files(files) => files,
         }
     }
 
-    /// The data that the manifest itself holds; none when it is in files.
+    /// The user data that the manifest itself holds; none when it is in files.
     pub fn inline(&self) -> &[InlinePair] {
         match &self.content {
             Content::Inline(pairs) => pairs,
-            Content::Files(_) => &[],
+            Content::Files(_) | Content::Records(_) => &[],
         }
     }
 
@@ -153,10 +159,13 @@ impl Manifest {
 
     /// The record: version, descriptor, index, term, kind of content, number of files or pairs, these, checksum.
     pub fn encode(&self) -> Bytes {
-        let head = Writer::record(MANIFEST_FORMAT_VERSION).descriptor(&self.region).u64(self.index.0).u64(self.term.0);
+        let version =
+            if matches!(self.content, Content::Records(_)) { RECORDS_VERSION } else { MANIFEST_FORMAT_VERSION };
+        let head = Writer::record(version).descriptor(&self.region).u64(self.index.0).u64(self.term.0);
         let whole = match &self.content {
             Content::Inline(pairs) => pairs.iter().fold(head.u8(INLINE).u32(pairs.len() as u32), write_pair),
             Content::Files(files) => files.iter().fold(head.u8(FILES).u32(files.len() as u32), write_file),
+            Content::Records(records) => records.iter().fold(head.u8(RECORDS).u32(records.len() as u32), write_record),
         };
         whole.seal(crc32fast::hash).into()
     }
@@ -167,13 +176,14 @@ impl Manifest {
         if bytes.len() > MAX_MANIFEST_BYTES {
             return Err(ManifestError::TooLong { bytes: bytes.len() });
         }
-        let (_, mut reader) = Reader::open(RECORD, MANIFEST_FORMAT_VERSION, bytes, crc32fast::hash)?;
+        let (version, mut reader) = Reader::open(RECORD, RECORDS_VERSION, bytes, crc32fast::hash)?;
         let region = reader.descriptor()?;
         let (index, term) = (reader.u64()?.into(), reader.u64()?.into());
         let (kind, count) = (reader.u8()?, reader.u32()?);
         let content = match kind {
             INLINE => Content::Inline(read_many(count, || read_pair(&mut reader))?),
             FILES => Content::Files(read_many(count, || read_file(&mut reader))?),
+            RECORDS if version == RECORDS_VERSION => Content::Records(read_many(count, || read_record(&mut reader))?),
             other => return Err(reader.impossible("content", other.into()).into()),
         };
         reader.finish()?;
@@ -185,7 +195,8 @@ impl Manifest {
     fn check(&self) -> Result<(), ManifestError> {
         let fields = [
             ("region", self.region.id.0 == 0),
-            ("range", self.region.range.is_empty()),
+            ("range", !self.region.range.fits_a_region()),
+            ("content", self.region.is_system() != matches!(self.content, Content::Records(_))),
             ("list of members", !self.region.has_sound_members()),
             ("index", self.index.0 == 0),
             ("term", self.term.0 == 0),
@@ -196,6 +207,8 @@ impl Manifest {
         match &self.content {
             Content::Inline(pairs) => self.check_pairs(pairs),
             Content::Files(files) => self.check_files(files),
+            Content::Records(records) if records.is_sorted_by(|left, right| left.0 < right.0) => Ok(()),
+            Content::Records(_) => Err(ManifestError::Impossible { field: "order of records" }),
         }
     }
 
@@ -257,6 +270,10 @@ fn write_pair(record: Writer, pair: &InlinePair) -> Writer {
     record.u8(pair.family as u8).bytes(&pair.key).bytes(&pair.value)
 }
 
+fn write_record(record: Writer, (key, value): &(Bytes, Bytes)) -> Writer {
+    record.bytes(key).bytes(value)
+}
+
 fn write_file(record: Writer, file: &FileEntry) -> Writer {
     let record = record.u8(file.family as u8).u64(file.bytes).u64(file.checksum);
     record.bytes(&file.first).bytes(&file.last).u64(file.keys)
@@ -278,6 +295,10 @@ fn read_family(reader: &mut Reader<'_>) -> Result<ColumnFamily, DecodeError> {
 
 fn read_pair(reader: &mut Reader<'_>) -> Result<InlinePair, DecodeError> {
     Ok(InlinePair { family: read_family(reader)?, key: read_bytes(reader)?, value: read_bytes(reader)? })
+}
+
+fn read_record(reader: &mut Reader<'_>) -> Result<(Bytes, Bytes), DecodeError> {
+    Ok((read_bytes(reader)?, read_bytes(reader)?))
 }
 
 fn read_file(reader: &mut Reader<'_>) -> Result<FileEntry, DecodeError> {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use engine::{IngestFile, StateBatch, StateEngine};
+use engine::{IngestFile, StateBatch, StateEngine, meta};
 
 use crate::content::{Depth, Inspection, Surface};
 use crate::files::{FilesError, SharedFiles};
-use crate::manifest::Manifest;
+use crate::manifest::{Content, Manifest};
 use crate::name::{FileName, Part, SnapshotKey};
 use crate::owned::OwnedFiles;
 use crate::receiver::{ReceiveError, ReceiveStep};
@@ -59,7 +59,11 @@ impl Received {
     }
 
     /// Adds the inline data to the batch that brings the descriptor and the apply state; nothing when there are files.
+    /// Records take the place of all earlier records of their region.
     pub fn put_inline(&self, batch: &mut StateBatch) {
+        if let Content::Records(records) = &self.manifest.content {
+            meta::replace_records(batch, self.manifest.region.id, records);
+        }
         for pair in self.manifest.inline() {
             batch.put(pair.family, pair.key.clone(), pair.value.clone());
         }

@@ -1,4 +1,4 @@
-//! Why a store cannot start or continue. All these errors are fatal, and say what to do.
+//! Why a store cannot start or continue. All these errors say what to do, and all but one are fatal.
 
 use apply::ApplyError;
 use engine::EngineError;
@@ -38,6 +38,12 @@ pub enum StoreError {
         /// What was expected and what was found.
         cause: String,
     },
+    /// A call about the system region was refused. The store goes on.
+    #[error("{cause}")]
+    SystemRegion {
+        /// Why, and what to do.
+        cause: String,
+    },
     /// A thread could not be started.
     #[error("a thread of the store could not be started: {0}; raise the limit of processes")]
     Thread(std::io::Error),
@@ -63,6 +69,7 @@ impl StoreError {
             Self::Ident { .. } => ErrorCode("RY-STORE-004"),
             Self::Panic { .. } => ErrorCode("RY-STORE-005"),
             Self::Thread(_) => ErrorCode("RY-STORE-006"),
+            Self::SystemRegion { .. } => ErrorCode("RY-STORE-007"),
         }
     }
 }

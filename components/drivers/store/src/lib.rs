@@ -11,7 +11,7 @@
 //!   space of deleted data and log entries.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
 //! - **The lifecycle** does what no raft log can replay: it creates peers for messages, installs snapshots and removes
-//!   peers (D6, D7, D9, D10, D11).
+//!   peers (D6, D7, D9, D10, D11). It also creates the first peers of the system region (C2).
 //! - **The snapshot worker** builds snapshots and hashes regions, apart from the pollers. In a store with threads it
 //!   also deletes the files of unnecessary snapshots.
 //!
@@ -69,7 +69,7 @@ mod snapshots;
 pub mod split;
 mod upkeep;
 
-pub use bootstrap::{bootstrap, bootstrap_holding, bootstrapped, layout};
+pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_system, bootstrapped, layout, stored_roster};
 pub use config::{ReadConfig, SnapshotConfig, SplitConfig, StoreConfig};
 pub use disk::{DiskStatus, make_room};
 pub use drive::threads::{self, RunningStore, StopProgress};
@@ -85,3 +85,4 @@ pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, 
 pub use regions::flow::{RegionFlow, RegionSize};
 pub use regions::{Served, Trouble};
 pub use restart::survey::{self, Survey, survey};
+pub use types::{RecordChanges, Records};

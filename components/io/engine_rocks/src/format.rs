@@ -10,11 +10,15 @@ use types::codec::{DecodeError, Reader, Writer};
 
 use crate::error::Engine;
 
-/// The newest version of the log engine's keys and records that this build reads, and the one that it writes.
-pub const LOG_ENGINE_FORMAT: u8 = 1;
+/// The newest version of the log engine's keys and records that this build reads. Only a store with a roster or a system peer
+/// has it (C1).
+pub const LOG_ENGINE_FORMAT: u8 = 2;
 
 /// The newest version of the state engine's keys and records that this build reads, and the one that it writes.
 pub const STATE_ENGINE_FORMAT: u8 = 1;
+
+/// The version of a new directory.
+const FIRST_FORMAT: u8 = 1;
 
 const FILE: &str = "FORMAT";
 
@@ -53,15 +57,22 @@ pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<()> {
         Ok(bytes) => check(engine, &bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             refuse_foreign(engine, directory)?;
-            create(engine, directory).map_err(|error| engine.file_error("open", &path, error))
+            write(directory, &encode(engine, FIRST_FORMAT)).map_err(|error| engine.file_error("open", &path, error))
         }
         Err(error) => Err(engine.file_error("open", &path, error)),
     }
 }
 
+/// Gives a claimed directory the newest version, durably.
+pub(crate) fn raise(engine: Engine, directory: &Path) -> Result<()> {
+    let (path, newest) = (directory.join(FILE), encode(engine, engine.format()));
+    let raised = fs::read(&path).and_then(|found| if found == newest { Ok(()) } else { write(directory, &newest) });
+    raised.map_err(|error| engine.file_error("write", &path, error))
+}
+
 /// The file's bytes: `version: u8 | engine: u8 | crc32: u32`.
-fn encode(engine: Engine) -> Vec<u8> {
-    Writer::record(engine.format()).u8(engine.number()).seal(crc32fast::hash)
+fn encode(engine: Engine, version: u8) -> Vec<u8> {
+    Writer::record(version).u8(engine.number()).seal(crc32fast::hash)
 }
 
 fn check(engine: Engine, bytes: &[u8]) -> Result<()> {
@@ -93,10 +104,10 @@ fn refuse_foreign(engine: Engine, directory: &Path) -> Result<()> {
 }
 
 /// Written aside and renamed: the file is there whole or not at all.
-fn create(engine: Engine, directory: &Path) -> std::io::Result<()> {
+fn write(directory: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let aside = directory.join("FORMAT.new");
     let mut file = File::create(&aside)?;
-    file.write_all(&encode(engine))?;
+    file.write_all(bytes)?;
     file.sync_all()?;
     fail_point!("format-written");
     fs::rename(&aside, directory.join(FILE))?;
@@ -117,8 +128,19 @@ mod tests {
 
     #[test]
     fn version_1_keeps_its_bytes() {
-        assert_eq!(encode(Engine::Log), [1, 1, 0x2f, 0xc5, 0x13, 0x28]);
-        assert_eq!(encode(Engine::State), [1, 2, 0xb6, 0xcc, 0x42, 0x92]);
+        assert_eq!(encode(Engine::Log, 1), [1, 1, 0x2f, 0xc5, 0x13, 0x28]);
+        assert_eq!(encode(Engine::State, 1), [1, 2, 0xb6, 0xcc, 0x42, 0x92]);
+    }
+
+    #[test]
+    fn a_directory_has_version_1_until_it_is_raised() {
+        let directory = tempfile::tempdir().unwrap();
+        let claimed = || claim(Engine::Log, directory.path()).map(|()| fs::read(directory.path().join(FILE)).unwrap());
+        assert_eq!(claimed().unwrap(), encode(Engine::Log, 1));
+        for _ in 0..2 {
+            raise(Engine::Log, directory.path()).unwrap();
+            assert_eq!(claimed().unwrap(), [2, 1, 0x04, 0xe8, 0x40, 0xeb]);
+        }
     }
 
     #[test]

@@ -3,8 +3,11 @@
 //! They check nothing. [`check_command`](crate::check_command) checks a command once, before it is proposed.
 
 use bytes::Bytes;
-use proto::log::{Command, CompareAndSwap, Delete, DeleteRange, Operation, Put, WriteBatch, command, operation};
-use types::{ColumnFamily, KeyRange};
+use proto::log::{
+    Command, CompareAndSwap, Delete, DeleteRange, Operation, Put, RecordChange, WriteBatch, WriteRecords, command,
+    operation,
+};
+use types::{ColumnFamily, KeyRange, RecordChanges};
 
 /// Sets a key's value.
 pub fn put(family: ColumnFamily, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation {
@@ -38,6 +41,12 @@ pub fn compare_and_swap(
 ) -> Command {
     let swap = CompareAndSwap { column_family: number(family), key: key.into(), expected, value };
     Command { kind: Some(command::Kind::CompareAndSwap(swap)) }
+}
+
+/// Changes records of the system region: all in this order, or none (C1).
+pub fn records(changes: RecordChanges) -> Command {
+    let changes = changes.into_iter().map(|(key, value)| RecordChange { key, value }).collect();
+    Command { kind: Some(command::Kind::Records(WriteRecords { changes })) }
 }
 
 fn number(family: ColumnFamily) -> u32 {

@@ -38,6 +38,7 @@ pub fn check_command(command: &Command) -> Result<KeyRange, CommandError> {
             swap.expected.iter().chain(&swap.value).try_for_each(|value| check_value(value))?;
             keys.add_key(&swap.key);
         }
+        Some(command::Kind::Records(_)) => return Err(misplaced_records()),
         None => return Err(empty_command()),
     }
     Ok(keys.into_range())
@@ -132,6 +133,10 @@ pub(crate) fn check_order(start: &Bytes, end: &Bytes) -> Result<(), CommandError
 
 pub(crate) fn empty_command() -> CommandError {
     CommandError("the command is empty: it must write or compare and swap".to_owned())
+}
+
+pub(crate) fn misplaced_records() -> CommandError {
+    CommandError("only the coordinator writes records, and only to the system region".to_owned())
 }
 
 pub(crate) fn empty_batch() -> CommandError {

@@ -1,11 +1,12 @@
 //! Executing one command.
 
 use bytes::Bytes;
-use engine::{StateBatch, StateRead};
-use proto::log::{Command, CompareAndSwap, Operation, command, operation};
+use engine::meta::record_key;
+use engine::{Family, StateBatch, StateRead};
+use proto::log::{Command, CompareAndSwap, Operation, RecordChange, command, operation};
 use types::{CommandOutput, KeyRange, RegionDescriptor, RequestError, WriteResult};
 
-use crate::command::{check_order, empty_batch, empty_command, empty_operation, known_family};
+use crate::command::{check_order, empty_batch, empty_command, empty_operation, known_family, misplaced_records};
 use crate::pending::PendingBatch;
 
 /// Executes a command into the batch. A refused command leaves no trace there.
@@ -21,6 +22,7 @@ pub(crate) fn execute(
     match command.kind {
         Some(command::Kind::Write(write)) => Ok(write_all(&mut pending.batch, region, write.operations)),
         Some(command::Kind::CompareAndSwap(swap)) => compare_and_swap(pending, engine, region, swap),
+        Some(command::Kind::Records(write)) => Ok(write_records(&mut pending.batch, region, write.changes)),
         None => Ok(Err(empty_command().into())),
     }
 }
@@ -34,6 +36,19 @@ fn write_all(batch: &mut StateBatch, region: &RegionDescriptor, operations: Vec<
         if let Err(error) = add_change(batch, region, operation) {
             batch.roll_back(before);
             return Err(error);
+        }
+    }
+    Ok(CommandOutput::Written)
+}
+
+fn write_records(batch: &mut StateBatch, region: &RegionDescriptor, changes: Vec<RecordChange>) -> WriteResult {
+    if !region.is_system() {
+        return Err(misplaced_records().into());
+    }
+    for RecordChange { key, value } in changes {
+        match value {
+            Some(value) => batch.put(Family::Meta, record_key(region.id, &key), value),
+            None => batch.delete(Family::Meta, record_key(region.id, &key)),
         }
     }
     Ok(CommandOutput::Written)

@@ -282,6 +282,10 @@ impl ApplyRound {
                 self.outcome.answers.push((responder, result));
             }
         }
+        // Records are no load, and take no space in a range (C1).
+        if region.is_system() {
+            return Ok(());
+        }
         // Nothing is written inside of an entry, so the batch has only grown.
         let written = self.outcome.written.entry(region.id).or_default();
         let changes = &self.pending.batch.ops()[changes..];

@@ -75,6 +75,14 @@ impl LogEngine for WatchedLog {
         self.inner.told()
     }
 
+    fn roster(&self) -> Result<Option<Bytes>> {
+        self.inner.roster()
+    }
+
+    fn raise_format(&self) -> Result<()> {
+        self.inner.raise_format()
+    }
+
     fn markers(&self) -> Result<Vec<SnapshotMarker>> {
         self.inner.markers()
     }

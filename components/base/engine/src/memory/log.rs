@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use parking_lot::MutexGuard;
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term, planted};
 
@@ -31,6 +32,8 @@ pub(super) struct LogDisk {
     /// Whether any write was ever made durable.
     has_durable: bool,
     is_damaged: bool,
+    /// See [`LogEngine::raise_format`]. No crash undoes it.
+    pub(super) is_format_raised: bool,
     is_open: bool,
     /// Since it was opened.
     statistics: LogStatistics,
@@ -240,6 +243,15 @@ impl LogEngine for MemLogEngine {
 
     fn told(&self) -> Result<Option<Told>> {
         Ok(self.read()?.content.told())
+    }
+
+    fn roster(&self) -> Result<Option<Bytes>> {
+        Ok(self.read()?.content.roster())
+    }
+
+    fn raise_format(&self) -> Result<()> {
+        self.lock(FaultPoint::LogWrite)?.is_format_raised = true;
+        Ok(())
     }
 
     fn markers(&self) -> Result<Vec<SnapshotMarker>> {

@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use crate::{
@@ -110,6 +111,7 @@ impl RegionRecord {
             LogOp::PutIdent(_)
             | LogOp::PutInstance { .. }
             | LogOp::PutTold(_)
+            | LogOp::PutRoster(_)
             | LogOp::PutMarker(_)
             | LogOp::DropMarker { .. } => unreachable!("these are not in a region's record"),
         }
@@ -122,6 +124,7 @@ pub(super) struct Undo {
     ident: Option<Option<StoreIdent>>,
     instances: BTreeMap<StoreId, Option<InstanceId>>,
     told: Option<Option<Told>>,
+    roster: Option<Option<Bytes>>,
     markers: BTreeMap<RegionId, Option<SnapshotMarker>>,
     regions: BTreeMap<RegionId, Option<Arc<RegionRecord>>>,
 }
@@ -132,6 +135,7 @@ pub(super) struct LogContent {
     ident: Option<StoreIdent>,
     instances: BTreeMap<StoreId, InstanceId>,
     told: Option<Told>,
+    roster: Option<Bytes>,
     markers: BTreeMap<RegionId, SnapshotMarker>,
     // Shared only with what an undo keeps, so a change copies a record only while a buffered write is outstanding.
     regions: BTreeMap<RegionId, Arc<RegionRecord>>,
@@ -161,6 +165,10 @@ impl LogContent {
 
     pub(super) fn told(&self) -> Option<Told> {
         self.told
+    }
+
+    pub(super) fn roster(&self) -> Option<Bytes> {
+        self.roster.clone()
     }
 
     pub(super) fn markers(&self) -> Vec<SnapshotMarker> {
@@ -278,6 +286,12 @@ impl LogContent {
                         undo.told.get_or_insert(before);
                     }
                 }
+                LogOp::PutRoster(roster) => {
+                    let before = self.roster.replace(roster);
+                    if let Some(undo) = &mut undo {
+                        undo.roster.get_or_insert(before);
+                    }
+                }
                 LogOp::PutMarker(marker) => self.set_marker(marker.region(), Some(*marker), undo.as_deref_mut()),
                 LogOp::DropMarker { region } => self.set_marker(region, None, undo.as_deref_mut()),
                 op => self.apply_to_region(op, undo.as_deref_mut()),
@@ -324,6 +338,9 @@ impl LogContent {
         if let Some(told) = undo.told {
             self.told = told;
         }
+        if let Some(roster) = undo.roster {
+            self.roster = roster;
+        }
         for (region, before) in undo.markers {
             self.put_marker(region, before);
         }
@@ -358,6 +375,7 @@ fn region_of(op: &LogOp) -> Option<RegionId> {
         LogOp::PutIdent(_)
         | LogOp::PutInstance { .. }
         | LogOp::PutTold(_)
+        | LogOp::PutRoster(_)
         | LogOp::PutMarker(_)
         | LogOp::DropMarker { .. } => None,
     }

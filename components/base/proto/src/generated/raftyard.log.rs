@@ -2,7 +2,7 @@
 /// The data of one normal raft entry: everything that was proposed to a region in one round.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EntryBatch {
-    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone. A store refuses to apply a version that it does not know.
+    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone. A store refuses to apply a version that it does not know.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The region's epoch version when the entry was proposed; commands apply only while it is the region's own.
@@ -18,7 +18,7 @@ pub struct EntryBatch {
 /// One atomic change: all of its operations or none.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    #[prost(oneof = "command::Kind", tags = "1, 2")]
+    #[prost(oneof = "command::Kind", tags = "1, 2, 3")]
     pub kind: ::core::option::Option<command::Kind>,
 }
 /// Nested message and enum types in `Command`.
@@ -29,7 +29,23 @@ pub mod command {
         Write(super::WriteBatch),
         #[prost(message, tag = "2")]
         CompareAndSwap(super::CompareAndSwap),
+        #[prost(message, tag = "3")]
+        Records(super::WriteRecords),
     }
+}
+/// Changes records of the system region, in order. Other regions refuse it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteRecords {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<RecordChange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordChange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Absent: the record is deleted.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteBatch {

@@ -29,7 +29,7 @@ impl ConsistencyChecks {
         if !self.timer.as_mut().is_some_and(|timer| timer.fire(now)) {
             return;
         }
-        let led = around.store.regions().into_iter().filter(|view| view.role == Role::Leader);
+        let led = around.store.all_regions().into_iter().filter(|view| view.role == Role::Leader);
         if let Some(region) = next(self.last, led.map(|view| view.descriptor.id)) {
             debug!(around.logger, "a region's replicas are compared"; "region_id" => region.0);
             around.store.check_consistency(region);

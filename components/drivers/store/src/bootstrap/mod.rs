@@ -6,16 +6,14 @@
 pub mod layout;
 
 use bytes::Bytes;
-use engine::{
-    ApplyState, Birth, Durability, Family, HardState, IterRange, Lifecycle, LogBatch, LogOp, StateBatch, StoreIdent,
-    WriterId, meta,
-};
-use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
-use types::{ColumnFamily, KeyRange, LogIndex, PeerId, RegionDescriptor, Round, StoreId, Term, planted};
+use engine::{ApplyState, Durability, Family, IterRange, LogBatch, LogOp, StateBatch, StoreIdent, WriterId, meta};
+use types::system::check_birth;
+use types::{ColumnFamily, KeyRange, PeerId, RegionDescriptor, RegionId, Round, StoreId, planted};
 
 use crate::disk::{fence, read_round};
 use crate::env::Engines;
 use crate::error::StoreError;
+use crate::lifecycle::birth_records;
 
 /// The store's identity, if it is bootstrapped.
 ///
@@ -34,7 +32,7 @@ pub fn bootstrapped(engines: &Engines) -> Result<Option<StoreIdent>, StoreError>
 /// [`StoreError::Ident`] when the store is bootstrapped already, or when its state engine holds data that no bootstrap
 /// left: then the log directory is missing, and starting anew would forget what the store had promised.
 pub fn bootstrap(engines: &Engines, ident: StoreIdent, regions: &[RegionDescriptor]) -> Result<(), StoreError> {
-    make(engines, ident, regions, None)
+    make(engines, ident, regions, Content::Nothing)
 }
 
 /// [`bootstrap`] of a store whose regions hold data from the beginning: keys and values of column family `default`. They are
@@ -48,29 +46,81 @@ pub fn bootstrap_holding(
     regions: &[RegionDescriptor],
     data: &[(Bytes, Bytes)],
 ) -> Result<(), StoreError> {
-    make(engines, ident, regions, Some(data))
+    make(engines, ident, regions, Content::Data(data))
+}
+
+/// [`bootstrap`] of the store that founds a cluster with a hosted coordinator. One of the regions is the system region. Its first
+/// records and the store's roster are there with the regions, or not at all (C3).
+///
+/// # Errors
+/// As [`bootstrap`]; [`StoreError::SystemRegion`] unless the regions have exactly one system region, which [`check_birth`] accepts.
+pub fn bootstrap_system(
+    engines: &Engines,
+    ident: StoreIdent,
+    regions: &[RegionDescriptor],
+    records: &[(Bytes, Bytes)],
+    roster: Bytes,
+) -> Result<(), StoreError> {
+    let mut found = regions.iter().filter(|region| region.is_system());
+    let (Some(system), None) = (found.next(), found.next()) else {
+        return Err(StoreError::SystemRegion { cause: "a new cluster needs exactly one system region".to_owned() });
+    };
+    check_birth(system, records).map_err(|cause| StoreError::SystemRegion { cause })?;
+    make(engines, ident, regions, Content::System { region: system.id, records, roster: &roster })
+}
+
+/// The store's roster, as [`bootstrap_system`] or [`remember_roster`](crate::StoreHandle::remember_roster) got it last.
+///
+/// # Errors
+/// The log engine's.
+pub fn stored_roster(engines: &Engines) -> Result<Option<Bytes>, StoreError> {
+    Ok(engines.log.roster()?)
+}
+
+/// What a new store holds beside its regions.
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    Nothing,
+    /// Keys and values of the column family `default`.
+    Data(&'a [(Bytes, Bytes)]),
+    System {
+        region: RegionId,
+        records: &'a [(Bytes, Bytes)],
+        roster: &'a Bytes,
+    },
 }
 
 fn make(
     engines: &Engines,
     ident: StoreIdent,
     regions: &[RegionDescriptor],
-    data: Option<&[(Bytes, Bytes)]>,
+    content: Content<'_>,
 ) -> Result<(), StoreError> {
     if let Some(found) = engines.log.ident()? {
         let cause = format!("the store is bootstrapped already, as store {} of cluster {}", found.store, found.cluster);
         return Err(StoreError::Ident { cause });
     }
     let peers = own_peers(ident.store, regions)?;
-    refuse_foreign_state(engines, data.is_some())?;
-    let round = write_state(engines, ident, regions, data)?;
+    refuse_foreign_state(engines, matches!(content, Content::Data(_)))?;
+    let mut log_batch = LogBatch::default();
+    for (region, peer) in regions.iter().zip(peers) {
+        log_batch.ops.extend(birth_records(region.id, peer));
+    }
+    if let Content::System { roster, .. } = content {
+        // Before both writes: an earlier release must open no store with a system peer (C1).
+        engines.log.raise_format()?;
+        log_batch.ops.push(LogOp::PutRoster(roster.clone()));
+    }
+    // Last: a log that has the identity has all other records too (D14).
+    log_batch.ops.push(LogOp::PutIdent(ident));
+    let round = write_state(engines, ident, regions, content)?;
     fail_point!("bootstrap-state-written");
     if !planted!("bootstrap-unfenced") {
         fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
     }
     fail_point!("bootstrap-fenced");
     // After the fence: with the identity in L the store counts as complete, so S must not lose its regions any more (D14).
-    engines.log.write(log_batch(ident, regions, &peers), Durability::Synced)?;
+    engines.log.write(log_batch, Durability::Synced)?;
     fail_point!("bootstrap-log-written");
     Ok(())
 }
@@ -91,7 +141,7 @@ fn own_peers(store: StoreId, regions: &[RegionDescriptor]) -> Result<Vec<PeerId>
 fn refuse_foreign_state(engines: &Engines, with_data: bool) -> Result<(), StoreError> {
     let used = |cause: String| Err(StoreError::Ident { cause });
     for region in meta::read_regions(&*engines.state)? {
-        if region.apply_state != initial_apply_state() {
+        if region.apply_state != ApplyState::BORN {
             let id = region.descriptor.id;
             return used(format!("the log directory is empty, but the state directory holds data of region {id}"));
         }
@@ -110,49 +160,30 @@ fn write_state(
     engines: &Engines,
     ident: StoreIdent,
     regions: &[RegionDescriptor],
-    data: Option<&[(Bytes, Bytes)]>,
+    content: Content<'_>,
 ) -> Result<Round, StoreError> {
     let round = read_round(&*engines.state, WriterId::Bootstrap)?.next();
     let mut batch = StateBatch::default();
     for left_over in meta::read_regions(&*engines.state)? {
         meta::delete_region(&mut batch, left_over.descriptor.id);
+        if left_over.descriptor.is_system() {
+            meta::replace_records(&mut batch, left_over.descriptor.id, &[]);
+        }
     }
     for descriptor in regions {
-        let apply_state = initial_apply_state();
+        let apply_state = ApplyState::BORN;
         meta::put_region(&mut batch, &meta::RegionState { descriptor: descriptor.clone(), apply_state });
     }
-    if let Some(data) = data {
-        batch.delete_range(ColumnFamily::Default, KeyRange::all());
-        data.iter().for_each(|(key, value)| batch.put(ColumnFamily::Default, key.clone(), value.clone()));
+    match content {
+        Content::Nothing => {}
+        Content::Data(data) => {
+            batch.delete_range(ColumnFamily::Default, KeyRange::all());
+            data.iter().for_each(|(key, value)| batch.put(ColumnFamily::Default, key.clone(), value.clone()));
+        }
+        Content::System { region, records, .. } => meta::replace_records(&mut batch, region, records),
     }
     batch.put(Family::Meta, meta::ident_key(), ident.copy_for_state().encode());
     batch.set_round(WriterId::Bootstrap, round);
     engines.state.write(&batch)?;
     Ok(round)
-}
-
-fn log_batch(ident: StoreIdent, regions: &[RegionDescriptor], peers: &[PeerId]) -> LogBatch {
-    let mut batch = LogBatch::default();
-    for (region, peer) in regions.iter().map(|region| region.id).zip(peers.iter().copied()) {
-        let lifecycle = Lifecycle { peer: Some(peer), next_peer: PeerId(peer.0 + 1), birth: Birth::Bootstrap };
-        batch.ops.push(LogOp::PutLifecycle { region, lifecycle });
-        batch.ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: initial_hard_state() });
-    }
-    // Last: a log that has the identity has all other records too (D14).
-    batch.ops.push(LogOp::PutIdent(ident));
-    batch
-}
-
-/// What a region that is born here has applied: nothing, behind a log that begins so that new members need a snapshot.
-fn initial_apply_state() -> ApplyState {
-    ApplyState {
-        applied: LogIndex(INITIAL_LOG_INDEX),
-        applied_term: Term(INITIAL_LOG_TERM),
-        truncated: LogIndex(INITIAL_LOG_INDEX),
-        truncated_term: Term(INITIAL_LOG_TERM),
-    }
-}
-
-fn initial_hard_state() -> HardState {
-    HardState { term: Term(INITIAL_LOG_TERM), vote: PeerId(0), commit: LogIndex(INITIAL_LOG_INDEX) }
 }

@@ -272,7 +272,7 @@ impl RunningStore {
     fn statuses(&self, choose: impl Fn(&RegionView) -> bool) -> Vec<RegionStatus> {
         let handle = self.handle();
         let (sender, statuses) = unbounded();
-        for view in handle.regions().into_iter().filter(choose) {
+        for view in handle.all_regions().into_iter().filter(choose) {
             let sender = sender.clone();
             let inspector = Responder::new(move |status: Option<RegionStatus>| {
                 // The receiver waits for every sender to be gone.

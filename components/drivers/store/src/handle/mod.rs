@@ -11,6 +11,7 @@ mod reads;
 mod records;
 mod replace;
 mod splits;
+mod system;
 mod vitals;
 
 use std::collections::BTreeSet;
@@ -305,7 +306,7 @@ impl StoreHandle {
         self.shared.router.send(region, RaftMessage::Rebuild(done));
     }
 
-    /// Every region of the store, ordered by start key.
+    /// Every region of the store that has keys, ordered by start key.
     pub fn regions(&self) -> Vec<RegionView> {
         self.shared.regions.table().all()
     }

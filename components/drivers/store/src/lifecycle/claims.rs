@@ -15,6 +15,7 @@
 //! | Uninitialized | runs, without a range | | Splitting, taking over | Replacing | Leaving | Merging |
 //! | Dormant | none, waits for its parent's replay | | Splitting, awaking | | | |
 //! | Splitting | none, or the uninitialized peer's | | as before | | | |
+//! | Creating | none | | | | | |
 //! | Live | runs | | | Replacing | Leaving | Merging |
 //! | Replacing | ended | | | | | |
 //! | Fenced | runs, silent | | | Replacing | Leaving | Merging |
@@ -23,7 +24,9 @@
 //!
 //! A snapshot, and a split for a peer without a log, are also refused below the region's floor (D13).
 //!
-//! Splitting and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
+//! A decision makes a first peer of the system region Creating, if the region never had a peer here (C2).
+//!
+//! Splitting, Creating and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
 //! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
 //! (`restart`).
 
@@ -32,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use apply::arbiter::{Arbiter, Birth};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, successor};
+use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, planted, successor};
 
 use super::ends::Ends;
 
@@ -47,6 +50,8 @@ pub(crate) enum PeerState {
     Dormant,
     /// A split creates the peer. Apply has executed the split, or is just doing so.
     Splitting(Making),
+    /// A decision creates the peer (C2).
+    Creating,
     /// The peer runs, with a range.
     Live,
     /// A snapshot replaces the peer's log and state (D10).
@@ -273,8 +278,23 @@ impl Claims {
         None
     }
 
+    /// Claims a first peer of the system region. False if the region has or had a peer here: the first members have the region's
+    /// lowest ids, so this one would vote again without its promises (C2, D7).
+    pub(super) fn creates(&self, region: RegionId, peer: PeerId) -> bool {
+        let mut inner = self.inner.lock();
+        let claim = inner.claim(region);
+        if claim.state != PeerState::Absent || claim.next_peer > PeerId(0) && !planted!("created-again") {
+            return false;
+        }
+        (claim.state, claim.peer) = (PeerState::Creating, Some(peer));
+        true
+    }
+
     /// The other regions that have keys on this store which the leader of `region` claims.
     pub(super) fn rivals(&self, region: RegionId, range: &KeyRange, ended: &[EndedRegion]) -> BTreeSet<RegionId> {
+        if range.is_system() {
+            return BTreeSet::new();
+        }
         let (inner, own) = (self.inner.lock(), with_ended(region, ended));
         let inside = inner.starts.range((range.start.clone(), RegionId(0))..);
         let inside = inside.take_while(|((start, _), _)| range.is_below_end(start)).map(|((_, owner), _)| *owner);
@@ -461,7 +481,8 @@ impl Claims {
     pub(super) fn quarantine(&self, range: &KeyRange) -> Vec<RegionId> {
         let mut marked = Vec::new();
         for (region, claim) in &mut self.inner.lock().regions {
-            if claim.state != PeerState::Replacing && claim.ranges.iter().any(|own| own.overlaps(range)) {
+            if claim.state != PeerState::Replacing && claim.ranges.iter().any(|own| own.overlaps(range) || own == range)
+            {
                 claim.is_quarantined = true;
                 marked.push(*region);
             }

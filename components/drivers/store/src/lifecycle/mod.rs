@@ -8,6 +8,8 @@
 //! - **Splits ([`splits`]) and merges ([`merges`])** replay from the raft log. Children start in the round of their
 //!   parent. A merged region's peer is removed after its neighbour has the keys.
 //!
+//! The first peers of the system region come from a decision outside the store ([`system`]).
+//!
 //! Several operations can be under way at once, and those that wait for a fence (D4) share one flush. Each operation
 //! reserves its key ranges from beginning to end, so two operations never touch the same keys.
 //!
@@ -28,6 +30,7 @@ mod sources;
 mod splits;
 mod start;
 mod steps;
+mod system;
 mod uninitialized;
 mod worker;
 
@@ -35,6 +38,7 @@ use std::sync::Arc;
 
 use apply::arbiter::Arbiter;
 use crossbeam_channel::{Receiver, Sender, unbounded};
+use parking_lot::Mutex;
 use region::{ApplySnapshot, ConsistencyEffect, Destroy, Input, RangeEffect, RangeInput, RegionConfig, RegionMessage};
 use types::{KeyRange, PeerId, RegionId};
 
@@ -48,7 +52,7 @@ use crate::snapshots::Snapshots;
 
 pub(crate) use self::claims::{Claim, Claims, PeerState};
 pub(crate) use self::splits::PendingSplit;
-pub(crate) use self::steps::{StateWriter, clear, holds_keys, install};
+pub(crate) use self::steps::{StateWriter, birth_records, clear, holds_keys, install};
 pub(crate) use self::worker::LifecycleWorker;
 
 /// A task for the lifecycle's queue.
@@ -87,6 +91,8 @@ pub(crate) struct Lifecycle {
     tasks: Sender<Task>,
     queue: Receiver<Task>,
     early: EarlyVotes,
+    /// Held while a system peer is created, because a writer of S writes one batch at a time (D3).
+    creation: Mutex<()>,
 }
 
 impl Lifecycle {
@@ -112,6 +118,7 @@ impl Lifecycle {
             tasks,
             queue,
             early: EarlyVotes::new(env.config.region.capacities.early_votes),
+            creation: Mutex::default(),
         }
     }
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use engine::{Family, IterRange, SnapshotMarker, StateBatch, StateEngine, WriterId, meta};
+use engine::{
+    Birth, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, WriterId, meta,
+};
 use snapshot::Received;
-use types::{ColumnFamily, KeyRange, Round};
+use types::{ColumnFamily, KeyRange, PeerId, RegionId, Round};
 
 use crate::disk::{fence, read_round};
 use crate::error::StoreError;
@@ -40,6 +42,15 @@ impl StateWriter {
     pub(crate) fn fence(&self) -> Result<(), StoreError> {
         fence(&*self.state, &[(WriterId::Lifecycle, self.written)])
     }
+}
+
+/// L's records of a peer that is born with its region, and durable in S already (D7).
+pub(crate) fn birth_records(region: RegionId, peer: PeerId) -> [LogOp; 2] {
+    let lifecycle = Lifecycle { peer: Some(peer), next_peer: PeerId(peer.0 + 1), birth: Birth::Bootstrap };
+    [
+        LogOp::PutLifecycle { region, lifecycle },
+        LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN },
+    ]
 }
 
 /// Adds range tombstones to a batch. A crash may undo them like any other write (D6).
@@ -86,7 +97,7 @@ pub(crate) fn install(
     // Before the files: a tombstone that is written after an ingest would delete the ingested keys (D10).
     let mut batch = StateBatch::default();
     marker.absorbed.iter().for_each(|(region, _)| meta::delete_region(&mut batch, *region));
-    for range in &marker.clear {
+    for range in marker.clear.iter().filter(|range| !range.is_system()) {
         clear_keys(&*writer.state, &mut batch, range)?;
     }
     if !batch.is_empty() {

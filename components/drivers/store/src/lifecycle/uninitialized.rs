@@ -1,8 +1,9 @@
 //! Uninitialized peers: peers that a message creates (D7).
 
 use engine::{Birth, Durability, HardState, Invitation, LogBatch, LogOp};
-use region::{Input, RangeInput, RegionMessage, Restored};
+use region::{Input, MessageType, RangeInput, RegionMessage, Restored};
 use slog::{debug, info};
+use types::limits::INITIAL_LOG_INDEX;
 use types::{EndedRegion, KeyRange, PeerId};
 
 use super::Lifecycle;
@@ -23,10 +24,16 @@ impl Lifecycle {
     /// The new peer has no range. A snapshot, or the split of its parent, gives it one.
     pub(super) fn create_peer(&self, message: RegionMessage) -> Result<(), StoreError> {
         let (region, to) = (message.region, message.to);
-        let Some(range) = message.range.clone().filter(|range| !range.is_empty()) else { return Ok(()) };
+        let Some(range) = message.range.clone().filter(KeyRange::fits_a_region) else { return Ok(()) };
         // The largest id is refused, because no later peer could have a larger one.
         let possible = to.id.0 > 0 && to.id.0 < u64::MAX && region.0 > 0;
         if !possible || message.from.store_id == to.store_id {
+            return Ok(());
+        }
+        // Only a leader can fill an uninitialized peer. Before the system region has had one, such a peer would keep the decision
+        // out, and a majority of these peers could never elect a leader (C2).
+        let is_vote = message.raft.get_msg_type() != MessageType::MsgHeartbeat;
+        if range.is_system() && is_vote && message.raft.index <= INITIAL_LOG_INDEX {
             return Ok(());
         }
         if let Some(reason) = self.claims.invite(region, to.id, &range, message.range_changes.ended()) {
@@ -40,6 +47,10 @@ impl Lifecycle {
                 self.keep_early_vote(*message);
             }
             return Ok(());
+        }
+        if range.is_system() {
+            // Before the peer's first record (C1).
+            self.env.engines.log.raise_format()?;
         }
         let invitation =
             Invitation { by: message.from.id, store: message.from.store_id, conf_ver: message.epoch.conf_ver };

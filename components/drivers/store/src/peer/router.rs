@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use apply::ApplyTask;
-use region::{Apply, Completion, Input, RegionMessage};
+use proto::log::command;
+use region::{Apply, Completion, Input, RegionMessage, Request};
 use runtime::system::{SendError, System, SystemConfig};
 use types::{Generation, RegionId, RequestError};
 
@@ -152,6 +153,11 @@ impl Router {
     #[expect(clippy::result_large_err, reason = "the message is as large as the input")]
     fn admit(&self, input: Input) -> Result<RaftMessage, Input> {
         let Some(bytes) = input.log_bytes() else { return Ok(input.into()) };
+        // Users' writes must not keep the coordinator's few records out (C1).
+        if matches!(&input, Input::Request(Request::Write(write)) if matches!(write.command.kind, Some(command::Kind::Records(_))))
+        {
+            return Ok(RaftMessage::Charged(input, self.unwritten.force(bytes)));
+        }
         match self.unwritten.admit(bytes) {
             Some(charge) => Ok(RaftMessage::Charged(input, charge)),
             None => Err(input),

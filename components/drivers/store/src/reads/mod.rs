@@ -18,7 +18,8 @@
 //! - No user data leave the store before the check of the range guard (V1). `unchecked` is the one place of this rule.
 //! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
 //!
-//! Reading order: [`query`], `unchecked`, `local` with `read_leases`, `fast`, `worker`, `cursor` with `pairs`, `scanner`.
+//! Reading order: [`query`], `unchecked`, `local` with `read_leases`, `fast`, `worker`, `cursor` with `pairs`, `scanner`. The
+//! reads of a hosted coordinator are in `system`.
 
 mod checksum;
 mod cursor;
@@ -28,6 +29,7 @@ mod pairs;
 pub mod query;
 mod read_leases;
 mod scanner;
+mod system;
 mod unchecked;
 mod worker;
 

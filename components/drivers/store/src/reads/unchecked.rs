@@ -1,6 +1,6 @@
 //! Rule V1: first a grant, then the engine, then the check of the range guard.
 //!
-//! The fast read and the read workers reach the state engine only through this file. The types keep the order: a read needs a
+//! The fast read and the read workers reach user data only through this file. The types keep the order: a read needs a
 //! grant, and gives its data only after the check. Any time may pass between the steps.
 
 use std::sync::Arc;

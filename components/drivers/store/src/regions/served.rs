@@ -46,6 +46,7 @@ impl RequestKind {
     pub(crate) fn of_write(command: &Command) -> Option<Self> {
         let operations = match command.kind.as_ref()? {
             command::Kind::CompareAndSwap(_) => return Some(Self::Put),
+            command::Kind::Records(_) => return None,
             command::Kind::Write(batch) => &batch.operations,
         };
         let kinds = operations.iter().filter_map(|operation| match operation.kind.as_ref()? {

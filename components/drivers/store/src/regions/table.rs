@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use region::{ReadLease, Role};
-use types::{RegionDescriptor, RegionId, StoreId};
+use types::{RegionDescriptor, RegionId, StoreId, planted};
 
 use super::flow::Counters;
 use crate::env::RegionView;
@@ -18,7 +18,8 @@ pub(crate) struct Leased {
     pub(crate) counters: Arc<Counters>,
 }
 
-/// Regions by id and by start key. Ranges of one store's regions never overlap.
+/// Regions by id and by start key. Ranges of one store's regions never overlap. The system region has no start key here,
+/// because it would hide the region with the keys behind its own start (C1).
 #[derive(Default)]
 pub(crate) struct RegionTable {
     inner: RwLock<Inner>,
@@ -28,6 +29,7 @@ pub(crate) struct RegionTable {
 struct Inner {
     by_id: BTreeMap<RegionId, RegionView>,
     by_start: BTreeMap<Bytes, RegionId>,
+    system: BTreeSet<RegionId>,
     /// The newest read lease of each region that is led here.
     leased: BTreeMap<RegionId, Arc<Leased>>,
     /// How many members the regions have on each store.
@@ -46,7 +48,12 @@ impl Inner {
         for peer in &view.descriptor.peers {
             *self.hosts.entry(peer.store_id).or_default() += 1;
         }
-        self.by_start.insert(view.descriptor.range.start.clone(), view.descriptor.id);
+        if view.descriptor.is_system() {
+            self.system.insert(view.descriptor.id);
+        }
+        if !view.descriptor.is_system() || planted!("system-region-indexed") {
+            self.by_start.insert(view.descriptor.range.start.clone(), view.descriptor.id);
+        }
         self.by_id.insert(view.descriptor.id, view);
         assert!(self.by_start.len() <= self.by_id.len(), "the index has a start key of a region that is gone");
         assert!(self.leaders <= self.by_id.len(), "the table counts more leaders than regions");
@@ -60,6 +67,7 @@ impl Inner {
     /// Takes a view out. The read lease stays, because a changed view may follow.
     fn remove(&mut self, id: RegionId) -> Option<RegionView> {
         let view = self.by_id.remove(&id)?;
+        self.system.remove(&id);
         self.leaders -= usize::from(view.role == Role::Leader);
         for peer in &view.descriptor.peers {
             self.hosts.entry(peer.store_id).and_modify(|members| *members -= 1);
@@ -210,7 +218,18 @@ impl RegionTable {
         inner.by_id.get(id).filter(|view| view.descriptor.range.contains(key)).cloned()
     }
 
-    /// All regions, ordered by start key.
+    /// The system region. Of several, the one with the highest version.
+    pub(crate) fn system(&self) -> Option<RegionView> {
+        let inner = self.inner.read();
+        inner
+            .system
+            .iter()
+            .filter_map(|id| inner.by_id.get(id))
+            .max_by_key(|view| view.descriptor.epoch.version)
+            .cloned()
+    }
+
+    /// All regions with keys, ordered by start key.
     pub(crate) fn all(&self) -> Vec<RegionView> {
         let inner = self.inner.read();
         inner.by_start.values().filter_map(|id| inner.by_id.get(id).cloned()).collect()

@@ -8,7 +8,7 @@ pub mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::{ApplyState, Birth, Durability, HardState, Lifecycle, LogBatch, LogOp, RegionLog, StoreIdent, meta};
+use engine::{ApplyState, Birth, Durability, Lifecycle, LogBatch, RegionLog, StoreIdent, meta};
 use region::Restored;
 use slog::Logger;
 use types::{End, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, planted};
@@ -17,7 +17,7 @@ use self::finish::finish;
 use crate::env::Engines;
 use crate::error::StoreError;
 use crate::lifecycle::restore::{fenced, initialized, refuse, uninitialized};
-use crate::lifecycle::{Claim, PeerState};
+use crate::lifecycle::{Claim, PeerState, birth_records};
 
 /// What a store starts from.
 pub(crate) struct Recovered {
@@ -105,7 +105,8 @@ fn without_state(ident: StoreIdent, log: &RegionLog) -> Result<(Claim, Option<Re
     }
 }
 
-/// Writes the records of children whose split is durable in S and was not heard of any more by L (D8).
+/// Writes the records of children whose split is durable in S and unknown to L (D8), and likewise of a new system
+/// peer (C2).
 ///
 /// S never forgets what it holds now, so that they are as good as born with it.
 fn adopt<'a>(
@@ -120,9 +121,7 @@ fn adopt<'a>(
         let Some(peer) = peer.map(|peer| peer.id) else {
             return Err(refuse(region, "it is in the state engine and not in the log engine".to_owned()));
         };
-        let lifecycle = Lifecycle { peer: Some(peer), next_peer: PeerId(peer.0 + 1), birth: Birth::Bootstrap };
-        batch.ops.push(LogOp::PutLifecycle { region, lifecycle });
-        batch.ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN });
+        batch.ops.extend(birth_records(region, peer));
     }
     if !batch.is_empty() {
         engines.log.write(batch, Durability::Synced)?;
@@ -146,7 +145,7 @@ fn check_overlaps(regions: &[Restored]) -> Result<(), StoreError> {
         .iter()
         .filter(|region| !region.fenced)
         .map(|region| &region.descriptor)
-        .filter(|region| !region.peers.is_empty());
+        .filter(|region| !region.peers.is_empty() && !region.is_system());
     let mut ordered: Vec<&RegionDescriptor> = with_range.collect();
     ordered.sort_by(|left, right| left.range.start.cmp(&right.range.start));
     for pair in ordered.windows(2) {

@@ -22,9 +22,14 @@ pub struct Survey {
 /// Reads both engines, whether the store runs or not. `None` where no store was made yet.
 ///
 /// # Errors
-/// The engines'.
+/// The engines'; [`StoreError::SystemRegion`] if the store has a roster, because a second coordinator would repeat ids and timestamps.
 pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     let Some(ident) = engines.log.ident()? else { return Ok(None) };
+    if engines.log.roster()?.is_some() {
+        let cause =
+            "the cluster's coordinator lives in its stores: start no other one, and give clients the stores' addresses";
+        return Err(StoreError::SystemRegion { cause: cause.to_owned() });
+    }
     let regions = meta::read_regions(&*engines.state)?.into_iter().map(|region| region.descriptor);
     let regions: Vec<RegionDescriptor> = regions.collect();
     let met = engines.log.instances()?.into_iter().map(|(store, _)| store.0);

@@ -99,7 +99,8 @@ impl SnapshotWorker {
             Ok(_) => return self.give_up(&request, &"not enough is applied yet"),
             Err(error) => return self.give_up(&request, &error),
         };
-        if !request.must_be_tiny {
+        // The records of the system region need no file on this disk (C1).
+        if !request.must_be_tiny && !source.region.is_system() {
             let bytes = env.engines.state.approximate_bytes(&source.region.range);
             if bytes.is_ok_and(|bytes| !snapshots.disk.fits_temporary_file(bytes)) {
                 return self.give_up(&request, &NO_SPACE);
@@ -122,7 +123,9 @@ impl SnapshotWorker {
                 self.give_up(&building.request, &"the receiver's disk is full");
             }
             // Other writers may fill the disk meanwhile.
-            Ok(BuildStep::More) if !self.snapshots.disk.fits_temporary_file(0) => {
+            Ok(BuildStep::More)
+                if !building.source.descriptor.is_system() && !self.snapshots.disk.fits_temporary_file(0) =>
+            {
                 self.give_up(&building.request, &NO_SPACE);
             }
             Ok(BuildStep::More) => {

@@ -126,7 +126,7 @@ impl SplitChecker {
                 self.due.remove(&(pass, region));
             }
             match self.regions.table().get(region) {
-                Some(view) if view.role == Role::Leader => {
+                Some(view) if view.role == Role::Leader && !view.descriptor.is_system() => {
                     self.check(&view.descriptor, now, &mut budget)?;
                     self.plan(region, now);
                 }

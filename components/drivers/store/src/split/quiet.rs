@@ -76,6 +76,10 @@ impl QuietRegions {
             if begun == MAX_MERGES || !fits || !is_free || !is_quiet(left) {
                 continue;
             }
+            // In a store with a roster, the coordinator decides about merges.
+            if self.env.engines.log.roster()?.is_some() {
+                break;
+            }
             if is_small(&self.env, left, right)? {
                 begin(&self.store, &self.env, left.descriptor.id, right);
                 (begun, taken) = (begun + 1, Some(right.descriptor.id));

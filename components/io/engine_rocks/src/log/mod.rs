@@ -14,11 +14,13 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
+use engine::log::decode_roster;
 use engine::{
     Durability, EngineError, Entry, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog, Result, SnapshotMarker,
     StoreIdent, Told,
 };
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::statistics::{Histogram, Ticker};
 use rocksdb::{
     ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, FlushOptions, Options, WriteOptions, properties,
@@ -34,7 +36,8 @@ use crate::config::LogEngineConfig;
 use crate::error::Engine;
 use crate::gauges::{EngineGauges, compaction_bytes};
 use crate::keys::{
-    IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, TOLD_KEY, entry_key, marker_key, parse_entry_key, parse_instance_key,
+    IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, ROSTER_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
+    parse_instance_key,
 };
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::options::hurry_compactions;
@@ -72,6 +75,8 @@ pub struct RocksLogEngine {
     /// About how many bytes of deleted entries may still be on disk.
     dead_bytes: AtomicU64,
     is_low_on_space: AtomicBool,
+    /// Held while the `FORMAT` file is replaced.
+    format: Mutex<()>,
     logger: Logger,
 }
 
@@ -119,6 +124,7 @@ impl RocksLogEngine {
             poison,
             dead_bytes,
             is_low_on_space,
+            format: Mutex::default(),
             logger,
         })
     }
@@ -202,6 +208,15 @@ impl LogEngine for RocksLogEngine {
 
     fn told(&self) -> Result<Option<Told>> {
         self.get(&TOLD_KEY)?.map(|bytes| decoded(Told::decode(&bytes))).transpose()
+    }
+
+    fn roster(&self) -> Result<Option<Bytes>> {
+        self.get(&ROSTER_KEY)?.map(|bytes| decoded(decode_roster(&bytes))).transpose()
+    }
+
+    fn raise_format(&self) -> Result<()> {
+        let _one_writer = self.format.lock();
+        format::raise(Engine::Log, self.db.path())
     }
 
     fn markers(&self) -> Result<Vec<SnapshotMarker>> {

@@ -13,7 +13,7 @@ use engine::{ApplyState, Entry, EntryType};
 use prost::Message as _;
 use proto::log::{Admin, Command, EntryBatch, admin};
 use slog::info;
-use types::entry::{BOUNDARY_CONTEXT, context_of, version_of};
+use types::entry::{BOUNDARY_CONTEXT, RECORDS_ENTRY_VERSION, context_of, version_of};
 use types::{CommandKind, EndedRegion, FrozenRegion, LogIndex, RangeChanges, RegionEpoch, Term};
 
 use super::Core;
@@ -89,7 +89,9 @@ impl Core {
         admin: Option<Admin>,
     ) -> Result<Option<(Term, LogIndex)>, RegionError> {
         let region_version = self.descriptor.epoch.version;
-        let batch = EntryBatch { version: version_of(kind), region_version, commands, admin };
+        let has_records = kind == CommandKind::User && self.descriptor.is_system();
+        let version = if has_records { RECORDS_ENTRY_VERSION } else { version_of(kind) };
+        let batch = EntryBatch { version, region_version, commands, admin };
         match self.node.propose(context_of(kind).to_vec(), batch.encode_to_vec()) {
             Ok(()) => {
                 let raft = &self.node.raft;

@@ -50,6 +50,8 @@ fn grows(command: &Command) -> bool {
             let family = ColumnFamily::from_number(swap.column_family);
             swap.value.is_some() && !family.is_some_and(|family| is_reserved(family, &swap.key))
         }
+        // The records are bounded, and a new store cannot join without a write of them (C1).
+        Some(command::Kind::Records(_)) => planted!("records-count-as-growth"),
         None => false,
     }
 }

@@ -21,8 +21,9 @@ pub(crate) fn descriptor_of(core: &Core, snapshot: &Snapshot) -> Option<RegionDe
     let own = descriptor.peer(core.peer().id)?;
     let (epoch, ours) = (descriptor.epoch, core.descriptor().epoch);
     // Raft would panic at an impossible configuration.
-    let sound = descriptor.has_sound_members() && !descriptor.range.is_empty();
+    let sound = descriptor.has_sound_members() && descriptor.range.fits_a_region();
     let fits = sound
+        && (!core.is_initialized() || descriptor.is_system() == core.descriptor().is_system())
         && descriptor.id == core.region()
         && epoch.conf_ver < MAX_NUMBER
         && epoch.version < MAX_NUMBER

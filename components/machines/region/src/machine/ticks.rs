@@ -144,7 +144,7 @@ impl Region {
                 member.id == core.peer().id || core.silence_of(member.store_id).is_some()
             }
         };
-        !core.config().sleep
+        !self.may_sleep()
             || core.committed() < due
             || leader.requests.has_reads()
             || leader.is_changing()
@@ -158,6 +158,11 @@ impl Region {
             || leader.health.is_any_disk_full(core) && self.sleep.is_in_use()
             || !leader.lease.is_fortified(core)
             || !core.descriptor().peers.iter().all(needs_none)
+    }
+
+    /// The system region never sleeps, because every client may need it at once (C1).
+    fn may_sleep(&self) -> bool {
+        self.core.config().sleep && !self.core.descriptor().is_system()
     }
 
     /// Whether the peer is a member that has its state.
@@ -193,7 +198,7 @@ impl Region {
                 || self.needs_heartbeats(leader, core.last_index())
                 || is_idle && leader.log.has_idle_log(core, &self.log, &leader.health)
         };
-        if !core.config().sleep
+        if !self.may_sleep()
             || self.requests.has_writes()
             || self.has_task()
             || self.leader.as_deref().map_or_else(|| self.misses_leader(), leader_waits)
@@ -223,7 +228,9 @@ impl Region {
             self.members.note_leader();
         }
         let pace = match self.needed_pace() {
-            Pace::Awake if !self.sleep.is_in_use() && self.waits_in_vain() => Pace::Spare,
+            Pace::Awake if !self.sleep.is_in_use() && !self.core.descriptor().is_system() && self.waits_in_vain() => {
+                Pace::Spare
+            }
             pace => pace,
         };
         self.sleep.settle(&self.core, pace, self.leader.is_some());

@@ -2,7 +2,7 @@
 
 use engine::Entry;
 use prost::Message as _;
-use proto::log::Command;
+use proto::log::{Command, command};
 use types::{CommandKind, LogIndex, RequestError, Term, WriteResponder, planted};
 
 use super::{LeaderRequests, Requests};
@@ -80,8 +80,18 @@ impl Gathered {
 }
 
 /// Checks a write's keys and size, and that raft would take it. Returns the bytes that the write takes in an entry.
-pub(crate) fn check_write(core: &Core, Proposal { command, keys, tenure, .. }: &Proposal) -> Result<u64, RequestError> {
+pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, RequestError> {
+    let Proposal { header, command, keys, tenure, .. } = proposal;
     let (region, range) = (core.region(), &core.descriptor().range);
+    let has_records = matches!(command.kind, Some(command::Kind::Records(_)));
+    // The system region takes only records, and no other region takes them (C1).
+    if has_records != range.is_system() {
+        return Err(RequestError::RegionNotFound { region });
+    }
+    // Gathered writes end with the leadership, so this is the term of their entry too (C5).
+    if has_records && header.term != Some(core.term()) {
+        return Err(RequestError::StaleCommand { region });
+    }
     if tenure.as_ref().is_some_and(Tenure::has_ended) && !planted!("write-outlives-tenure") {
         return Err(RequestError::StaleCommand { region });
     }

@@ -28,6 +28,9 @@ pub fn pair_hash(family: Family, key: &[u8], value: &[u8]) -> u64 {
 pub fn command_hash(command: &Command) -> u64 {
     match &command.kind {
         None => 0,
+        Some(command::Kind::Records(write)) => write.changes.iter().fold(3, |hash, change| {
+            part(part(hash, change.value.is_some().into(), &change.key), 0, change.value.as_deref().unwrap_or_default())
+        }),
         Some(command::Kind::Write(write)) => write.operations.iter().fold(1, |hash, operation| match &operation.kind {
             None => part(hash, 0, b""),
             Some(operation::Kind::Put(put)) => {

@@ -221,6 +221,7 @@ impl LogContent {
                     self.instances.insert(*store, *instance);
                 }
                 LogOp::PutTold(told) => self.told = Some(*told),
+                LogOp::PutRoster(_) => {}
                 LogOp::PutMarker(marker) => {
                     self.markers.insert(marker.region(), (**marker).clone());
                 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{EntryType, Family};
+use engine::{EntryType, Family, meta};
 use layer::Mutation;
 use prost::Message as _;
 use proto::log::{
@@ -218,8 +218,20 @@ impl Replay {
                 changes.into_iter().flatten().for_each(|change| self.make(change));
             }
             Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
-            None => {}
+            Some(command::Kind::Records(write)) if self.descriptor.is_system() => {
+                write.changes.into_iter().for_each(|change| self.set_record(&change.key, change.value));
+            }
+            Some(command::Kind::Records(_)) | None => {}
         }
+    }
+
+    /// Sets or deletes a record of the system region.
+    pub(super) fn set_record(&mut self, key: &[u8], value: Option<Bytes>) {
+        let place = (Family::Meta, meta::record_key(self.descriptor.id, key));
+        self.make(match value {
+            Some(value) => Change::Set(place, value),
+            None => Change::Remove(place),
+        });
     }
 
     fn compare_and_swap(&mut self, swap: CompareAndSwap) {

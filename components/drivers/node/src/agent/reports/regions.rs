@@ -93,7 +93,7 @@ impl RegionReports {
 
     /// Has every region reported that is led here.
     pub(in crate::agent) fn report_all(&mut self, store: &StoreHandle) {
-        let led = store.regions().into_iter().filter(|view| view.role == Role::Leader);
+        let led = store.all_regions().into_iter().filter(|view| view.role == Role::Leader);
         self.due.extend(led.map(|view| view.descriptor.id));
     }
 

@@ -40,7 +40,7 @@ impl Measurements {
     /// The regions that were not measured with their present range.
     pub(super) fn missing(&self, regions: &[RegionStatus]) -> Vec<RegionDescriptor> {
         let is_missing = |region: &&RegionDescriptor| {
-            self.0.get(&region.id).is_none_or(|known| known.version != region.epoch.version)
+            !region.is_system() && self.0.get(&region.id).is_none_or(|known| known.version != region.epoch.version)
         };
         regions.iter().map(|status| &status.descriptor).filter(is_missing).cloned().collect()
     }

@@ -35,6 +35,7 @@ fn every_request_has_an_answer_in_every_state() {
         (making(How::Anew), None, Some(making(How::Anew)), false),
         (making(How::TakingOver), None, Some(making(How::TakingOver)), false),
         (making(How::Awaking), None, Some(making(How::Awaking)), false),
+        (PeerState::Creating, None, None, false),
         (PeerState::Live, None, None, true),
         (PeerState::Replacing, None, None, false),
         (PeerState::Fenced, None, None, true),
