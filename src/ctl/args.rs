@@ -11,6 +11,9 @@ use overview::Ailment;
 use super::data::DataCommand;
 use super::error::CtlError;
 
+/// The default addresses of a playground or a single coordinator, and of a server.
+pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
+
 /// Regions that a list shows unless it is told otherwise.
 const LIST_LIMIT: usize = 256;
 
@@ -30,9 +33,9 @@ const EVERYWHERE: &str = "Options of every command";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = NOTES)]
 pub struct CtlArgs {
-    /// The coordinator's addresses, with commas between them; the first that answers is asked.
+    /// Servers of the cluster, or its coordinator, with commas between them; the first that answers is asked.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "HOST:PORT,…", value_delimiter = ',',
-        env = "RAFTYARD_PD", default_value = "127.0.0.1:2379")]
+        env = "RAFTYARD_PD", default_values = DEFAULT_PD)]
     pub pd: Vec<String>,
     /// Print JSON instead of tables. Keys and values in it are hex.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
@@ -40,7 +43,7 @@ pub struct CtlArgs {
     /// Keys and values are written as hex, in and out, instead of as escaped text.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
-    /// Do not ask before a command that lowers the number of copies. Without a terminal, there is no question anyway.
+    /// Do not ask before a command that lowers the number of copies or cannot be undone. Without a terminal, there is no question anyway.
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
     pub yes: bool,
     /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for each answer.
@@ -97,6 +100,17 @@ Exit status: 0 success, 1 invalid answer, 2 invalid arguments, 3 the coordinator
 pub enum CtlCommand {
     #[command(flatten)]
     Data(DataCommand),
+    /// Found a new cluster, and wait until it serves. Run it once, at one of the seeds, when all seeds run.
+    Init {
+        /// Replicas of each region; without the flag, the server's setting coordinator.replicas, which is 3 by default.
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+        replicas: Option<u32>,
+    },
+    /// Show the coordinator's voters and leader, transfer its leadership, or move it into the stores.
+    Coordinator {
+        #[command(subcommand)]
+        command: Option<CoordinatorCommand>,
+    },
     /// Show the current problems of the cluster, the most severe first.
     Health,
     /// Show problems, stores and the busiest regions, and refresh them on a terminal. `q` quits.
@@ -167,6 +181,7 @@ impl CtlCommand {
             Self::Scheduler(args) => !matches!(args.command, None | Some(SchedulerCommand::Show)),
             Self::Rule(args) => !matches!(args.command, None | Some(RuleCommand::Show)),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
+            Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
             Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } => true,
             _ => false,
         }
@@ -182,6 +197,20 @@ impl CtlCommand {
             _ => false,
         }
     }
+}
+
+/// What may be done with the coordinator; without any of these, it is shown.
+#[derive(Clone, Debug, Subcommand)]
+pub enum CoordinatorCommand {
+    /// Show the stores that host the coordinator, and the one that leads.
+    Show,
+    /// Let the voter on a store lead the coordinator, and wait until it serves.
+    Transfer {
+        /// The store's id.
+        store: u64,
+    },
+    /// Move the process `raftyard coordinator` into the stores of its cluster. Cannot be undone.
+    MoveIn,
 }
 
 /// `raftyard ctl locks`.

@@ -1,4 +1,4 @@
-//! The question before a command that lowers the number of copies.
+//! The question before a command that lowers the number of copies, or that cannot be undone.
 
 use std::io::{self, IsTerminal};
 

@@ -69,6 +69,35 @@ pub enum CtlError {
         "this cluster is of the kind {0}, and has no transactions and no locks: only a new cluster can take `--api txn`"
     )]
     NoTransactions(ClusterKind),
+    /// The server has joined no cluster.
+    #[error(
+        "this server has joined no cluster: found a new one with `raftyard ctl init`, or check that the seeds of its --join run"
+    )]
+    NotFounded,
+    /// The command is for a hosted coordinator.
+    #[error(
+        "this address is no server that hosts a coordinator: name a server with --pd; a cluster under a coordinator in a process \
+         of its own needs no `init`, and has no leadership to transfer"
+    )]
+    NotHosted,
+    /// The process does not know `move-in`.
+    #[error(
+        "this process cannot move in: give --pd the address of `raftyard coordinator`, and upgrade that process first"
+    )]
+    CannotMoveIn,
+    /// The cluster exists, and serves no client.
+    #[error("cluster {cluster} is founded, but does not serve yet; `raftyard ctl init` waits again. {why}")]
+    NotReady {
+        /// The cluster's id.
+        cluster: u64,
+        /// Its most severe problem.
+        why: String,
+    },
+    /// The effect of a command has not come in time.
+    #[error(
+        "the wait for {0} has ended, and the command may still take effect: check the stores, and repeat the command"
+    )]
+    Unfinished(String),
     /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
@@ -96,6 +125,11 @@ impl CtlError {
             Self::EvictionEnded(_) => "RY-CTL-021",
             Self::StillNeeded { .. } => "RY-CTL-022",
             Self::NoTransactions(_) => "RY-CTL-023",
+            Self::NotFounded => "RY-CTL-024",
+            Self::NotHosted => "RY-CTL-025",
+            Self::CannotMoveIn => "RY-CTL-026",
+            Self::NotReady { .. } => "RY-CTL-027",
+            Self::Unfinished(_) => "RY-CTL-028",
         })
     }
 }
@@ -107,7 +141,11 @@ impl From<CtlError> for Failure {
             CtlError::Key(_) | CtlError::Usage(_) | CtlError::RuleFile(_) => Self::configuration(&error, code),
             CtlError::Data(error) => error.failure(),
             CtlError::Io(_) => Self::failed(&error, code),
+            CtlError::NotReady { .. } | CtlError::Unfinished(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Declined
+            | CtlError::NotFounded
+            | CtlError::NotHosted
+            | CtlError::CannotMoveIn
             | CtlError::NoTransactions(_)
             | CtlError::StillLeads { .. }
             | CtlError::StillNeeded { .. }

@@ -10,6 +10,7 @@
 mod args;
 mod config;
 mod confirm;
+mod coordinator;
 mod data;
 pub mod error;
 mod everywhere;
@@ -27,17 +28,20 @@ mod top;
 
 use std::time::Duration;
 
-use client::admin::{AskError, Borders, read};
+use client::admin::{AskError, Borders, STATUS_TIMEOUT, read};
 use client::http::Method;
+use client::{ClientError, PdError};
 pub use overview::answers;
+use overview::hosting::Mode;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
 use types::{ClusterKind, RegionId};
 
 use answers::Region;
 pub use args::CtlArgs;
-use args::CtlCommand;
+use args::{CtlCommand, DEFAULT_PD};
 pub use client::admin::Cluster;
+use data::DataError;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
@@ -49,21 +53,49 @@ use output::{Output, Side, table, tell_decision};
 /// [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let cluster = Cluster::new(args.pd.clone(), Duration::from_secs(args.timeout)).secured(args.security.open()?);
+    let security = args.security.open()?;
+    let cluster =
+        |pd: &[String]| Cluster::new(pd.to_vec(), Duration::from_secs(args.timeout)).secured(security.clone());
     let keys = if args.hex { Notation::Hex } else { Notation::Escaped };
     let output = Output { json: args.json, keys, borders: Borders::default(), cluster: None };
     runtime.block_on(async {
-        match execute(args, &cluster, output).await {
-            // A store listens for clients in another protocol. That says more than how the protocol failed.
-            Err(error @ CtlError::Ask(AskError::NoAnswer { who: Whom::Pd, .. })) => {
-                match data::connect(args, Duration::ZERO).await {
-                    Err(CtlError::Data(stranger)) if stranger.is_no_pd() => Err(stranger.into()),
-                    _ => Err(error),
-                }
+        let mut args = args.clone();
+        // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
+        if args.pd == DEFAULT_PD {
+            let first = cluster(&args.pd[..1]).with_timeout(STATUS_TIMEOUT).hosting().await;
+            if !matches!(first, Err(AskError::Unreachable { .. })) {
+                args.pd.truncate(1);
             }
+        }
+        let cluster = cluster(&args.pd);
+        match execute(&args, &cluster, output).await {
+            Err(error) => Err(explained(&args, &cluster, error).await),
             done => done,
         }
     })
+}
+
+/// Where a process does not answer as a coordinator, the kind of that process says more than the failure of the protocol.
+async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlError {
+    let is_silent = match &error {
+        CtlError::Ask(AskError::NoAnswer { who: Whom::Pd, .. }) => true,
+        CtlError::Ask(
+            AskError::Stranger { who: Whom::Pd, .. } | AskError::Refused { who: Whom::Pd, status: 503, .. },
+        ) => false,
+        CtlError::Data(DataError::Client(ClientError::Pd(PdError::Unreachable { .. }))) => false,
+        _ => return error,
+    };
+    let hosting = cluster.with_timeout(STATUS_TIMEOUT).hosting().await.unwrap_or_default();
+    if hosting.mode == Mode::Empty {
+        return CtlError::NotFounded;
+    }
+    if (is_silent || hosting.mode == Mode::Single && hosting.store_id.is_some())
+        && let Err(CtlError::Data(stranger)) = data::connect(args, Duration::ZERO).await
+        && stranger.is_no_pd()
+    {
+        return stranger.into();
+    }
+    error
 }
 
 /// The id of the cluster that is about to get a command; `None` when the coordinator does not tell.
@@ -77,11 +109,13 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
 
 async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
-    let yes = args.yes;
+    let (yes, timeout) = (args.yes, Duration::from_secs(args.timeout));
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
     let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
     let output = Output { borders: Borders::of(kind), cluster: id, ..output };
     match &args.command {
+        CtlCommand::Init { replicas } => coordinator::init(cluster, output, *replicas, timeout).await,
+        CtlCommand::Coordinator { command } => coordinator::run(cluster, output, command.as_ref(), yes, timeout).await,
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
@@ -89,9 +123,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
         CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
-        CtlCommand::Scheduler(scheduler) => {
-            scheduler::run(cluster, output, scheduler.command.as_ref(), Duration::from_secs(args.timeout)).await
-        }
+        CtlCommand::Scheduler(scheduler) => scheduler::run(cluster, output, scheduler.command.as_ref(), timeout).await,
         CtlCommand::Rule(args) => rule::run(cluster, output, args.command.as_ref(), yes).await,
         CtlCommand::Split { keys } => split(cluster, output, keys).await.inspect(|()| tell_decision(kind)),
         CtlCommand::Transfer { region, store } => {

@@ -37,7 +37,7 @@ impl Census {
         // Stores tell of regions that the coordinator does not know. One store alone may only be cut off from their leaders.
         let known: BTreeSet<u64> = poll.regions.iter().map(|region| region.id).collect();
         for (region, stores) in probes.leaderless() {
-            if !known.contains(&region.0) && (stores > 1 || !probes.silent.is_empty()) {
+            if poll.has_keys(region.0) && !known.contains(&region.0) && (stores > 1 || !probes.silent.is_empty()) {
                 census.lost.insert(region.0, Loss::NoLeader);
             }
         }
@@ -49,6 +49,7 @@ impl Census {
             _ => None,
         });
         let stalled = probes.all_vitals().flat_map(|(_, vitals)| &vitals.stalled).chain(unserved).copied();
+        let stalled = stalled.filter(|region| poll.has_keys(*region));
         census.stalled = stalled.filter(|region| has_quorum(region) && !census.frozen.contains(region)).collect();
         census
     }

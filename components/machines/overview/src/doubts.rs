@@ -10,6 +10,7 @@ use bytes::Bytes;
 use types::{Instant, KeyRange, StoreId};
 
 use crate::answers::{Draining, Operator, Region, Store, StoreNow};
+use crate::hosting::Mode;
 use crate::poll::{Doubt, Poll};
 
 /// A doubt is a problem after this time. It is longer than the time after which a store says why a region stands still.
@@ -112,6 +113,9 @@ fn find(poll: &Poll) -> BTreeMap<Doubt, Finding> {
             let keys = Some(KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()));
             found.insert(Doubt::Unserved(region.id), Finding { keys, is_explained: service == Service::Explained });
         }
+    }
+    if poll.hosting.mode == Mode::Hosted && (poll.pd_error.is_some() || poll.hosting.serving.is_none()) {
+        found.insert(Doubt::Coordinator, Finding::default());
     }
     for gap in poll.gaps() {
         found.insert(Doubt::Gap(gap.start.clone()), Finding { keys: Some(gap), is_explained: false });

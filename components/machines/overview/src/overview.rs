@@ -24,6 +24,10 @@ pub struct Overview {
     pub unix_ms: u64,
     /// Whether the coordinator answers. If not, stores and regions are told by the stores.
     pub placement_driver: bool,
+    /// The store that leads a hosted coordinator.
+    pub coordinator_store: Option<u64>,
+    /// The stores with a voter of a hosted coordinator.
+    pub coordinator_voters: Vec<u64>,
     /// `raw`, `txn` or `open`.
     pub kind: String,
     /// Only a transactional cluster has them.
@@ -125,6 +129,8 @@ impl Overview {
         Self {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
+            coordinator_store: poll.hosting.serving.as_ref().and(poll.hosting.leader),
+            coordinator_voters: poll.hosting.voters.clone(),
             kind: poll.kind.to_string(),
             safe_points: poll.safe_points(),
             problems: find(poll, &census, unix_ms),

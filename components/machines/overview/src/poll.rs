@@ -8,6 +8,7 @@ use types::{ClusterKind, KeyRange, StoreId};
 use crate::answers::{CoordinatorNow, Operator, Region, Store};
 use crate::balance::{Balance, Rule};
 use crate::collection::{Barrier, Collection, SafePointsRow};
+use crate::hosting::Hosting;
 use crate::quorum::Probes;
 
 /// All answers of the coordinator and the stores.
@@ -19,6 +20,8 @@ pub struct Poll {
     pub unanswered: Vec<(&'static str, String)>,
     /// How the coordinator's process is.
     pub coordinator: CoordinatorNow,
+    /// Where the coordinator runs.
+    pub hosting: Hosting,
     /// What the cluster stores.
     pub kind: ClusterKind,
     /// What holds the safe points back.
@@ -55,6 +58,11 @@ impl Poll {
         Some(SafePointsRow { gc: newest.gc_safe_point, txn, age_seconds: newest.age_seconds })
     }
 
+    /// Whether a region holds keys. Stores also name the system region, whose problems are the coordinator's (C1).
+    pub(crate) fn has_keys(&self, region: u64) -> bool {
+        self.hosting.region_id != Some(region)
+    }
+
     /// The rule that places a region.
     pub(crate) fn rule_of(&self, region: &Region) -> Option<&Rule> {
         self.balance.rule_of(&KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()))
@@ -87,6 +95,8 @@ impl Poll {
 /// Something that is not proven to be healthy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
+    /// No store serves the hosted coordinator.
+    Coordinator,
     /// No store shows a leader of this region that serves.
     Unserved(u64),
     /// The coordinator knows no region for the keys from this one on.

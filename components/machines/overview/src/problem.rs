@@ -4,6 +4,7 @@
 
 mod balance;
 mod collection;
+mod coordinator;
 mod regions;
 mod repairs;
 mod stores;
@@ -48,6 +49,10 @@ macro_rules! kinds {
 }
 
 kinds! {
+    /// The server has joined no cluster.
+    NotFounded = "not-founded",
+    /// A new cluster gives no routes yet.
+    AwaitsCopies = "awaits-copies",
     /// Keys can be neither read nor written.
     NoQuorum = "no-quorum",
     /// Regions have waited for a merge for long, and do not serve.
@@ -68,6 +73,8 @@ kinds! {
     StoresCutOff = "stores-cut-off",
     /// A store answers and does not serve.
     StoreNotServing = "store-not-serving",
+    /// The voters of the hosted coordinator have no leader that serves.
+    CoordinatorLeaderless = "coordinator-leaderless",
     /// Nothing moves regions, and clients that start find none.
     PdSilent = "pd-silent",
     /// A store will soon take no writes.
@@ -80,6 +87,10 @@ kinds! {
     StaleLocks = "stale-locks",
     /// Regions have fewer working voters than they should have.
     ReplicasMissing = "replicas-missing",
+    /// The hosted coordinator has fewer working voters than it should have.
+    CoordinatorVotersMissing = "coordinator-voters-missing",
+    /// The wall clock of one of its voters differs from the clocks of the others.
+    ClockDiffers = "clock-differs",
     /// Repairs are switched off, or a drain or an operator stands still.
     RepairsStalled = "repairs-stalled",
     /// Stores take no new replica for lack of space.
@@ -158,10 +169,7 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     problems.extend(repairs::find(poll));
     problems.extend(balance::find(poll));
     problems.extend(collection::find(poll, census, unix_ms));
-    problems.extend(poll.pd_error.as_ref().map(|error| {
-        let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
-        Problem::new(Kind::PdSilent, text)
-    }));
+    problems.extend(coordinator::find(poll));
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }

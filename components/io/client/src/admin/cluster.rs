@@ -37,7 +37,7 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The coordinator's addresses; the first that answers is asked.
-    pd: Vec<String>,
+    pub(super) pd: Vec<String>,
     timeout: Duration,
     security: Security,
 }
@@ -68,13 +68,21 @@ impl Cluster {
         self.at_pd(method, &format!("{PD_PREFIX}{path}"), body).await
     }
 
-    async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
+    pub(super) async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
         let mut last = AskError::NoPd;
         for address in &self.pd {
             match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
-                Err(error @ AskError::Unreachable { .. }) => last = error,
+                // A process that runs says more about the failure than an address without a process.
+                Err(AskError::Unreachable { .. }) if !matches!(last, AskError::NoPd | AskError::Unreachable { .. }) => {
+                }
+                // A server that has not joined yet knows none of the coordinator's paths.
+                Err(error @ (AskError::Unreachable { .. } | AskError::Stranger { .. })) => last = error,
                 // A command may have been carried out: another address must not get it, too.
-                Err(error @ AskError::NoAnswer { .. }) if method == Method::Get => last = error,
+                Err(error @ (AskError::NoAnswer { .. } | AskError::Refused { status: 503, .. }))
+                    if method == Method::Get =>
+                {
+                    last = error
+                }
                 answer => return answer,
             }
         }
@@ -99,7 +107,7 @@ impl Cluster {
         self.ask(Whom::Store(store.id()), address, method, path, body).await
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         who: Whom,
         address: &str,

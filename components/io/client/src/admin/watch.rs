@@ -9,6 +9,7 @@ use overview::Overview;
 use overview::Poll;
 use overview::answers::{Operator, Region, Store, StoreRegion};
 use overview::collection::GcState;
+use overview::hosting::Hosting;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -92,13 +93,14 @@ impl Watch {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, regions, operators, settings, balance, coordinator, gc, ()) = tokio::join!(
+        let (stores, regions, operators, settings, balance, coordinator, hosting, gc, ()) = tokio::join!(
             self.cluster.stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
             self.cluster.balance_if_served(),
             self.cluster.coordinator(),
+            self.cluster.hosting(),
             self.cluster.gc_state(),
             probe(&mut poll.probes, &self.cluster, known)
         );
@@ -106,6 +108,9 @@ impl Watch {
             *known = stores;
             regions
         });
+        if known.is_empty() && regions.is_err() {
+            *known = hosting.as_ref().map(Hosting::roster).unwrap_or_default();
+        }
         // Those that have joined since are asked now. Those that have left have no say.
         probe(&mut poll.probes, &self.cluster, known).await;
         poll.probes.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));
@@ -122,12 +127,14 @@ impl Watch {
                 poll.settings.replicas.take_if(|_| balance.is_err());
                 poll.balance = or_default(balance, "its schedulers and rules", &mut poll);
                 poll.coordinator = or_default(coordinator, "its status", &mut poll);
+                poll.hosting = or_default(hosting, "its voters", &mut poll);
                 if poll.kind == ClusterKind::TXN {
                     poll.barriers = or_default(gc, "its safe points", &mut poll).barriers();
                 }
             }
             Err(error) => {
                 poll.pd_error = Some(error.cause());
+                poll.hosting = hosting.unwrap_or_default();
                 // The coordinator's last state of these stores may be wrong by now.
                 let answers = &poll.probes.answers;
                 for store in poll.stores.iter_mut().filter(|store| answers.contains_key(&store.id())) {

@@ -5,6 +5,7 @@ use super::*;
 use crate::answers::{Store, StoreNow, Vitals};
 use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::doubts::GRACE;
+use crate::hosting::{Clock, Hosting, Mode, Serving};
 use crate::{Ailment, Doubts, Overview};
 use types::Instant;
 
@@ -567,4 +568,79 @@ fn locks_below_the_safe_point_are_a_problem() {
     });
     let [problem] = &find(&poll)[..] else { panic!("{:?}", find(&poll)) };
     assert!(problem.kind == Kind::StaleLocks && problem.text.contains("5 locks in regions 7 and 9"), "{problem:?}");
+}
+
+/// The id of the system region in [`hosted`].
+const SYSTEM: u64 = 5;
+
+/// A healthy cluster whose three stores host the coordinator.
+fn hosted() -> Poll {
+    let serving = Some(Serving { wanted_voters: 3, is_ready: true, clocks: Vec::new() });
+    let (region_id, leader, voters) = (Some(SYSTEM), Some(2), vec![1, 2, 3]);
+    let mut poll = proven();
+    poll.hosting = Hosting { mode: Mode::Hosted, region_id, leader, voters, serving, ..Hosting::default() };
+    vitals(&mut poll, 2).led.insert(SYSTEM);
+    assert_eq!(find(&poll), []);
+    poll
+}
+
+fn text(poll: &Poll, kind: Kind) -> String {
+    find(poll).into_iter().find(|problem| problem.kind == kind).unwrap_or_else(|| panic!("{:?}", texts(poll))).text
+}
+
+#[test]
+fn a_hosted_coordinator_needs_all_of_its_voters() {
+    let changes: [(fn(&mut Poll), &str); 5] = [
+        (|poll| silence(poll, &[3]), "2 of 3 voters: store 3 is out of reach"),
+        (|poll| _ = vitals(poll, 1).leaderless.insert(SYSTEM), "2 of 3 voters: store 1 is out of reach"),
+        (|poll| _ = vitals(poll, 1).behind.insert(SYSTEM), "2 of 3 voters: store 1 is out of reach"),
+        (|poll| poll.hosting.voters[0] = 8, "2 of 3 voters: store 8 is out of reach"),
+        (|poll| poll.hosting.voters = vec![2], "1 of 3 voters: `raftyard ctl operator`"),
+    ];
+    for (change, expected) in changes {
+        let mut poll = hosted();
+        change(&mut poll);
+        let text = text(&poll, Kind::CoordinatorVotersMissing);
+        assert!(text.contains(expected), "{text}");
+    }
+    let mut poll = hosted();
+    poll.hosting.serving = None;
+    assert_eq!(kinds(&poll), [Kind::NotChecked]);
+}
+
+#[test]
+fn an_election_of_the_coordinator_is_waited_for_and_no_region_is_blamed() {
+    let mut poll = hosted();
+    (poll.pd_error, poll.hosting.serving) = (Some("not leader".to_owned()), None);
+    for now in poll.probes.answers.values_mut() {
+        now.regions_without_leader.push(SYSTEM);
+    }
+    vitals(&mut poll, 2).stalled.insert(SYSTEM);
+    let mut doubts = Doubts::default();
+    doubts.weigh(&mut poll.clone(), Instant::ORIGIN);
+    assert!(doubts.is_open(Instant::ORIGIN));
+    vitals(&mut poll, 2).unproven.insert(SYSTEM);
+    assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::CoordinatorLeaderless], [0; 4]));
+    silence(&mut poll, &[1, 3]);
+    assert!(text(&poll, Kind::CoordinatorLeaderless).contains("on stores 1, 2 and 3: start stores 1 and 3."));
+}
+
+#[test]
+fn a_new_cluster_says_what_it_waits_for() {
+    let hosting = Hosting { mode: Mode::Empty, ..Hosting::default() };
+    let empty = Poll { pd_error: Some("no such path".to_owned()), hosting, ..Poll::default() };
+    assert_eq!(kinds(&empty), [Kind::NotFounded]);
+
+    let mut poll = hosted();
+    poll.hosting.serving.as_mut().unwrap().is_ready = false;
+    assert!(text(&poll, Kind::AwaitsCopies).contains("copies under way"));
+    poll.stores.pop();
+    assert!(text(&poll, Kind::AwaitsCopies).contains("2 of 3 stores run. Start 1 more store with --join"));
+}
+
+#[test]
+fn a_clock_that_differs_is_named() {
+    let mut poll = hosted();
+    poll.hosting.serving.as_mut().unwrap().clocks = vec![Clock { store_id: 3, ahead_ms: -7400 }];
+    assert_eq!(texts(&poll), ["The clock of store 3 is 7 s behind the cluster's clock: set the time on its machine."]);
 }

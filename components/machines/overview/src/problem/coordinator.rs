@@ -1,0 +1,94 @@
+//! A coordinator that does not answer, and the voters of a hosted coordinator.
+
+use std::collections::BTreeSet;
+
+use types::StoreId;
+
+use super::{Kind, Problem, agree, count, name};
+use crate::hosting::{Clock, Mode};
+use crate::poll::Poll;
+
+pub(super) fn find(poll: &Poll) -> Vec<Problem> {
+    if let Some(error) = &poll.pd_error {
+        return vec![outage(poll, error)];
+    }
+    if poll.hosting.mode != Mode::Hosted {
+        return Vec::new();
+    }
+    let Some(serving) = &poll.hosting.serving else {
+        let text = "The store that leads the coordinator did not report its voters: `raftyard ctl coordinator` names the store.";
+        return vec![Problem::new(Kind::NotChecked, text.to_owned())];
+    };
+    let copies = (!serving.is_ready).then(|| awaits_copies(poll));
+    let clocks = serving.clocks.iter().map(clock);
+    copies.into_iter().chain(too_few_voters(poll, serving.wanted_voters)).chain(clocks).collect()
+}
+
+/// Why the coordinator does not answer, as far as a server tells it.
+fn outage(poll: &Poll, error: &str) -> Problem {
+    let hosting = &poll.hosting;
+    if hosting.mode == Mode::Empty {
+        let text = "This server has joined no cluster. For a new cluster, start all seeds of --join and run `raftyard ctl init` \
+                    once. If the cluster exists, start its other stores, and check --join.";
+        return Problem::new(Kind::NotFounded, text.to_owned());
+    }
+    if hosting.mode == Mode::Single || hosting.serving.is_some() {
+        let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
+        return Problem::new(Kind::PdSilent, text);
+    }
+    let voters: BTreeSet<u64> = hosting.voters.iter().copied().collect();
+    let silent: BTreeSet<u64> =
+        voters.iter().copied().filter(|id| poll.probes.silent.contains(&StoreId(*id))).collect();
+    let why = if silent.is_empty() {
+        "check the network between them, and their logs".to_owned()
+    } else {
+        format!("start {}", name("store", &silent))
+    };
+    let text = format!(
+        "The coordinator has no leader. It needs most of its voters, on {}: {why}. Transactions and new clients wait, and no \
+         region is moved.",
+        name("store", &voters)
+    );
+    Problem::new(Kind::CoordinatorLeaderless, text).of_stores(&voters)
+}
+
+fn awaits_copies(poll: &Poll) -> Problem {
+    let joined = poll.stores.iter().filter(|store| !poll.probes.silent.contains(&store.id())).count();
+    let why = match poll.settings.replicas.filter(|replicas| joined < *replicas) {
+        Some(replicas) => format!(
+            "{joined} of {replicas} stores run. Start {} with --join, or lower replication.max-replicas",
+            count((replicas - joined) as u64, "more store")
+        ),
+        None => "`raftyard ctl operator` shows the copies under way".to_owned(),
+    };
+    let text = format!("The new cluster serves no client until each region has all of its replicas: {why}.");
+    Problem::new(Kind::AwaitsCopies, text)
+}
+
+/// A voter does not work when its store is silent or given up, or when the voter has lost touch with the leader.
+fn too_few_voters(poll: &Poll, wanted: usize) -> Option<Problem> {
+    let (hosting, probes) = (&poll.hosting, &poll.probes);
+    let works = |id: StoreId| {
+        let lags = probes.vitals(id).zip(hosting.region_id);
+        let lags =
+            lags.is_some_and(|(vitals, region)| vitals.leaderless.contains(&region) || vitals.behind.contains(&region));
+        !lags && !probes.silent.contains(&id) && poll.stores.iter().any(|store| store.id() == id)
+    };
+    let missing: BTreeSet<u64> = hosting.voters.iter().copied().filter(|id| !works(StoreId(*id))).collect();
+    let working = hosting.voters.len().saturating_sub(missing.len());
+    let why = if missing.is_empty() {
+        "`raftyard ctl operator` shows whether another store is getting one".to_owned()
+    } else {
+        format!("{} {} out of reach", name("store", &missing), agree(&missing, "is", "are"))
+    };
+    let text = format!("The coordinator has {working} of {wanted} voters: {why}.");
+    (working < wanted).then(|| Problem::new(Kind::CoordinatorVotersMissing, text).of_stores(&missing))
+}
+
+fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {
+    let (seconds, side) = (ahead_ms.unsigned_abs() / 1000, if ahead_ms < 0 { "behind" } else { "ahead of" });
+    let text = format!(
+        "The clock of store {store_id} is {seconds} s {side} the cluster's clock: set the time on its machine."
+    );
+    Problem::of_store(Kind::ClockDiffers, StoreId(store_id), text)
+}
