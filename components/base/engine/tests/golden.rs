@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 
-use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION};
+use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION, decode_roster, encode_roster};
 use engine::marker::MARKER_VERSION;
 use engine::meta::{self, META_FORMAT_VERSION};
 use engine::{
@@ -197,6 +197,11 @@ fn told() {
 }
 
 #[test]
+fn roster() {
+    check("roster", bytes::Bytes::from("abc"), |roster| encode_roster(roster), decode_roster);
+}
+
+#[test]
 fn region_descriptor() {
     let peer = |id: u64, store: u64, role| Peer { id: PeerId(id), store_id: StoreId(store), role };
     let descriptor = RegionDescriptor {
@@ -253,6 +258,8 @@ fn keys() {
     assert_eq!(meta::gone_key(RegionId(258), PeerId(51)), golden("gone_key"));
     assert_eq!(meta::gap_key(RegionId(258)), golden("gap_key"));
     assert_eq!(meta::end_key(RegionId(258)), golden("end_key"));
+    assert_eq!(meta::record_key(RegionId(258), b"ab"), golden("record_key"));
+    assert!(meta::record_keys(RegionId(u64::MAX)).contains(&meta::record_key(RegionId(u64::MAX), b"\xFF")));
     assert_eq!(meta::ident_key(), golden("ident_key"));
     assert_eq!(WriterId::Bootstrap.key(), golden("round_bootstrap_key"));
     assert_eq!(WriterId::Lifecycle.key(), golden("round_lifecycle_key"));
@@ -282,5 +289,5 @@ fn every_file_is_checked() {
         let name = file.strip_suffix(".hex").expect("golden files end in .hex");
         assert!(source.contains(&format!("\"{name}\"")), "{file} is of no test");
     }
-    assert_eq!(files.len(), 31);
+    assert_eq!(files.len(), 33);
 }

@@ -180,11 +180,11 @@ impl Manifest {
         let region = reader.descriptor()?;
         let (index, term) = (reader.u64()?.into(), reader.u64()?.into());
         let (kind, count) = (reader.u8()?, reader.u32()?);
-        let content = match kind {
-            INLINE => Content::Inline(read_many(count, || read_pair(&mut reader))?),
-            FILES => Content::Files(read_many(count, || read_file(&mut reader))?),
-            RECORDS if version == RECORDS_VERSION => Content::Records(read_many(count, || read_record(&mut reader))?),
-            other => return Err(reader.impossible("content", other.into()).into()),
+        let content = match (version, kind) {
+            (MANIFEST_FORMAT_VERSION, INLINE) => Content::Inline(read_many(count, || read_pair(&mut reader))?),
+            (MANIFEST_FORMAT_VERSION, FILES) => Content::Files(read_many(count, || read_file(&mut reader))?),
+            (RECORDS_VERSION, RECORDS) => Content::Records(read_many(count, || read_record(&mut reader))?),
+            _ => return Err(reader.impossible("content", kind.into()).into()),
         };
         reader.finish()?;
         let manifest = Self { region, index, term, content };

@@ -59,8 +59,26 @@ fn version_1_keeps_its_bytes() {
 }
 
 #[test]
+fn only_the_system_region_has_records_and_version_2() {
+    let system = |content| {
+        let mut manifest = manifest(content);
+        manifest.region.range = KeyRange::system();
+        manifest
+    };
+    let (a, b) = (("a".into(), "one".into()), ("b".into(), Bytes::new()));
+    let records = Content::Records(vec![a.clone(), b.clone()]);
+    assert_eq!(system(records.clone()).encode(), golden("manifest_records"));
+    assert_eq!(Manifest::decode(&golden("manifest_records")), Ok(system(records.clone())));
+    for wrong in [manifest(records), system(Content::Inline(Vec::new()))] {
+        assert_eq!(refusal(&wrong), ManifestError::Impossible { field: "content" });
+    }
+    let unordered = system(Content::Records(vec![b, a]));
+    assert_eq!(refusal(&unordered), ManifestError::Impossible { field: "order of records" });
+}
+
+#[test]
 fn every_damage_is_noticed() {
-    for bytes in [golden("manifest_inline"), golden("manifest_files")] {
+    for bytes in [golden("manifest_inline"), golden("manifest_files"), golden("manifest_records")] {
         for at in 0..bytes.len() {
             for change in 1..=u8::MAX {
                 let mut damaged = bytes.clone();
@@ -83,7 +101,7 @@ fn resealed(bytes: &[u8], at: usize, byte: u8) -> Vec<u8> {
 
 #[test]
 fn no_sealed_bytes_make_it_panic() {
-    for bytes in [golden("manifest_inline"), golden("manifest_files")] {
+    for bytes in [golden("manifest_inline"), golden("manifest_files"), golden("manifest_records")] {
         for at in 0..bytes.len() - 4 {
             for byte in 0..=u8::MAX {
                 // What is accepted must be what it says: it is written back to the same bytes.
@@ -93,8 +111,8 @@ fn no_sealed_bytes_make_it_panic() {
                 }
             }
         }
-        let newer = Manifest::decode(&resealed(&bytes, 0, 2));
-        assert!(matches!(newer, Err(ManifestError::Record(DecodeError::Version { version: 2, .. }))));
+        let newer = Manifest::decode(&resealed(&bytes, 0, 3));
+        assert!(matches!(newer, Err(ManifestError::Record(DecodeError::Version { version: 3, .. }))));
     }
 }
 

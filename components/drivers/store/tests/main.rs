@@ -27,6 +27,7 @@ mod stale;
 mod stepped;
 mod support;
 mod survey;
+mod system;
 mod threads;
 mod transcripts;
 mod unwritten;

@@ -1,6 +1,6 @@
 //! What an entry of the raft log holds, byte by byte; `docs/format.md` describes it. These bytes lie on disks: a change of
-//! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge; neither changed anything
-//! else.
+//! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge, version 4 the changes of
+//! records; none changed anything else.
 
 use bytes::Bytes;
 use prost::Message;
@@ -53,6 +53,25 @@ fn compare_and_swaps() {
             b"\x1a\x08\x12\x06\x12\x01k\x22\x01a",         // expected to be absent, then "a"
         ],
     );
+}
+
+#[test]
+fn changes_of_records_have_version_4() {
+    let records = build::records(vec![("a".into(), Some(Bytes::new())), ("b".into(), None)]);
+    let batch = |version| EntryBatch { version, ..batch(vec![records.clone()], None) };
+    check(
+        &batch(4),
+        &[
+            b"\x08\x04\x10\x02",
+            b"\x1a\x0e\x1a\x0c",          // a command that changes records
+            b"\x0a\x05\x0a\x01a\x12\x00", // "a" is empty
+            b"\x0a\x03\x0a\x01b",         // "b" is deleted
+        ],
+    );
+    for version in 1..=5 {
+        let entry = engine::Entry { data: batch(version).encode_to_vec().into(), ..Default::default() };
+        assert_eq!(crate::entry::read(1.into(), entry).is_ok(), version == 4);
+    }
 }
 
 #[test]

@@ -90,6 +90,7 @@ impl Regions {
     fn check_tiles(&self) -> Result<(), Violation> {
         let mut ranges: Vec<(&KeyRange, RegionId)> =
             self.newest.iter().map(|(region, descriptor)| (&descriptor.range, *region)).collect();
+        ranges.retain(|(range, _)| !range.is_system());
         ranges.sort_by(|left, right| left.0.start.cmp(&right.0.start));
         let Some((first, last)) = ranges.first().zip(ranges.last()) else { return Ok(()) };
         let gap = ranges.windows(2).find(|pair| pair[0].0.end != pair[1].0.start || pair[0].0.end.is_empty());

@@ -73,7 +73,7 @@ fn difference(store: StoreId, state: &StateAccount, truth: &RegionTruth, ledger:
     let content = truth.replay().content();
     let mut expected = content.iter();
     let account = ledger.store(store)?;
-    for (key, value) in account.state.pairs(&state.descriptor.range) {
+    for (key, value) in account.state.content(&state.descriptor) {
         match expected.next() {
             Some((of_log, wanted)) if of_log == key && wanted == value => {}
             wanted => return Some(format!("it holds {key:?} = {value:?}, the log has {wanted:?} there")),

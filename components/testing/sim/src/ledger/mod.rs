@@ -246,9 +246,9 @@ impl Ledger {
         }
         for region in self.changes.iter().map(|change| change.region) {
             if let Some(now) = account.state.regions().get(&region)
-                && !self.regions.contains_key(&region)
+                && self.regions.get(&region).is_none_or(RegionTruth::is_undecided)
             {
-                self.regions.insert(region, RegionTruth::new(now)?);
+                self.regions.insert(region, RegionTruth::new(now, &account.state)?);
             }
         }
         Ok(())

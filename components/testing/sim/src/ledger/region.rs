@@ -9,7 +9,7 @@ use types::{InstanceId, LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, Term
 
 use super::log::{LogAccount, Slot};
 use super::replay::{Neighbours, Outcome, Replay};
-use super::state::StateAccount;
+use super::state::{StateAccount, StateLedger};
 
 /// Most peers of a region whose logs are followed at a time, removed ones included.
 const MAX_PEERS: usize = 64;
@@ -87,13 +87,16 @@ impl RegionTruth {
     /// A region as it was born with a cluster, before any entry of its log.
     ///
     /// # Errors
-    /// When it has data, because no log explains them.
-    pub fn new(account: &StateAccount) -> Result<Self, String> {
+    /// When it has users' data, because no log explains them. A system region is born with its records (C3).
+    pub fn new(account: &StateAccount, state: &StateLedger) -> Result<Self, String> {
         let ApplyState { applied, applied_term, truncated, truncated_term } = account.apply_state;
-        if account.digest != 0 {
+        if account.digest != 0 && !account.descriptor.is_system() {
             return Err(format!("region {} appears with data, and out of nothing", account.descriptor.id));
         }
-        let replay = Replay::new(account.descriptor.clone(), (truncated, truncated_term));
+        let mut replay = Replay::new(account.descriptor.clone(), (truncated, truncated_term));
+        for ((_, key), value) in state.content(&account.descriptor) {
+            replay.set_record(key.clone(), Some(value.clone()));
+        }
         Ok(Self::beginning_at(applied, applied_term, replay))
     }
 
@@ -126,6 +129,12 @@ impl RegionTruth {
     /// The index behind which the region's log begins; no log holds it.
     pub fn origin(&self) -> LogIndex {
         self.origin.0
+    }
+
+    /// Whether the region is a system region that no log engine has known yet. A founder that crashes at this point decides anew,
+    /// with other first records.
+    pub fn is_undecided(&self) -> bool {
+        self.replay.descriptor.is_system() && self.bits.is_empty()
     }
 
     /// The newest index that any store has applied.

@@ -104,7 +104,8 @@ impl Replay {
     }
 
     fn execute_all(&mut self, version: u64, commands: Vec<Command>, outcome: &mut Outcome) {
-        outcome.commands.extend(commands.iter().map(command_hash));
+        // No client asks for the commands of the system region.
+        outcome.commands.extend(commands.iter().filter(|_| !self.descriptor.is_system()).map(command_hash));
         if version == self.descriptor.epoch.version && self.frozen.is_none() {
             commands.into_iter().for_each(|command| self.execute(command, outcome));
         }
@@ -219,15 +220,17 @@ impl Replay {
             }
             Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
             Some(command::Kind::Records(write)) if self.descriptor.is_system() => {
-                write.changes.into_iter().for_each(|change| self.set_record(&change.key, change.value));
+                for change in write.changes {
+                    self.set_record(meta::record_key(self.descriptor.id, &change.key), change.value);
+                }
             }
             Some(command::Kind::Records(_)) | None => {}
         }
     }
 
-    /// Sets or deletes a record of the system region.
-    pub(super) fn set_record(&mut self, key: &[u8], value: Option<Bytes>) {
-        let place = (Family::Meta, meta::record_key(self.descriptor.id, key));
+    /// Sets or deletes a record of the system region, by its key in `meta`.
+    pub(super) fn set_record(&mut self, key: Bytes, value: Option<Bytes>) {
+        let place = (Family::Meta, key);
         self.make(match value {
             Some(value) => Change::Set(place, value),
             None => Change::Remove(place),

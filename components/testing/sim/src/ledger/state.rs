@@ -25,7 +25,7 @@ pub struct StateAccount {
     pub descriptor: RegionDescriptor,
     /// How far its log is applied.
     pub apply_state: ApplyState,
-    /// The digest of its users' data.
+    /// The digest of its users' data, or of a system region's records.
     pub digest: u64,
 }
 
@@ -110,6 +110,17 @@ impl StateLedger {
     pub fn pairs<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = (&'a Key, &'a Bytes)> {
         let families = Family::ALL.into_iter().filter(|family| *family != Family::Meta);
         families.flat_map(|family| self.within(family, range)).map(|(key, held)| (key, &held.value))
+    }
+
+    /// What a region holds, in order of family and key: its users' pairs, or its records.
+    pub fn content(&self, region: &RegionDescriptor) -> impl Iterator<Item = (&Key, &Bytes)> {
+        self.held_by(region).into_iter().map(|(key, held)| (key, &held.value))
+    }
+
+    fn held_by(&self, region: &RegionDescriptor) -> Vec<(&Key, &Held)> {
+        let range = if region.is_system() { meta::record_keys(region.id) } else { region.range.clone() };
+        let families = Family::ALL.into_iter().filter(|family| (*family == Family::Meta) == region.is_system());
+        families.flat_map(|family| self.within(family, &range)).collect()
     }
 
     /// Whether a peer's end is written and not done with (D9).
@@ -232,9 +243,8 @@ impl StateLedger {
         let removed = before.as_ref().map_or(0, |held| held.hash);
         let delta = added.wrapping_sub(removed);
         self.digest.add(key.0, delta);
-        if key.0 != Family::Meta
-            && let Some(account) = self.owner(&key.1).and_then(|region| self.regions.get_mut(&region))
-        {
+        let owner = if key.0 == Family::Meta { system_region_of(&key.1) } else { self.owner(&key.1) };
+        if let Some(account) = owner.and_then(|region| self.regions.get_mut(&region)) {
             account.digest = account.digest.wrapping_add(delta);
         }
         cut.replaced.push((key, before));
@@ -251,7 +261,7 @@ impl StateLedger {
         doomed.into_iter().for_each(|key| self.set(key, None, cut));
     }
 
-    fn within<'a>(&'a self, family: Family, range: &'a KeyRange) -> impl Iterator<Item = (&'a Key, &'a Held)> {
+    fn within(&self, family: Family, range: &KeyRange) -> impl Iterator<Item = (&Key, &Held)> {
         let from_start = self.pairs.range((family, range.start.clone())..);
         from_start.take_while(move |((of, key), _)| *of == family && range.is_below_end(key))
     }
@@ -283,17 +293,17 @@ impl StateLedger {
         }
         let Some(descriptor) = descriptor else { return Ok(()) };
         let same_range = before.as_ref().filter(|before| before.descriptor.range == descriptor.range);
-        let digest = same_range.map_or_else(|| self.digest_of(&descriptor.range), |before| before.digest);
+        let digest = same_range.map_or_else(|| self.digest_of(&descriptor), |before| before.digest);
         let apply_state = before.map(|before| before.apply_state).unwrap_or_default();
-        self.starts.insert(descriptor.range.start.clone(), region);
+        if !descriptor.is_system() {
+            self.starts.insert(descriptor.range.start.clone(), region);
+        }
         self.regions.insert(region, StateAccount { descriptor, apply_state, digest });
         Ok(())
     }
 
-    fn digest_of(&self, range: &KeyRange) -> u64 {
-        let families = Family::ALL.into_iter().filter(|family| *family != Family::Meta);
-        let hashes = families.flat_map(|family| self.within(family, range)).map(|(_, held)| held.hash);
-        hashes.fold(0, u64::wrapping_add)
+    fn digest_of(&self, region: &RegionDescriptor) -> u64 {
+        self.held_by(region).into_iter().map(|(_, held)| held.hash).fold(0, u64::wrapping_add)
     }
 
     /// Reads a changed region's apply state.
@@ -301,6 +311,9 @@ impl StateLedger {
         let record = self.pairs.get(&(Family::Meta, meta::apply_state_key(change.region)));
         match (self.regions.get_mut(&change.region), record) {
             (Some(account), Some(held)) => account.apply_state = ApplyState::decode(&held.value).map_err(unreadable)?,
+            (None, None) if self.within(Family::Meta, &meta::record_keys(change.region)).next().is_some() => {
+                return Err(format!("the system region {} is gone, and its records are left (C1)", change.region));
+            }
             (None, None) => {}
             _ => return Err(format!("region {} has only half of its records", change.region)),
         }
@@ -365,6 +378,12 @@ fn region_record(key: &[u8]) -> Option<(RegionId, bool)> {
     let [0x01, id @ .., suffix @ (0x01 | 0x02)] = key else { return None };
     let region = RegionId(u64::from_be_bytes(id.try_into().ok()?));
     Some((region, *suffix == 0x01))
+}
+
+/// The system region of a record's key (`docs/format.md`).
+fn system_region_of(key: &[u8]) -> Option<RegionId> {
+    let [0x07, rest @ ..] = key else { return None };
+    rest.first_chunk().map(|id| RegionId(u64::from_be_bytes(*id)))
 }
 
 fn unreadable(error: DecodeError) -> String {
