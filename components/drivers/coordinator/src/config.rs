@@ -16,6 +16,17 @@ pub const MAX_SPLIT_KEY_BYTES: usize = 1 << 20;
 
 pub use placement::config::MAX_REPLICAS;
 
+/// Which new stores a hosted coordinator takes (C8).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Servers, with ids that the coordinator has allocated.
+    Servers,
+    /// Embedded members. They choose their ids, and need neither an address nor a version.
+    Members,
+    /// None: the cluster is one server with `--single`.
+    Closed,
+}
+
 /// Settings of a coordinator.
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {

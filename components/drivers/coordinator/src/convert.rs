@@ -1,6 +1,7 @@
 //! Between pdpb's messages and the coordinator's types, for each transport that carries these messages.
 
 use bytes::Bytes;
+use node::agent::{CallError, CallErrorKind};
 use placement::{
     CommandKind, DownPeer, Flow, PlacementError, Rates, RegionCommand, RegionInfo, RegionLoad, RegionReport, Sample,
     SplitPolicy,
@@ -9,7 +10,9 @@ use proto::convert::ConvertError;
 use proto::coordinator::Merges;
 use proto::pdpb::ErrorType;
 use proto::{eraftpb, metapb, pdpb};
-use types::{ClusterKind, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, Timestamp};
+use types::{
+    ClusterKind, InstanceId, KeyRange, MemberChange, MemberChangeKind, Peer, PeerRole, RegionDescriptor, Timestamp,
+};
 
 use crate::error::CoordinatorError;
 use crate::request::StoreAnswer;
@@ -49,7 +52,12 @@ pub fn store_description(store: metapb::Store) -> StoreDescription {
         deploy_path: store.deploy_path,
         start_timestamp: store.start_timestamp,
         labels: store.labels.into_iter().map(|label| (label.key, label.value)).collect(),
+        instance: instance(store.instance),
     }
+}
+
+fn instance(field: u64) -> Option<InstanceId> {
+    (field != 0).then_some(InstanceId(field))
 }
 
 /// A store as clients get it.
@@ -72,6 +80,7 @@ pub fn store(view: &StoreView<'_>) -> metapb::Store {
         physically_destroyed: false,
         node_state: node_state(view.record.state).into(),
         kind: String::new(),
+        instance: 0,
     }
 }
 
@@ -123,6 +132,7 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
         keys_read: stats.keys_read,
         slow_score: stats.slow_score,
         interval_s: (interval.start_timestamp, interval.end_timestamp),
+        instance: instance(stats.instance),
         known: stats.known_bounds.map(Into::into),
         merges: stats.merges.map(|merges| SplitSize {
             bytes: merges.max_region_bytes,
@@ -300,6 +310,11 @@ pub fn gc_barrier(name: &[u8], barrier: Barrier, unix_ms: u64) -> Option<pdpb::G
     })
 }
 
+/// An error as a store's agent gets it.
+pub fn call_error(error: CoordinatorError) -> CallError {
+    CallError::new(header_type(&error).map_or(CallErrorKind::Unreachable, CallErrorKind::Refused), error)
+}
+
 /// The header's type for an error, or `None` for one that fails the call.
 pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
     use CoordinatorError as E;
@@ -311,7 +326,7 @@ pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         E::AlreadyBootstrapped => Some(ErrorType::AlreadyBootstrapped),
         E::StoreTombstone { .. } => Some(ErrorType::StoreTombstone),
         E::IncompatibleVersion { .. } => Some(ErrorType::IncompatibleVersion),
-        E::DuplicateAddress { .. } => Some(ErrorType::DuplicatedEntry),
+        E::DuplicateAddress { .. } | E::AddressInUse { .. } => Some(ErrorType::DuplicatedEntry),
         E::RangeNotCovered => Some(ErrorType::RegionsNotContainAllKeyRange),
         E::Count { .. }
         | E::InvalidStore { .. }
@@ -334,6 +349,8 @@ pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         | E::StoreNeeded { .. }
         | E::RegionsUnheard { .. }
         | E::SplitHalted
+        | E::RecordsFull { .. }
+        | E::CannotMoveIn { .. }
         | E::StaleRegion { .. }
         | E::TwoLeaders { .. } => Some(ErrorType::Unknown),
         E::Placement(error) => placement_type(error),
@@ -345,7 +362,7 @@ fn placement_type(error: &PlacementError) -> Option<ErrorType> {
     match error {
         P::NoId | P::TooMany { .. } => None,
         P::RegionUnknown { .. } | P::NoOperator { .. } => Some(ErrorType::RegionNotFound),
-        P::SplitKeys { .. } | P::NoMerge { .. } => Some(ErrorType::InvalidValue),
+        P::SplitKeys { .. } | P::NoMerge { .. } | P::System { .. } => Some(ErrorType::InvalidValue),
         P::StoreUnknown { .. }
         | P::StoreUnfit { .. }
         | P::PeerExists { .. }

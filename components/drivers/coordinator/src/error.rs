@@ -81,6 +81,32 @@ pub enum CoordinatorError {
         /// The store with this address.
         holder: StoreId,
     },
+    /// A new disk has come to the address of a store that still counts as connected (C8).
+    #[error(
+        "address {address} belongs to store {holder}, which has been silent for less than {} seconds: wait if that store has \
+         lost its disk; otherwise start with its data directory, or use another address",
+        DISCONNECTED_AFTER.as_secs()
+    )]
+    AddressInUse {
+        /// The address.
+        address: String,
+        /// The store with this address.
+        holder: StoreId,
+    },
+    /// The system region has no space for a new record (C1).
+    #[error("the coordinator's records would have {bytes} bytes, and the limit is {limit}: remove rules or barriers")]
+    RecordsFull {
+        /// Their size with the new record.
+        bytes: usize,
+        /// Their largest size.
+        limit: usize,
+    },
+    /// The coordinator was not sealed.
+    #[error("the coordinator cannot move into the stores: {reason}")]
+    CannotMoveIn {
+        /// What is wrong, and the way out.
+        reason: String,
+    },
     /// The description of a store is wrong.
     #[error("store {store} cannot be registered: {reason}")]
     InvalidStore {
@@ -341,6 +367,9 @@ impl CoordinatorError {
             Self::TooFewStoresForRule { .. } => "RY-COORDINATOR-035",
             Self::WrongKind { .. } => "RY-COORDINATOR-036",
             Self::SafePointAhead { .. } => "RY-COORDINATOR-037",
+            Self::AddressInUse { .. } => "RY-COORDINATOR-038",
+            Self::RecordsFull { .. } => "RY-COORDINATOR-039",
+            Self::CannotMoveIn { .. } => "RY-COORDINATOR-040",
             Self::Placement(error) => return error.code(),
         })
     }
@@ -348,7 +377,11 @@ impl CoordinatorError {
     /// Whether the same request may succeed when it is sent again later.
     pub const fn is_retryable(&self) -> bool {
         match self {
-            Self::NotLeader | Self::Busy { .. } | Self::NotWritten(_) | Self::NotBootstrapped { .. } => true,
+            Self::NotLeader
+            | Self::Busy { .. }
+            | Self::NotWritten(_)
+            | Self::NotBootstrapped { .. }
+            | Self::AddressInUse { .. } => true,
             Self::Placement(error) => error.is_retryable(),
             _ => false,
         }

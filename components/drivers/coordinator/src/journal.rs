@@ -1,5 +1,7 @@
 //! Where the coordinator's records lie: a region that a store hosts.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use engine::state::{Family, IterRange};
 use engine::{EngineError, RegionSnapshot};
@@ -24,6 +26,55 @@ pub trait Journal: Send + Sync + 'static {
 
     /// Reads everything, linearizably.
     fn load(&self, done: LoadDone);
+}
+
+/// Told whether the leadership is confirmed. Dropped, it is not.
+pub type ConfirmDone = Responder<Result<(), RequestError>>;
+
+/// A journal with several replicas, of which another one may come to lead.
+pub trait ReplicatedJournal: Journal {
+    /// Confirms that this replica leads in exactly `term`, at a moment after this call began (C5).
+    fn confirm(&self, term: Term, done: ConfirmDone);
+}
+
+/// The system region, through the peer that a store may have.
+pub struct SystemJournal {
+    store: StoreHandle,
+    /// The region of the last write. Each leadership begins with a write, so a confirmation need not search the store's regions.
+    region: AtomicU64,
+}
+
+impl SystemJournal {
+    /// The records of the system region.
+    pub fn new(store: StoreHandle) -> Self {
+        Self { store, region: AtomicU64::new(0) }
+    }
+}
+
+impl Journal for SystemJournal {
+    fn write(&self, term: Term, writes: Vec<RecordWrite>, done: WriteDone) {
+        if let Some(view) = self.store.system_region() {
+            self.region.store(view.descriptor.id.0, Ordering::Relaxed);
+        }
+        let change = |write| match write {
+            RecordWrite::Put(key, value) => (key, Some(value)),
+            RecordWrite::Delete(key) => (key, None),
+        };
+        let responder = WriteResponder::new(|result| done.respond(result.map(drop)));
+        self.store.write_records(term, writes.into_iter().map(change).collect(), responder);
+    }
+
+    /// The machine needs no term with the records: they hold its claim.
+    fn load(&self, done: LoadDone) {
+        let answer = |read: Result<(Term, Vec<RawRecord>), _>| done.respond(read.map(|(_, records)| Ok(records)));
+        self.store.read_records(Responder::new(answer));
+    }
+}
+
+impl ReplicatedJournal for SystemJournal {
+    fn confirm(&self, term: Term, done: ConfirmDone) {
+        self.store.confirm_leader(RegionId(self.region.load(Ordering::Relaxed)), term, done);
+    }
 }
 
 /// A region that a store hosts, in static mode.

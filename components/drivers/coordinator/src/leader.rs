@@ -11,7 +11,7 @@ use placement::{
 };
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
 
-use crate::config::CoordinatorConfig;
+use crate::config::{Admission, CoordinatorConfig};
 use crate::error::CoordinatorError;
 use crate::ids::{self, IdAllocator};
 use crate::kind::check_borders;
@@ -22,7 +22,7 @@ use crate::notice::Notice;
 use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
 use crate::scheduling::Scheduling;
-use crate::store_info::{DISCONNECTED_AFTER, SplitSize, StoreRecord, StoreStats};
+use crate::store_info::{DISCONNECTED_AFTER, Heard, SplitSize, StoreRecord, StoreStats};
 use crate::timestamp::{MAX_TIMESTAMPS, TimestampOracle};
 
 /// Most timestamp requests that wait for the bound to be moved.
@@ -30,13 +30,6 @@ const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
 
 /// How often it is said that a store cannot be emptied, or that repairs find no store.
 const STALL_TOLD_EVERY: Duration = Duration::from_secs(60);
-
-/// What a store's heartbeats said.
-#[derive(Debug)]
-pub(crate) struct Heard {
-    pub(crate) at: Moment,
-    pub(crate) stats: StoreStats,
-}
 
 #[derive(Debug)]
 struct WaitingTimestamps {
@@ -57,7 +50,13 @@ pub(crate) struct Plan {
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) term: Term,
+    /// `None` for the single coordinator.
+    pub(crate) admission: Option<Admission>,
     pub(crate) meta: Meta,
+    /// The routes of a cluster that is being founded: none.
+    pub(crate) no_routes: RegionTable,
+    /// Whether the last tick found that the founding can end.
+    is_founded: bool,
     pub(crate) heard: BTreeMap<StoreId, Heard>,
     /// When it began: stores that have not reported since count as heard of then.
     pub(crate) since: Instant,
@@ -97,14 +96,18 @@ impl Leader {
     /// configured kind with it.
     ///
     /// # Errors
-    /// `Failed` when its settings cannot be read.
+    /// `Failed` when its settings cannot be read, or a hosted coordinator finds no cluster (C3).
     pub(crate) fn open(
         config: &CoordinatorConfig,
+        admission: Option<Admission>,
         loaded: Option<Meta>,
         term: Term,
         at: Moment,
     ) -> Result<(Self, Plan), CoordinatorError> {
         let is_fresh = loaded.is_none();
+        if is_fresh && admission.is_some() {
+            return Err(CoordinatorError::Failed { cause: "the system region has no record of a cluster".to_owned() });
+        }
         let meta = loaded.unwrap_or_else(|| {
             Meta::fresh(ClusterRecord {
                 id: config.cluster_id,
@@ -116,6 +119,9 @@ impl Leader {
         let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
         let mut leader = Self {
             term,
+            admission,
+            no_routes: RegionTable::default(),
+            is_founded: false,
             heard: BTreeMap::new(),
             since: at.now,
             totals: Totals::default(),
@@ -143,6 +149,9 @@ impl Leader {
         }
         if !kind.fits(config.kind) {
             leader.notices.push(Notice::KindKept { kind, configured: config.kind });
+        }
+        if admission.is_some() {
+            leader.placement.set_hosted(leader.meta.is_founding);
         }
         if let Some(layout) = &leader.meta.layout {
             leader.placement.seed(&layout.regions);
@@ -208,6 +217,7 @@ impl Leader {
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
         self.placement.tick(now, &mut take, &mut self.commands);
+        self.is_founded = self.meta.is_founding && self.placement.is_replicated();
         let distrusted: Vec<StoreId> = self.slowness_told.keys().copied().collect();
         for store in distrusted {
             self.follow_slowness(now, store);
@@ -254,8 +264,13 @@ impl Leader {
     }
 
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
-        let state = self.meta.live_store(stats.store)?.state;
         let (store, load) = (stats.store, load(&stats));
+        let StoreRecord { state, instance: known, .. } = **self.meta.live_store(store)?;
+        if let (Some(_), Some(known), Some(instance)) = (self.admission, known, stats.instance)
+            && known != instance
+        {
+            return Err(CoordinatorError::InstanceMismatch { store, known, instance });
+        }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
         if let Some(known) = stats.known.filter(|known| known.max(bounds) != bounds) {
             let cause = format!(
@@ -265,7 +280,7 @@ impl Leader {
             );
             self.outdated = Some(CoordinatorError::Failed { cause });
         }
-        self.heard.insert(store, Heard { at, stats });
+        self.heard.insert(store, Heard { now: at.now, unix_ms: at.unix_ms, stats });
         self.follow_merges(at.now);
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
@@ -304,7 +319,7 @@ impl Leader {
     /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and do
     /// not count. If there are no other stores, the coordinator waits for none.
     fn known_ids(&self, now: Instant) -> u64 {
-        let is_connected = |heard: &&Heard| now.since(heard.at.now) <= DISCONNECTED_AFTER;
+        let is_connected = |heard: &&Heard| now.since(heard.now) <= DISCONNECTED_AFTER;
         let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known).peekable();
         if connected.peek().is_none() {
             return 0;
@@ -323,6 +338,11 @@ impl Leader {
         }
         self.meta.live_store(report.leader.store_id)?;
         let region = report.id();
+        // A late report of an earlier leader may lack a voter, whose store would then look empty (C11).
+        if report.is_system() && self.admission.is_some() && report.term < self.term {
+            let (reported, known) = (report.term.0, self.term.0);
+            return Err(CoordinatorError::StaleRegion { region, holder: region, what: "term", reported, known });
+        }
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
         let mut take = || ids.take_reserved(bound).map(PeerId);
         let command = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.commands);
@@ -380,7 +400,9 @@ impl Leader {
 
     /// Notes the repairs that find no store, unless that was said lately.
     fn look_for_unplaced(&mut self, now: Instant) {
-        if self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
+        // The other stores of a new cluster are about to join.
+        let is_early = self.meta.is_founding && now.since(self.since) < STALL_TOLD_EVERY;
+        if !is_early && self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
             self.unplaced = self.placement.unplaced();
             self.unplaced_told = (!self.unplaced.is_empty()).then_some(now);
         }
@@ -398,13 +420,17 @@ impl Leader {
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
-        if self.changes.is_empty() && !needs_bound && !needs_ids && !self.meta.scheduling.is_due(latest.now) {
+        let ends_founding = std::mem::take(&mut self.is_founded) && self.meta.is_founding;
+        let is_due = needs_bound || needs_ids || ends_founding || self.meta.scheduling.is_due(latest.now);
+        if self.changes.is_empty() && !is_due {
             return None;
         }
         let bounds = self.waiting.iter().map(|waiting| self.oracle.bound_ahead(waiting.at));
         let bound = bounds.fold(self.oracle.bound_ahead(latest), u64::max);
         let mut meta_update = MetaUpdate {
             config,
+            admission: self.admission,
+            heard: &self.heard,
             ids: &mut self.ids,
             id_ceiling,
             oracle: &mut self.oracle,
@@ -419,8 +445,14 @@ impl Leader {
         if needs_ids {
             meta_update.reserve_ids();
         }
+        if ends_founding {
+            meta_update.end_founding();
+        }
         meta_update.meta.scheduling.count_down(latest.now, &mut meta_update.writes);
-        let count = self.changes.len().min(config.capacities.coordinator_batch);
+        // A seal is the last change of its write: a later one could remove a store that the seal has made a voter.
+        let batch = self.changes.len().min(config.capacities.coordinator_batch);
+        let seal = self.changes.iter().take(batch).position(|(_, change)| matches!(change, Change::Seal { .. }));
+        let count = seal.map_or(batch, |seal| seal + 1);
         let held = self.changes.drain(..count).map(|(at, change)| meta_update.execute(at, change)).collect();
         let MetaUpdate { meta, writes, totals, .. } = meta_update;
         self.totals.ids += totals.ids;
@@ -457,6 +489,10 @@ impl Leader {
         self.totals.timestamp_windows += u64::from(meta.timestamp_bound_ms > self.meta.timestamp_bound_ms);
         if meta.cluster.kind != self.meta.cluster.kind {
             self.notices.push(Notice::KindDecided(meta.cluster.kind));
+        }
+        if self.meta.is_founding && !meta.is_founding {
+            self.placement.set_hosted(false);
+            self.notices.push(Notice::Founded);
         }
         self.tell_placement(config, now, &meta);
         self.meta = meta;

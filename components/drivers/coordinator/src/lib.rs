@@ -2,8 +2,8 @@
 //!
 //! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick carries its
 //! [`Moment`]), starts no thread, draws no random number and does no IO. So the simulator runs the same machine.
-//! [`Coordinator`] drives the machine on a [`Journal`]; [`StoreJournal`] is the journal in a region of a `store`. The
-//! gRPC services are in `server`.
+//! [`Coordinator`] drives the machine on a [`Journal`]. The *single* coordinator has a store of its own, and a [`StoreJournal`].
+//! A *hosted* coordinator runs beside the leader of the system region, on a [`SystemJournal`]. The gRPC services are in `server`.
 //!
 //! | durable | learned again from heartbeats |
 //! |---|---|
@@ -27,17 +27,19 @@
 //! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings at
 //!   their defaults, a release without schedulers can read all records.
 //! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
-//!
-//! The region has only one member so far. With several members, an old leader that does not know its successor could
-//! still give timestamps below its bound. These would be unique, but older than the successor's. To prevent this, each
-//! batch of timestamps, and each answer about safe points or the kind, would first need a read index.
+//! - **C5.** A hosted coordinator answers only after its leadership was confirmed. So a leader that does not know its successor
+//!   gives no timestamp below the successor's.
+//! - **C3.** A hosted coordinator never founds a cluster. A sealed coordinator never serves again.
+//! - A founded cluster gives no route until all of its regions have had their voters.
 //!
 //! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`kind`], [`routing`],
-//! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], and last [`journal`], [`host`] and [`leadership`].
+//! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], [`first_records`], and last [`journal`],
+//! [`host`] and [`leadership`].
 
 pub mod config;
 pub mod convert;
 pub mod error;
+pub mod first_records;
 mod gauges;
 pub mod host;
 mod ids;
@@ -57,15 +59,17 @@ pub mod request;
 pub mod routing;
 pub mod safe_point;
 mod scheduling;
+mod serve;
 pub mod store_info;
 pub mod timestamp;
 pub mod version;
 pub mod view;
 
-pub use config::{CoordinatorConfig, even_split_keys};
+pub use config::{Admission, CoordinatorConfig, even_split_keys};
 pub use error::CoordinatorError;
-pub use host::{CommandSink, Coordinator, Surroundings};
-pub use journal::{Journal, StoreJournal};
+pub use first_records::{FirstRecords, Member};
+pub use host::{CommandSink, Coordinator, HandOver, Hosting, ROUTE_PATIENCE, Surroundings, WeakCoordinator};
+pub use journal::{Journal, ReplicatedJournal, StoreJournal, SystemJournal};
 pub use layout::LayoutAnswer;
 pub use leadership::{Leadership, home_region};
 pub use machine::{Effect, Input, Machine};
@@ -75,6 +79,7 @@ pub use placement::{DownPeer, Flow, RegionCounts, RegionInfo, RegionReport};
 pub use recovery::{Recovery, RecoveryError, Roll, StoreSurvey, recover};
 pub use request::{Change, IdBatch, Moment, Reply, Request, StoreAnswer};
 pub use safe_point::{Barrier, ServiceAnswer, TxnAdvance};
+pub use serve::serve;
 pub use store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreState, StoreStats, StoreView};
 pub use types::{SafePoints, Timestamp};
 pub use view::View;

@@ -11,15 +11,20 @@
 //! finds another one, another coordinator leads now.
 //!
 //! If the leader fails to load the state, it tries again at the next request, which it refuses. After an error of the
-//! state engine, which may be temporary, it waits one second before that.
+//! state engine, which may be temporary, it waits one second before that. A hosted machine also tries at each tick.
+//!
+//! A machine that has written its seal stands down, and loads its records again. So it reaches the phase `Sealed` in one way,
+//! with or without a restart.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{Drain, Obstacle, RegionCommand};
 use types::{Instant, RequestError, SafePoints, StoreId, Term, planted};
 
-use crate::config::CoordinatorConfig;
+use crate::config::{Admission, CoordinatorConfig};
 use crate::error::CoordinatorError;
+use crate::first_records::{self, FirstRecords};
 use crate::leader::{Leader, Plan};
 use crate::meta::{self, Meta};
 use crate::notice::Notice;
@@ -141,6 +146,8 @@ pub enum Effect {
     },
     /// The machine serves no more.
     StoodDown,
+    /// The machine has loaded a seal, and never serves again. The first voters of the system region must get these records.
+    Sealed(Arc<FirstRecords>),
     /// The state engine failed while the records were read, by this cause; they will be read again.
     NotLoaded(String),
     /// The machine cannot go on; it answers everything with this error.
@@ -179,7 +186,9 @@ enum Phase {
     Opening(Box<Leader>),
     /// At work.
     Serving(Box<Leader>),
-    /// For ever.
+    /// The records belong to a system region.
+    Sealed,
+    /// For ever; in a hosted machine, until its next term.
     Failed(CoordinatorError),
 }
 
@@ -203,6 +212,8 @@ struct Flight {
 #[derive(Debug)]
 pub struct Machine {
     config: CoordinatorConfig,
+    /// `None` for the single coordinator.
+    admission: Option<Admission>,
     /// The term in which the region's peer here leads.
     leadership: Option<Term>,
     phase: Phase,
@@ -224,6 +235,7 @@ impl Machine {
         config.validate()?;
         Ok(Self {
             config,
+            admission: None,
             leadership: None,
             phase: Phase::Idle,
             flight: None,
@@ -231,6 +243,19 @@ impl Machine {
             latest: Moment::default(),
             rests_until: Instant::ORIGIN,
         })
+    }
+
+    /// A hosted coordinator that does not lead yet. Its driver must confirm the leadership before each request, view and tick (C5).
+    ///
+    /// # Errors
+    /// [`CoordinatorError::Config`].
+    pub fn hosted(config: CoordinatorConfig, admission: Admission) -> Result<Self, CoordinatorError> {
+        Ok(Self { admission: Some(admission), ..Self::new(config)? })
+    }
+
+    /// The term in which the machine was elected. If the machine serves, it has loaded its records in this term.
+    pub fn leadership(&self) -> Option<Term> {
+        self.leadership
     }
 
     /// Takes something that happened, and pushes what is to be done about it.
@@ -280,6 +305,9 @@ impl Machine {
     fn elected(&mut self, term: Term, effects: &mut Vec<Effect>) {
         if self.leadership != Some(term) {
             self.leadership = Some(term);
+            if self.admission.is_some() && matches!(self.phase, Phase::Failed(_)) {
+                self.phase = Phase::Idle;
+            }
             self.stand_down(&CoordinatorError::NotLeader, effects);
             self.claim(effects);
         }
@@ -288,7 +316,7 @@ impl Machine {
     /// Drops the whole state (D16), and refuses the waiting callers. Callers that wait for the write under way get
     /// their answer when it ends.
     fn stand_down(&mut self, error: &CoordinatorError, effects: &mut Vec<Effect>) {
-        if matches!(self.phase, Phase::Failed(_)) {
+        if matches!(self.phase, Phase::Failed(_) | Phase::Sealed) {
             return;
         }
         if let Phase::Serving(mut leader) = std::mem::replace(&mut self.phase, Phase::Idle) {
@@ -373,6 +401,8 @@ impl Machine {
             leader.tick(at.now);
             effects.extend(leader.commands.drain(..).map(Effect::Command));
             self.write_next(effects);
+        } else if self.admission.is_some() {
+            self.claim(effects);
         }
     }
 
@@ -430,14 +460,32 @@ impl Machine {
         match meta::load(&records, self.latest.now) {
             Err(error) => self.fail(error, effects),
             Ok(loaded) if loaded.claim != Some(term) && !early => {}
-            Ok(loaded) => match Leader::open(&self.config, loaded.meta, term, self.latest) {
-                Ok((leader, plan)) => {
-                    self.phase = Phase::Opening(Box::new(leader));
-                    self.write(term, plan.writes, Purpose::Open(Box::new(plan.meta)), effects);
+            Ok(loaded) => {
+                if let Err(error) = self.open(term, loaded.meta, &records, effects) {
+                    self.fail(error, effects);
                 }
-                Err(error) => self.fail(error, effects),
-            },
+            }
         }
+    }
+
+    fn open(
+        &mut self,
+        term: Term,
+        meta: Option<Meta>,
+        records: &[RawRecord],
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), CoordinatorError> {
+        if let Some(system) = meta.as_ref().and_then(|meta| meta.sealed.clone()) {
+            effects.push(Effect::Sealed(Arc::new(first_records::for_move_in(system, records)?)));
+            if !planted!("serves-while-sealed") {
+                self.phase = Phase::Sealed;
+                return Ok(());
+            }
+        }
+        let (leader, plan) = Leader::open(&self.config, self.admission, meta, term, self.latest)?;
+        self.phase = Phase::Opening(Box::new(leader));
+        self.write(term, plan.writes, Purpose::Open(Box::new(plan.meta)), effects);
+        Ok(())
     }
 
     fn opened(&mut self, meta: Meta, result: Result<(), CoordinatorError>, effects: &mut Vec<Effect>) {
@@ -469,7 +517,9 @@ impl Machine {
         assert_eq!(leader.term, term, "a new leadership begins after the last one's write has ended");
         let mut answers = Vec::new();
         match result {
-            Ok(()) => leader.adopt(&self.config, self.latest.now, meta, &mut answers),
+            Ok(()) if meta.sealed == leader.meta.sealed => {
+                leader.adopt(&self.config, self.latest.now, meta, &mut answers)
+            }
             // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused as
             // well, and the next request or tick tries again: a store that refuses at once would refuse at once for ever.
             Err(error @ CoordinatorError::NotWritten(_)) => {
@@ -478,8 +528,8 @@ impl Machine {
                 effects.extend(answers.into_iter().map(Effect::Answer));
                 return;
             }
-            // What the region holds is not known any more: claim it again.
-            Err(_) => {
+            // The write has an unknown outcome, or was a seal. The next load tells how to go on.
+            Ok(()) | Err(_) => {
                 self.stand_down(&CoordinatorError::NotLeader, effects);
                 return self.claim(effects);
             }

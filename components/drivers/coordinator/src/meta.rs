@@ -18,6 +18,9 @@ use crate::scheduling::Scheduling;
 use crate::store_info::StoreRecord;
 use crate::version::Version;
 
+/// Space for the records of which there are only a few: cluster, claim, bounds, empty layout, safe points and pauses.
+const FIXED_RECORDS_BYTES: usize = 1 << 10;
+
 /// Everything durable. Cheap to clone: an update works on a copy, which takes the original's place once it is
 /// written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +36,10 @@ pub(crate) struct Meta {
     /// Settings of placement that people changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) scheduling: Scheduling,
+    /// See [`Record::Founding`].
+    pub(crate) is_founding: bool,
+    /// See [`Record::Sealed`].
+    pub(crate) sealed: Option<RegionDescriptor>,
 }
 
 /// What the region held when it was loaded.
@@ -57,7 +64,21 @@ impl Meta {
             barriers: Arc::default(),
             settings: BTreeMap::new(),
             scheduling: Scheduling::default(),
+            is_founding: false,
+            sealed: None,
         }
+    }
+
+    /// The size of the records in a system region, or a little more (C1).
+    pub(crate) fn record_bytes(&self) -> usize {
+        let stores = self.stores.values().map(|store| Record::Store((**store).clone()));
+        let settings = self.settings.iter().map(|(name, value)| Record::Setting(name.clone(), value.clone()));
+        let evictions = self.scheduling.evicted.iter().copied().map(Record::Eviction);
+        let rules = self.scheduling.rules.values().cloned().map(Record::Rule);
+        let others: usize = stores.chain(settings).chain(evictions).chain(rules).map(|record| record.bytes()).sum();
+        // Barriers may be many, so they are not encoded. Each has its name in key and value.
+        let nameless = Record::Barrier(Bytes::new(), Barrier { at: Timestamp::ZERO, expires_unix_ms: 0 }).bytes();
+        FIXED_RECORDS_BYTES + others + self.barriers.keys().map(|name| nameless + 2 * name.len()).sum::<usize>()
     }
 
     /// A store that was not removed.
@@ -159,6 +180,8 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
             Record::Eviction(store) => {
                 meta.scheduling.evicted.insert(store);
             }
+            Record::Founding => meta.is_founding = true,
+            Record::Sealed(system) => meta.sealed = Some(system),
             Record::Rule(rule) => drop(Arc::make_mut(&mut meta.scheduling.rules).insert(rule.id.clone(), rule)),
         }
     }

@@ -23,6 +23,8 @@ pub enum Notice {
     RuleSet(Box<Rule>),
     /// The rule with this id was removed.
     RuleRemoved(String),
+    /// All regions of a new cluster have had their voters.
+    Founded,
     /// The open cluster has got its kind (T21).
     KindDecided(ClusterKind),
     /// The configuration asks for another kind than the cluster has.
@@ -61,6 +63,7 @@ impl Notice {
                 info!(logger, "rule is set"; "rule" => &rule.id, "range" => %rule.range, "replicas" => rule.replicas);
             }
             Self::RuleRemoved(id) => info!(logger, "rule is removed"; "rule" => id),
+            Self::Founded => info!(logger, "all regions have their voters: the new cluster serves clients"),
             Self::KindDecided(kind) => info!(logger, "the cluster has got its kind, for life"; "kind" => %kind),
             Self::KindKept { kind, configured } => {
                 warn!(logger, "the cluster keeps its kind: coordinator.api counts only for a new or open cluster";

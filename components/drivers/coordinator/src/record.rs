@@ -1,5 +1,4 @@
-//! The coordinator's records: keys and values in column family `default` of its region. `docs/format.md` shows them
-//! byte by byte.
+//! The coordinator's records: the keys and values of its region. `docs/format.md` shows them byte by byte.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,6 +31,8 @@ const SETTING_TAG: u8 = 0x0A;
 const PAUSE_TAG: u8 = 0x0B;
 const EVICTION_TAG: u8 = 0x0C;
 const RULE_TAG: u8 = 0x0D;
+const FOUNDING_TAG: u8 = 0x0E;
+const SEALED_TAG: u8 = 0x0F;
 
 /// The milliseconds of a pause without an end.
 const UNTIL_RESUMED_MS: u64 = u64::MAX;
@@ -95,6 +96,10 @@ pub enum Record {
     Eviction(StoreId),
     /// A rule for a key range (B8).
     Rule(Rule),
+    /// The cluster was founded on one store, and its regions have not had all their voters yet. Clients get no route.
+    Founding,
+    /// The single coordinator has given its records to this system region, for good.
+    Sealed(RegionDescriptor),
 }
 
 /// The key of a barrier: `09 | name`.
@@ -133,6 +138,8 @@ impl Record {
             Self::Pause(..) => PAUSE_TAG,
             Self::Eviction(_) => EVICTION_TAG,
             Self::Rule(_) => RULE_TAG,
+            Self::Founding => FOUNDING_TAG,
+            Self::Sealed(_) => SEALED_TAG,
         }
     }
 
@@ -159,7 +166,8 @@ impl Record {
                 let record = record.u32(*regions).u32(members.len() as u32);
                 members.iter().fold(record, |record, (store, instance)| record.u64(store.0).u64(instance.0))
             }
-            Self::LayoutRegion(region) => record.descriptor(region),
+            Self::LayoutRegion(region) | Self::Sealed(region) => record.descriptor(region),
+            Self::Founding => record,
             Self::SafePoints(points) => record.u64(points.gc.0).u64(points.txn.0),
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
             Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
@@ -168,6 +176,11 @@ impl Record {
             Self::Rule(rule) => write_rule(record, rule),
         };
         record.seal(crc32fast::hash).into()
+    }
+
+    /// What the record adds to the size of a system region (C1).
+    pub fn bytes(&self) -> usize {
+        types::system::record_bytes(&self.key(), &self.encode())
     }
 
     /// The write that puts the record where it belongs.
@@ -218,6 +231,8 @@ fn record_name(tag: u8) -> Option<&'static str> {
         PAUSE_TAG => "pause",
         EVICTION_TAG => "eviction",
         RULE_TAG => "rule",
+        FOUNDING_TAG => "founding",
+        SEALED_TAG => "sealed",
         _ => return None,
     })
 }
@@ -254,6 +269,8 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
         PAUSE_TAG => Record::Pause(read_name(reader, "scheduler", Scheduler::from_name)?, read_pause(reader)?),
         EVICTION_TAG => Record::Eviction(reader.u64()?.into()),
         RULE_TAG => Record::Rule(read_rule(reader)?),
+        FOUNDING_TAG => Record::Founding,
+        SEALED_TAG => Record::Sealed(reader.descriptor()?),
         other => return Err(reader.impossible("tag", other.into())),
     })
 }
@@ -297,6 +314,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
         deploy_path: read_text(reader, "deploy path")?,
         start_timestamp: reader.u64()?.cast_signed(),
         labels: read_labels(reader)?,
+        instance: None,
     };
     Ok(StoreRecord { description, state, instance: (instance != 0).then_some(InstanceId(instance)), bootstrapped })
 }
@@ -378,7 +396,13 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [first_samples(), scheduling_samples()].concat()
+        [first_samples(), scheduling_samples(), hosting_samples()].concat()
+    }
+
+    fn hosting_samples() -> Vec<Record> {
+        let (range, peers) = (KeyRange::system(), vec![Peer::voter(9.into(), 1.into())]);
+        let system = RegionDescriptor { id: 8.into(), range, epoch: RegionEpoch::INITIAL, peers };
+        vec![Record::Founding, Record::Sealed(system)]
     }
 
     fn scheduling_samples() -> Vec<Record> {
@@ -492,6 +516,7 @@ mod tests {
         for (samples, golden) in [
             (first_samples(), include_str!("../tests/golden/records.v1.txt")),
             (scheduling_samples(), include_str!("../tests/golden/scheduling.v1.txt")),
+            (hosting_samples(), include_str!("../tests/golden/hosting.v1.txt")),
         ] {
             let actual: Vec<String> =
                 samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();

@@ -280,6 +280,12 @@ pub enum Change {
         /// Told who needs the oldest.
         reply: Reply<ServiceAnswer>,
     },
+    /// The single coordinator gives its records to a new system region, and never serves again. All stores must be connected, and
+    /// of a release that can host a coordinator. [`Coordinator::sealed`](crate::Coordinator::sealed) has the records soon after.
+    Seal {
+        /// Told when the seal is durable.
+        reply: Reply<()>,
+    },
 }
 
 /// What a reply is given.
@@ -340,6 +346,7 @@ impl Change {
             | Self::UnevictStore { reply, .. }
             | Self::SetRules { reply, .. }
             | Self::RemoveRule { reply, .. }
+            | Self::Seal { reply }
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),
             Self::RemoveStore { reply, .. } | Self::BuryStore { reply, .. } => reply.answer(Err(error)),
             Self::AskSplit { reply, .. } => reply.answer(Err(error)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use placement::RegionLoad;
 pub use types::StoreState;
-use types::{Bounds, InstanceId, StoreId};
+use types::{Bounds, InstanceId, Instant, StoreId};
 
 use crate::version::Version;
 
@@ -39,6 +39,9 @@ pub struct StoreDescription {
     pub start_timestamp: i64,
     /// Where it stands and what it is for.
     pub labels: BTreeMap<String, String>,
+    /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own field, and
+    /// `None` here.
+    pub instance: Option<InstanceId>,
 }
 
 impl StoreDescription {
@@ -47,22 +50,28 @@ impl StoreDescription {
     /// # Errors
     /// A sentence with what is wrong and what would be right.
     pub fn validate(&self) -> Result<Version, String> {
-        let texts = [&self.peer_address, &self.status_address, &self.git_hash, &self.deploy_path, &self.version];
-        let labels = self.labels.iter().flat_map(|(key, value)| [key, value]);
-        let bytes: usize = texts.into_iter().chain(labels).map(String::len).sum();
-        if bytes + self.address.len() > MAX_DESCRIPTION_BYTES {
-            return Err(format!("its description exceeds {MAX_DESCRIPTION_BYTES} bytes"));
-        }
+        self.validate_member()?;
         check_address(&self.address)?;
         for optional in [&self.peer_address, &self.status_address] {
             if !optional.is_empty() {
                 check_address(optional)?;
             }
         }
+        self.version.parse::<Version>().map_err(|error| error.to_string())
+    }
+
+    /// The checks for an embedded member, whose network has addresses of its own kind, or none.
+    pub(crate) fn validate_member(&self) -> Result<(), String> {
+        let texts = [&self.peer_address, &self.status_address, &self.git_hash, &self.deploy_path, &self.version];
+        let labels = self.labels.iter().flat_map(|(key, value)| [key, value]);
+        let bytes: usize = texts.into_iter().chain(labels).map(String::len).sum();
+        if bytes + self.address.len() > MAX_DESCRIPTION_BYTES {
+            return Err(format!("its description exceeds {MAX_DESCRIPTION_BYTES} bytes"));
+        }
         if self.labels.contains_key("") {
             return Err("a label has no name".to_owned());
         }
-        self.version.parse::<Version>().map_err(|error| error.to_string())
+        Ok(())
     }
 }
 
@@ -97,6 +106,14 @@ impl StoreRecord {
     /// Whether the store was told to leave, and is being emptied.
     pub fn is_leaving(&self) -> bool {
         self.state == StoreState::Offline
+    }
+
+    /// The record as the system region keeps it: of a removed store's description only the id stays (C1).
+    pub(crate) fn shrunk(self) -> Self {
+        if self.is_live() {
+            return self;
+        }
+        Self { description: StoreDescription { id: self.description.id, ..StoreDescription::default() }, ..self }
     }
 }
 
@@ -143,6 +160,16 @@ pub struct StoreStats {
     pub known: Option<Bounds>,
     /// At which size it splits regions; `None` for a store that does not understand merges.
     pub merges: Option<SplitSize>,
+    /// Its disk; `None` from a release that cannot host a coordinator.
+    pub instance: Option<InstanceId>,
+}
+
+/// A store's last heartbeat, and when it came by both clocks.
+#[derive(Debug)]
+pub(crate) struct Heard {
+    pub(crate) now: Instant,
+    pub(crate) unix_ms: u64,
+    pub(crate) stats: StoreStats,
 }
 
 /// The size and the load at which a store splits a region; zeros when it does not.

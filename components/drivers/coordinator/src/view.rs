@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use placement::{Drain, Placement, RegionCounts, RegionInfo, Route, Scheduler, StoreCounts};
-use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp};
+use placement::{Drain, Placement, RegionCounts, RegionInfo, RegionTable, Route, Scheduler, StoreCounts};
+use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp, planted};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -62,6 +62,61 @@ impl<'a> View<'a> {
     /// For how long the coordinator has led.
     pub fn led_for(&self) -> std::time::Duration {
         self.now.since(self.leader.since)
+    }
+
+    /// Whether the coordinator lives in the stores.
+    pub fn is_hosted(&self) -> bool {
+        self.leader.admission.is_some()
+    }
+
+    /// The system region, once it has reported in this term.
+    pub fn system_region(&self) -> Option<&'a RegionInfo> {
+        self.placement().table().system()
+    }
+
+    /// The stores with a voter of the [system region](Self::system_region).
+    pub fn voters(&self) -> Vec<StoreId> {
+        self.system_region().iter().flat_map(|info| info.report.voters()).map(|peer| peer.store_id).collect()
+    }
+
+    /// How many voters the system region should have (C4).
+    pub fn wanted_voters(&self) -> usize {
+        self.placement().system_voters()
+    }
+
+    /// Whether clients get routes. A founded cluster gives none until all of its regions have had their voters.
+    pub fn is_ready(&self) -> bool {
+        !self.leader.meta.is_founding
+    }
+
+    /// What a cluster that is not [ready](Self::is_ready) waits for, in words for people.
+    pub fn missing(&self) -> Option<String> {
+        if self.is_ready() {
+            return None;
+        }
+        let (stores, replicas) = (self.stores(true).count(), self.replicas() as usize);
+        if stores < replicas {
+            return Some(format!("{stores} of {replicas} stores have joined: start the others with --join"));
+        }
+        let is_halted = self.placement().config().halt_scheduling.then_some(placement::Obstacle::Halted);
+        Some(match is_halted.or(self.placement().unplaced().into_keys().next_back()) {
+            Some(obstacle) => format!("regions cannot get their {replicas} replicas: {}", obstacle.why()),
+            None => format!("the regions are being copied to {replicas} stores"),
+        })
+    }
+
+    /// The size of the records, as the bound of the system region counts it (C1).
+    pub fn record_bytes(&self) -> usize {
+        self.leader.meta.record_bytes()
+    }
+
+    /// The table that routes clients. Without a route a client cannot write, so no write rests on the founder's disk alone.
+    fn routes(&self) -> &'a RegionTable {
+        if self.is_ready() || planted!("routes-before-copies") {
+            self.placement().table()
+        } else {
+            &self.leader.no_routes
+        }
     }
 
     /// How many replicas a region has.
@@ -132,11 +187,11 @@ impl<'a> View<'a> {
 
     fn store_view(&self, record: &'a StoreRecord) -> StoreView<'a> {
         let heard = self.leader.heard.get(&record.description.id);
-        let last = heard.map_or(self.leader.since, |heard| heard.at.now);
+        let last = heard.map_or(self.leader.since, |heard| heard.now);
         StoreView {
             record,
             stats: heard.map(|heard| &heard.stats),
-            last_heartbeat_unix_ms: heard.map_or(0, |heard| heard.at.unix_ms),
+            last_heartbeat_unix_ms: heard.map_or(0, |heard| heard.unix_ms),
             health: StoreHealth::of_silence(self.now.since(last)),
         }
     }
@@ -157,7 +212,7 @@ impl<'a> View<'a> {
         records.filter(move |record| !exclude_tombstones || record.is_live()).map(move |record| view.store_view(record))
     }
 
-    /// A region by its id.
+    /// A region by its id, also the system region.
     pub fn region(&self, region: RegionId) -> Option<&'a RegionInfo> {
         self.placement().table().region(region)
     }
@@ -170,12 +225,12 @@ impl<'a> View<'a> {
     /// The route for a key: the region that holds the key. If no region reports the key at the moment, the last region
     /// that did, with the rest of its range; its store knows the present one. `None` if no region ever had the key.
     pub fn route_at(&self, key: &[u8]) -> Option<&'a RegionInfo> {
-        self.placement().table().route_at(key).map(Route::info)
+        self.routes().route_at(key).map(Route::info)
     }
 
     /// Where a client is sent with the keys right before those of [`route_at`](Self::route_at).
     pub fn route_before(&self, key: &[u8]) -> Option<&'a RegionInfo> {
-        self.placement().table().route_before(key).map(Route::info)
+        self.routes().route_before(key).map(Route::info)
     }
 
     /// How many regions are known.
@@ -195,7 +250,7 @@ impl<'a> View<'a> {
 
     /// Where a client is sent with the keys of a range, ordered by start key, at most `limit` (0 for as many as allowed).
     pub fn scan_routes(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
-        self.placement().table().routes(range).take(clamp_limit(limit)).collect()
+        self.routes().routes(range).take(clamp_limit(limit)).collect()
     }
 
     /// Where a client is sent with the keys of several ascending ranges, each once, at most `limit` (0 for as many as
@@ -209,7 +264,7 @@ impl<'a> View<'a> {
         limit: usize,
         contain_all: bool,
     ) -> Result<Vec<&'a RegionInfo>, CoordinatorError> {
-        scan_ranges(self.placement().table(), ranges, limit, contain_all)
+        scan_ranges(self.routes(), ranges, limit, contain_all)
     }
 
     /// Many look-ups at once, all of one moment.
@@ -228,7 +283,9 @@ impl<'a> View<'a> {
             return Err(CoordinatorError::Invalid { reason });
         }
         let (mut regions, mut stale_routes) = (BTreeMap::new(), Vec::new());
-        regions.extend(ids.iter().filter_map(|id| Some((*id, self.region(*id)?))));
+        let table = self.routes();
+        let by_id = ids.iter().filter_map(|id| Some((*id, table.region(*id)?)));
+        regions.extend(by_id.filter(|(_, info)| !info.descriptor().is_system()));
         let mut note = |route: Option<Route<'a>>| {
             let info = route?.info();
             match route? {
@@ -237,7 +294,6 @@ impl<'a> View<'a> {
             }
             Some(info.descriptor().id)
         };
-        let table = self.placement().table();
         let by_key = keys.iter().map(|key| note(table.route_at(key))).collect();
         let by_previous_key = previous_keys.iter().map(|key| note(table.route_before(key))).collect();
         for stale_route in stale_routes {

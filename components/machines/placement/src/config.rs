@@ -12,6 +12,9 @@ pub const MAX_LOCATION_LEVELS: usize = 8;
 /// Most bytes of all names of levels together.
 const MAX_LABEL_BYTES: usize = 1 << 10;
 
+/// The value of a limit that does not hold. No setting can have it.
+pub(crate) const UNLIMITED: u64 = u64::MAX;
+
 /// A setting was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
@@ -34,7 +37,7 @@ pub enum ConfigError {
 }
 
 /// The names of all settings.
-pub const SETTINGS: [&str; 22] = [
+pub const SETTINGS: [&str; 23] = [
     "replication.max-replicas",
     "replication.location-labels",
     "replication.isolation-level",
@@ -57,6 +60,7 @@ pub const SETTINGS: [&str; 22] = [
     "schedule.load-floor",
     "schedule.replica-rest-time",
     "schedule.leader-rest-time",
+    "replication.coordinator-replicas",
 ];
 
 /// How regions are placed.
@@ -107,6 +111,8 @@ pub struct PlacementConfig {
     pub replica_rest_time: Duration,
     /// After a scheduler or a person has moved a leadership, no balancer moves it for so long.
     pub leader_rest_time: Duration,
+    /// How many voters the system region has; `max_replicas` if that is more (C4).
+    pub coordinator_replicas: usize,
 }
 
 impl Default for PlacementConfig {
@@ -134,6 +140,7 @@ impl Default for PlacementConfig {
             load_floor: 2000,
             replica_rest_time: Duration::from_secs(10 * 60),
             leader_rest_time: Duration::from_secs(60),
+            coordinator_replicas: 3,
         }
     }
 }
@@ -172,6 +179,9 @@ impl PlacementConfig {
             "schedule.load-floor" => self.load_floor = value.number(0..=1 << 40)?,
             "schedule.replica-rest-time" => self.replica_rest_time = value.duration()?,
             "schedule.leader-rest-time" => self.leader_rest_time = value.duration()?,
+            "replication.coordinator-replicas" => {
+                self.coordinator_replicas = value.number(1..=MAX_REPLICAS as u64)? as usize;
+            }
             _ => unreachable!("{name} is in SETTINGS and has no arm here"),
         }
         if !self.isolation_level.is_empty() && !self.location_labels.contains(&self.isolation_level) {
@@ -205,8 +215,22 @@ impl PlacementConfig {
             "schedule.load-floor" => self.load_floor.to_string(),
             "schedule.replica-rest-time" => Spelled(self.replica_rest_time).to_string(),
             "schedule.leader-rest-time" => Spelled(self.leader_rest_time).to_string(),
+            "replication.coordinator-replicas" => self.coordinator_replicas.to_string(),
             _ => return None,
         })
+    }
+
+    /// The same settings without the limits on operators. Only a disk that is quite full takes no peer.
+    pub(crate) fn without_limits(&self) -> Self {
+        Self {
+            leader_schedule_limit: usize::MAX,
+            replica_schedule_limit: usize::MAX,
+            max_snapshot_count: UNLIMITED,
+            max_pending_peer_count: UNLIMITED,
+            store_limit: UNLIMITED,
+            low_space_percent: 100,
+            ..self.clone()
+        }
     }
 }
 
@@ -316,6 +340,7 @@ mod tests {
             "500",
             "5m",
             "10s",
+            "5",
         ]) {
             config.set(name, value).unwrap();
             assert_eq!(config.get(name).unwrap(), value, "{name}");

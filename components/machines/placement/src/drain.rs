@@ -7,6 +7,7 @@ use types::{Instant, PeerId, StoreId};
 use crate::checker::obstacle::Obstacle;
 use crate::checker::{self, Verdict};
 use crate::machine::Placement;
+use crate::plan::candidates::Context;
 use crate::table::RegionReport;
 
 /// Most regions that are checked for one answer. An obstacle for so many regions holds up the others, too.
@@ -38,10 +39,9 @@ impl Drain {
 impl Placement {
     /// How the emptying of a store stands that was told to leave. Changes nothing: asks the checkers what they would do.
     pub fn drain(&self, now: Instant, store: StoreId) -> Drain {
-        let mut drain = Drain { regions: self.cluster().counts(store).regions, ..Drain::default() };
-        for id in self.cluster().regions_on(store).take(MAX_CHECKED_REGIONS) {
-            let Some(region) = self.cluster().region(id) else { continue };
-            if self.operator(id).is_some() {
+        let mut drain = Drain { regions: self.cluster().peers(store), ..Drain::default() };
+        for region in self.cluster().reports_on(store).take(MAX_CHECKED_REGIONS) {
+            if self.operator(region.id()).is_some() {
                 drain.moving += 1;
             } else if let Some(obstacle) = self.obstacle(now, region) {
                 *drain.waiting.entry(obstacle).or_default() += 1;
@@ -52,12 +52,13 @@ impl Placement {
 
     /// What keeps the checkers from a region that has no operator; nothing when they have nothing to do, or are about to.
     fn obstacle(&self, now: Instant, region: &RegionReport) -> Option<Obstacle> {
-        let idle = [(self.config().halt_scheduling, Obstacle::Halted), (!self.is_prepared(), Obstacle::Unprepared)];
-        if let Some((_, obstacle)) = idle.into_iter().find(|(is_so, _)| *is_so) {
+        if let Some(obstacle) = self.idle(now, region) {
             return Some(obstacle);
         }
+        let lifted = self.lifted_limits(now, region);
+        let context = Context { config: lifted.as_ref().unwrap_or(self.config()), ..self.context(now) };
         // The proposal is never carried out, so any id will do.
-        match checker::mend(self.context(now), region, &mut || Some(PeerId(u64::MAX))) {
+        match checker::mend(context, region, &mut || Some(PeerId(u64::MAX))) {
             Verdict::Waits(obstacle) => Some(obstacle),
             Verdict::Fine | Verdict::Act(_) => None,
         }

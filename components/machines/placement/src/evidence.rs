@@ -15,7 +15,7 @@ const SAMPLES_WITHIN: Duration = Duration::from_secs(15);
 /// Whether checkers may act, so long after the start: most regions of each store have reported.
 pub(crate) fn suffices_for_checkers(cluster: &Cluster, now: Instant, age: Duration) -> bool {
     let has_reported = |store: &StoreState| match store.load {
-        Some(load) => cluster.counts(store.id).regions * 10 >= load.region_count.saturating_mul(9),
+        Some(load) => cluster.peers(store.id) * 10 >= load.region_count.saturating_mul(9),
         None => !store.is_connected(now),
     };
     age > PREPARE_TIMEOUT || cluster.stores().all(has_reported)
@@ -26,7 +26,7 @@ pub(crate) fn suffices_for_balancers(cluster: &Cluster, now: Instant, age: Durat
     let (mut reported, mut counted) = (0, 0);
     for store in cluster.stores().filter(|store| store.is_connected(now)) {
         let Some(load) = store.load else { return false };
-        reported += u128::from(cluster.counts(store.id).regions.min(load.region_count));
+        reported += u128::from(cluster.peers(store.id).min(load.region_count));
         counted += u128::from(load.region_count);
     }
     // The stores of a new cluster may have counted their peers before they had any, so the first layout counts too.

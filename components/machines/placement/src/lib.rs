@@ -15,6 +15,8 @@
 //! - A merge occupies both of its regions: neither has another operator.
 //! - The load of operators on a store is bounded: their number, snapshots, and peers added and removed per minute.
 //! - With steady sizes and loads the schedulers come to rest, and then make no operator (B1 to B3).
+//! - **C4.** Only checkers and people move the system region. No operator takes the vote from its leader: the leadership moves
+//!   first, and the next coordinator's placement moves the peer.
 //! - The same inputs give the same outputs, in the same order.
 //!
 //! This crate must never read a clock (the caller passes the time), draw random numbers, do IO, or hold state that must
@@ -48,7 +50,7 @@ pub use admin::AdminRequest;
 pub use checker::obstacle::Obstacle;
 pub use config::{ConfigError, PlacementConfig};
 pub use drain::Drain;
-pub use machine::Placement;
+pub use machine::{LEAST_LEADERSHIP, Placement};
 pub use operator::command::{CommandKind, RegionCommand, SplitPolicy};
 pub use operator::controller::{OperatorRecord, Totals};
 pub use operator::error::PlacementError;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId};
+use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId, planted};
 
 use crate::admin::scatter::Scatterer;
 use crate::admin::{self, AdminRequest};
@@ -15,6 +15,7 @@ pub use crate::evidence::PREPARE_TIMEOUT;
 use crate::operator::command::RegionCommand;
 use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
 use crate::operator::error::PlacementError;
+use crate::operator::step::Step;
 use crate::operator::{Ending, Operator, OperatorId, Priority, Scheduler};
 use crate::plan::candidates::{Context, Unfit};
 use crate::policy::{Policy, Rules};
@@ -38,6 +39,10 @@ const PATROL_ON_TICK: usize = 64;
 const LISTED_AT_ONCE: usize = 1024;
 /// The time between two sweeps over the traces of old operators.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two looks at the system region.
+const SYSTEM_INTERVAL: Duration = Duration::from_secs(1);
+/// A hosted coordinator leads for so long before it hands over, unless its store stops or people ask for it (C6).
+pub const LEAST_LEADERSHIP: Duration = Duration::from_secs(10);
 
 /// Placement. See the crate's documentation.
 #[derive(Clone, Debug)]
@@ -70,6 +75,8 @@ pub struct Placement {
     unlisted: Option<RegionId>,
     /// The region that the next patrol begins behind.
     patrolled: RegionId,
+    /// When a tick has looked at the system region last.
+    system_checked: Instant,
 }
 
 /// Gives ids that no peer ever had; `None` while none is at hand.
@@ -102,6 +109,7 @@ impl Placement {
             unplaced: Unplaced::default(),
             unlisted: None,
             patrolled: RegionId(0),
+            system_checked: now,
         }
     }
 
@@ -136,13 +144,25 @@ impl Placement {
 
     /// Why a scheduler may make no operator.
     pub(crate) fn stopped(&self, scheduler: Scheduler) -> Option<SchedulerState> {
-        let is_prepared = self.is_prepared && (self.may_balance || scheduler.evicts());
+        let is_prepared = self.is_prepared && !self.policy.is_founding && (self.may_balance || scheduler.evicts());
         let states = [
             (self.config.halt_scheduling, SchedulerState::Halted),
             (self.policy.paused.contains(&scheduler), SchedulerState::Paused),
             (!is_prepared, SchedulerState::Unprepared),
         ];
         states.into_iter().find_map(|(is_so, state)| is_so.then_some(state))
+    }
+
+    /// Why the checkers do not look at a region.
+    pub(crate) fn idle(&self, now: Instant, region: &RegionReport) -> Option<Obstacle> {
+        let is_prepared = self.is_prepared || self.context(now).is_urgent(region);
+        let obstacles = [(self.config.halt_scheduling, Obstacle::Halted), (!is_prepared, Obstacle::Unprepared)];
+        obstacles.into_iter().find_map(|(is_so, obstacle)| is_so.then_some(obstacle))
+    }
+
+    /// The settings for a region whose operators have no limits.
+    pub(crate) fn lifted_limits(&self, now: Instant, region: &RegionReport) -> Option<PlacementConfig> {
+        self.context(now).is_urgent(region).then(|| self.config.without_limits())
     }
 
     /// The rules for key ranges.
@@ -194,9 +214,14 @@ impl Placement {
         regions.filter(|info| is_unplaced(info.descriptor().id)).count() as u64
     }
 
-    /// Whether no region has a peer on a store, and no operator adds one.
+    /// Whether no region has a peer on a store, and no operator adds one. Before its first report, the system region may have a
+    /// peer on any store.
     pub fn is_vacant(&self, store: StoreId) -> bool {
-        self.cluster.counts(store).regions == 0 && self.controller.influence(store).adding == 0
+        let has_system_peer =
+            self.cluster.system().map_or(self.policy.is_hosted, |system| system.peer_on(store).is_some());
+        self.cluster.counts(store).regions == 0
+            && self.controller.influence(store).adding == 0
+            && (!has_system_peer || planted!("system-peer-overlooked"))
     }
 
     /// Whether a store may be buried: it is vacant, and the reports that say so are new enough (C11).
@@ -217,6 +242,11 @@ impl Placement {
             self.config = config;
             self.check_all();
         }
+    }
+
+    /// The cluster has a system region. While the cluster is being founded, all repairs go without limits, and no scheduler works.
+    pub fn set_hosted(&mut self, is_founding: bool) {
+        (self.policy.is_hosted, self.policy.is_founding) = (true, is_founding);
     }
 
     /// Changes the rules for key ranges. All regions are looked at again.
@@ -317,8 +347,9 @@ impl Placement {
         ids: TakePeerId<'_>,
         commands: &mut Vec<RegionCommand>,
     ) {
+        let is_first = self.cluster.store(store).is_some_and(|known| known.load.is_none());
         if let Some(known) = self.cluster.store_mut(store) {
-            if known.load.is_none() {
+            if is_first {
                 // Without this, repairs would find the new store only with their regions' next reports. The others wait already.
                 let idle = self.unplaced.iter().filter(|(unfit, _)| !unfit.passes_soon());
                 self.waiting.extend(idle.flat_map(|(_, regions)| regions.iter()));
@@ -341,6 +372,9 @@ impl Placement {
             self.waiting.extend(self.controller.give_up_silent(now, &self.cluster));
             self.repeat_commands(now, commands);
         }
+        if is_first {
+            self.check_system(now, ids, commands);
+        }
         self.prepare(now);
         let share = PATROL_ON_ALL_HEARTBEATS.div_ceil(self.cluster.stores().len().max(1));
         self.patrol(now, share.min(PATROL_ON_STORE_HEARTBEAT), ids, commands);
@@ -351,6 +385,10 @@ impl Placement {
         if now.since(self.expired) >= EXPIRY_INTERVAL {
             self.expired = now;
             self.controller.expire_recent(&self.config, now);
+        }
+        if now.since(self.system_checked) >= SYSTEM_INTERVAL {
+            self.system_checked = now;
+            self.check_system(now, ids, commands);
         }
         self.list_more();
         // The patrol comes before the balancers, so that repairs get the free places first (B6).
@@ -386,6 +424,9 @@ impl Placement {
         ids: TakePeerId<'_>,
         commands: &mut Vec<RegionCommand>,
     ) -> Result<Option<RegionCommand>, ReportError> {
+        if report.is_system() && !self.policy.is_hosted {
+            return Err(ReportError::Invalid("its range must hold a key"));
+        }
         let id = report.id();
         let last_leader = self.cluster.region(id).map(|known| known.leader.id);
         // The replaced regions go first: a merge is finished only when its source is gone.
@@ -424,6 +465,7 @@ impl Placement {
         commands: &mut Vec<RegionCommand>,
     ) -> Result<OperatorId, PlacementError> {
         let state = self.cluster.region(region).cloned().ok_or(PlacementError::RegionUnknown { region })?;
+        admin::check_system(&state, admin_request)?;
         let priority = match admin_request {
             AdminRequest::Scatter { .. } => Priority::Medium,
             _ => Priority::Urgent,
@@ -448,6 +490,14 @@ impl Placement {
         match self.controller.end(now, region, Ending::Cancelled("people cancelled it".to_owned())) {
             true => Ok(()),
             false => Err(PlacementError::NoOperator { region }),
+        }
+    }
+
+    /// Looks at the system region, which has no place in the indexes and does not wait for its turn in a patrol (C4).
+    fn check_system(&mut self, now: Instant, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
+        let system = self.cluster.system().filter(|system| self.controller.operator(system.id()).is_none());
+        if let Some(system) = system.cloned() {
+            commands.extend(self.consider(now, &system, ids));
         }
     }
 
@@ -490,11 +540,12 @@ impl Placement {
     fn consider(&mut self, now: Instant, region: &RegionReport, ids: PeerIds<'_>) -> Option<RegionCommand> {
         let id = region.id();
         self.delayed.remove(id);
-        if self.config.halt_scheduling || !self.is_prepared {
+        if self.idle(now, region).is_some() {
             self.unplaced.set(id, None);
             return None;
         }
-        let context = self.context(now);
+        let lifted = self.lifted_limits(now, region);
+        let context = Context { config: lifted.as_ref().unwrap_or(&self.config), ..self.context(now) };
         let repair = checker::mend(context, region, ids);
         // A leader moves also while a repair waits.
         let next = match repair {
@@ -522,6 +573,10 @@ impl Placement {
             self.waiting.remove(id);
         }
         let ((Verdict::Act(proposal), _) | (_, Verdict::Act(proposal))) = (repair, next) else { return None };
+        let hands_over = || proposal.stages.iter().any(|stage| matches!(stage.step, Step::TransferLeader { .. }));
+        if region.is_system() && now.since(self.since) < LEAST_LEADERSHIP && hands_over() {
+            return None;
+        }
         // A neighbour that merges into the region makes way for what is more urgent.
         self.controller.check_may_begin(id, proposal.priority).ok()?;
         self.begin(now, region, proposal).1
@@ -539,7 +594,8 @@ impl Placement {
         region: &RegionReport,
         proposal: Proposal,
     ) -> (OperatorId, Option<RegionCommand>) {
-        let id = self.controller.begin(&self.config, now, region, proposal);
+        let lifted = self.lifted_limits(now, region);
+        let id = self.controller.begin(lifted.as_ref().unwrap_or(&self.config), now, region, proposal);
         match self.advance(now, region) {
             Reaction::UnderWay(command) => (id, command),
             Reaction::Idle | Reaction::Ended => (id, None),

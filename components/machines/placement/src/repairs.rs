@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use types::{Instant, StoreId};
+use types::{Instant, PeerRole, StoreId};
 
 use crate::checker::obstacle::Obstacle;
 use crate::drain::Drain;
 use crate::machine::Placement;
 use crate::operator::{Ending, Operator};
 use crate::plan::candidates::Unfit;
+use crate::table::RegionReport;
 
 /// An operator that is made so soon after another one timed out is a new try of the same work. A region reports once a minute.
 const RETRY_WITHIN: Duration = Duration::from_secs(120);
@@ -27,6 +28,23 @@ impl Obstacle {
 }
 
 impl Placement {
+    /// How many voters the system region should have (C4).
+    pub fn system_voters(&self) -> usize {
+        self.context(Instant::ORIGIN).system_voters()
+    }
+
+    /// Whether all regions have reported, each with at least `replication.max-replicas` voters, or as many as its rule asks for.
+    /// The system region is among them.
+    pub fn is_replicated(&self) -> bool {
+        let has_voters = |region: &RegionReport| {
+            let wanted =
+                if region.is_system() { self.config().max_replicas } else { self.replicas(&region.descriptor.range) };
+            region.voters().filter(|peer| peer.role == PeerRole::Voter).count() >= wanted
+        };
+        let cluster = self.cluster();
+        cluster.system().is_some_and(has_voters) && cluster.regions().all(has_voters) && self.table().is_complete()
+    }
+
     /// Whether a store gets no new peer for lack of space.
     pub fn is_low_on_space(&self, store: StoreId) -> bool {
         self.cluster().store(store).is_some_and(|store| store.is_low_on_space(self.config().low_space_percent))
@@ -37,7 +55,7 @@ impl Placement {
         let max_down = self.config().max_store_down_time;
         let is_lost =
             self.cluster().store(store).is_none_or(|known| !known.is_leaving && known.silence(now) > max_down);
-        (is_lost && self.cluster().counts(store).regions > 0).then(|| self.drain(now, store))
+        (is_lost && self.cluster().peers(store) > 0).then(|| self.drain(now, store))
     }
 
     /// For how long an operator has finished no step. An operator that repeats one that timed out inherits its wait.

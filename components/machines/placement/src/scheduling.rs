@@ -54,7 +54,7 @@ impl Placement {
                 |peer: &Peer| peer.store_id != store && !stops(peer.store_id) && context.is_healthy(region, *peer);
             !Members::of(&region.descriptor).has_quorum(stays)
         };
-        cluster.regions_on(store).filter_map(|id| cluster.region(id)).filter(needs).count() as u64
+        cluster.reports_on(store).filter(needs).count() as u64
     }
 
     /// How many voters a region with these keys should have, by its rule or by `replication.max-replicas`.

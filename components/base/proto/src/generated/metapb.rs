@@ -38,6 +38,9 @@ pub struct Store {
     /// Only from a store: the kind of cluster that it has or asks for, or "open" for any. Empty, and so raw, in an earlier release.
     #[prost(string, tag = "1000")]
     pub kind: ::prost::alloc::string::String,
+    /// Only from a store: the instance of its disk. 0 in a release that cannot host a coordinator.
+    #[prost(uint64, tag = "1001")]
+    pub instance: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreLabel {

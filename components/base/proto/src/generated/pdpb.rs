@@ -485,10 +485,13 @@ pub struct StoreStats {
     #[prost(message, optional, tag = "1001")]
     pub merges: ::core::option::Option<super::raftyard::coordinator::Merges>,
     /// The store's writes have lately waited long for its disk.
-    ///
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(bool, tag = "1002")]
     pub is_slow: bool,
+    /// The instance of the store's disk. 0 in a release that cannot host a coordinator.
+    ///
+    /// Not here, skipped when it comes: 31 dfs.
+    #[prost(uint64, tag = "1003")]
+    pub instance: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {

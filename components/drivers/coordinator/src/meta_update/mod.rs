@@ -1,5 +1,6 @@
 //! Changes of the durable state: each is worked out on a copy, and gives the records to write.
 
+mod hosting;
 mod kind;
 mod safe_points;
 
@@ -10,7 +11,7 @@ use placement::config::SETTINGS;
 use placement::{Members, Placement, PlacementError, Rule};
 use types::{ClusterKind, InstanceId, Instant, NewRegionIds, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 
-use crate::config::CoordinatorConfig;
+use crate::config::{Admission, CoordinatorConfig};
 use crate::error::CoordinatorError;
 use crate::ids::{IdAllocator, MAX_IDS, RESERVE_STEP};
 use crate::kind::{check_borders, is_plain};
@@ -19,7 +20,7 @@ use crate::machine::Totals;
 use crate::meta::Meta;
 use crate::record::{Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment};
-use crate::store_info::{StoreDescription, StoreRecord, StoreState};
+use crate::store_info::{Heard, StoreDescription, StoreRecord, StoreState};
 use crate::timestamp::TimestampOracle;
 use crate::version::Version;
 
@@ -29,13 +30,20 @@ const MAX_SPLIT_REGIONS: u32 = 1024;
 /// Most peers of a region that splits; more than any region has on its way from one membership to another.
 const MAX_SPLIT_PEERS: usize = 64;
 
-/// Settings at whose records a release without schedulers stops. At their defaults they have no record.
-const SCHEDULER_SETTINGS: [&str; 3] =
-    ["schedule.load-floor", "schedule.replica-rest-time", "schedule.leader-rest-time"];
+/// Settings at whose records an earlier release stops. At their defaults they have no record.
+const NEWER_SETTINGS: [&str; 4] = [
+    "schedule.load-floor",
+    "schedule.replica-rest-time",
+    "schedule.leader-rest-time",
+    "replication.coordinator-replicas",
+];
 
 /// Several changes that are written together. Memory goes on showing the state before it until the write has succeeded.
 pub(crate) struct MetaUpdate<'a> {
     pub(crate) config: &'a CoordinatorConfig,
+    /// `None` for the single coordinator.
+    pub(crate) admission: Option<Admission>,
+    pub(crate) heard: &'a BTreeMap<StoreId, Heard>,
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.
     pub(crate) id_ceiling: u64,
@@ -54,7 +62,7 @@ impl MetaUpdate<'_> {
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
-            Change::PutStore { store, kind, reply } => reply.hold(self.put_store(*store, kind)),
+            Change::PutStore { store, kind, reply } => reply.hold(self.put_store(at.now, *store, kind)),
             Change::DecideKind { wish, reply } => reply.hold(self.kind_after(wish).map(|kind| self.set_kind(kind))),
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
@@ -84,6 +92,7 @@ impl MetaUpdate<'_> {
             Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply } => {
                 reply.hold(self.update_service(at, service, ttl_seconds, safe_point))
             }
+            Change::Seal { reply } => reply.hold(self.seal(at.now)),
         }
     }
 
@@ -128,6 +137,7 @@ impl MetaUpdate<'_> {
     }
 
     fn set_store(&mut self, store: StoreRecord) {
+        let store = if self.admission.is_some() { store.shrunk() } else { store };
         if !store.is_live() {
             self.meta.scheduling.unevict(store.description.id, &mut self.writes);
         }
@@ -138,26 +148,32 @@ impl MetaUpdate<'_> {
         }
     }
 
-    fn put_store(&mut self, description: StoreDescription, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+    fn put_store(
+        &mut self,
+        now: Instant,
+        description: StoreDescription,
+        wish: ClusterKind,
+    ) -> Result<ClusterKind, CoordinatorError> {
         let id = description.id;
-        let version = description.validate().map_err(|reason| CoordinatorError::InvalidStore { store: id, reason })?;
+        let invalid = |reason| CoordinatorError::InvalidStore { store: id, reason };
+        let is_server = self.admission != Some(Admission::Members);
+        let version = is_server.then(|| description.validate()).transpose().map_err(invalid)?;
         let known = self.meta.stores.get(&id).cloned();
         if known.as_ref().is_some_and(|known| !known.is_live()) {
             return Err(CoordinatorError::StoreTombstone { store: id });
         }
-        if known.is_none() && !self.ids.knows(id.0) {
-            let reason = "its id was not allocated by this coordinator: allocate one".to_owned();
-            return Err(CoordinatorError::InvalidStore { store: id, reason });
+        let instance = self.admit(id, description.instance)?;
+        if let Some(version) = version {
+            self.check_version(id, &version)?;
         }
-        self.check_version(id, &version)?;
         let kind = self.kind_with(id, wish)?;
-        let replaced = self.holder_of_address(&description)?;
-        let mut record = known.map(|known| (*known).clone()).unwrap_or_default();
+        let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
+        let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
         let mut labels = std::mem::take(&mut record.description.labels);
         labels.extend(description.labels.clone());
-        record.description = StoreDescription { labels, ..description };
-        let merged = record.description.validate();
-        merged.map_err(|reason| CoordinatorError::InvalidStore { store: id, reason })?;
+        record.description = StoreDescription { labels, instance: None, ..description };
+        record.description.validate_member().map_err(invalid)?;
+        self.check_space_for_store(&record)?;
         if let Some(replaced) = replaced {
             self.set_store(StoreRecord { state: StoreState::Tombstone, ..replaced });
         }
@@ -177,16 +193,18 @@ impl MetaUpdate<'_> {
     }
 
     /// Another live store with the same address. If that store never got a layout, it holds nothing: it crashed before
-    /// it could store its id and joins again now, so the new one replaces it. Otherwise the same address is an error,
-    /// unless the new store is already part of the cluster: machines may change their addresses, and two machines may
+    /// it could store its id and joins again now, so the new one replaces it. Otherwise the new store is refused or has
+    /// to wait, unless it is already part of the cluster: machines may change their addresses, and two machines may
     /// even swap them. A store tells its identity on every connection, so an outdated address does no harm until its
     /// store registers again.
-    fn holder_of_address(&self, store: &StoreDescription) -> Result<Option<StoreRecord>, CoordinatorError> {
+    fn holder_of_address(
+        &self,
+        now: Instant,
+        store: &StoreDescription,
+    ) -> Result<Option<StoreRecord>, CoordinatorError> {
         let same = |record: &&Arc<StoreRecord>| {
             record.description.id != store.id && record.description.address == store.address
         };
-        let Some(holder) = self.meta.live_stores().find(same) else { return Ok(None) };
-        let id = holder.description.id;
         let has_part = |id: StoreId| {
             let in_layout = self.meta.layout.as_ref().is_some_and(|layout| layout.members.contains_key(&id));
             in_layout || self.meta.stores.get(&id).is_some_and(|store| store.bootstrapped)
@@ -194,10 +212,13 @@ impl MetaUpdate<'_> {
         if has_part(store.id) {
             return Ok(None);
         }
-        if has_part(id) {
-            return Err(CoordinatorError::DuplicateAddress { address: store.address.clone(), holder: id });
+        let mut replaced = None;
+        for holder in self.meta.live_stores().filter(same) {
+            if !has_part(holder.description.id) || self.succeed_at_address(now, holder)? {
+                replaced = Some((**holder).clone());
+            }
         }
-        Ok(Some((**holder).clone()))
+        Ok(replaced)
     }
 
     /// A store that holds nothing is gone at once; any other leaves, and is gone when it is asked again once it is empty.
@@ -245,10 +266,10 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::StoreNotSilent { store });
         }
         let counts = |peer: &Peer| reports(peer.store_id) && self.meta.live_store(peer.store_id).is_ok();
-        let held = self
-            .placement
-            .table()
+        let table = self.placement.table();
+        let held = table
             .regions()
+            .chain(table.system())
             .map(|info| info.descriptor())
             .filter(|region| region.peer_on(store).is_some());
         let mut needy = held.filter(|region| !Members::of(region).has_quorum(counts));
@@ -256,7 +277,7 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::StoreNeeded { store, regions: 1 + needy.count(), first: first.id });
         }
         // A region that has not reported to this coordinator may have any members.
-        if self.meta.layout.is_some() && !self.placement.table().is_complete() {
+        if self.meta.layout.is_some() && !table.is_complete() || self.admission.is_some() && table.system().is_none() {
             return Err(CoordinatorError::RegionsUnheard { store });
         }
         self.set_store(StoreRecord { state: StoreState::Tombstone, ..record });
@@ -287,6 +308,9 @@ impl MetaUpdate<'_> {
         if !evicted.contains(&store) && !self.others_up(store).any(can_lead) {
             return Err(CoordinatorError::NoStoreToLead { store });
         }
+        if !evicted.contains(&store) {
+            self.check_space(Record::Eviction(store).bytes())?;
+        }
         self.meta.scheduling.evict(store, &mut self.writes);
         Ok(())
     }
@@ -303,6 +327,9 @@ impl MetaUpdate<'_> {
         let wish = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
         let kind = self.kind_after(wish)?;
         check_borders(kind, borders())?;
+        let bytes = |rule: &Rule| Record::Rule(rule.clone()).bytes();
+        let replaced = rules.iter().filter_map(|rule| self.meta.scheduling.rules.get(&rule.id));
+        self.check_space(rules.iter().map(bytes).sum::<usize>().saturating_sub(replaced.map(bytes).sum()))?;
         self.meta.scheduling.set_rules(rules, self.placement, &mut self.writes)?;
         self.set_kind(kind);
         Ok(())
@@ -319,7 +346,7 @@ impl MetaUpdate<'_> {
             let changed = placement.get(name).filter(|value| before.get(name).as_ref() != Some(value));
             let Some(value) = changed else { continue };
             let record = Record::Setting(name.to_owned(), value.clone());
-            if SCHEDULER_SETTINGS.contains(&name) && self.config.placement.get(name).as_ref() == Some(&value) {
+            if NEWER_SETTINGS.contains(&name) && self.config.placement.get(name).as_ref() == Some(&value) {
                 self.writes.push(record.delete());
                 self.meta.settings.remove(name);
             } else {
@@ -339,6 +366,12 @@ impl MetaUpdate<'_> {
         }
         if self.placement.config().halt_scheduling {
             return Err(CoordinatorError::SplitHalted);
+        }
+        if region.is_system() {
+            return Err(CoordinatorError::InvalidRegion {
+                region: region.id,
+                reason: "the system region never splits",
+            });
         }
         if !(1..=MAX_SPLIT_PEERS).contains(&region.peers.len()) {
             return Err(CoordinatorError::InvalidRegion { region: region.id, reason: "it must name its peers" });

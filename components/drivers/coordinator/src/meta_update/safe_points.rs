@@ -84,7 +84,11 @@ impl MetaUpdate<'_> {
             return Err(CoordinatorError::Busy { queue: "the list of barriers" });
         }
         let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
-        self.write(&Record::Barrier(name.clone(), barrier));
+        let record = Record::Barrier(name.clone(), barrier);
+        if !self.meta.barriers.contains_key(&name) {
+            self.check_space(record.bytes())?;
+        }
+        self.write(&record);
         Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
         Ok(barrier)
     }

@@ -82,6 +82,9 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::StoreNeeded { .. }
         | E::RegionsUnheard { .. }
         | E::SplitHalted
+        | E::AddressInUse { .. }
+        | E::RecordsFull { .. }
+        | E::CannotMoveIn { .. }
         | E::Placement(_)
         | E::AlreadyBootstrapped
         | E::NotBootstrapped { .. }

@@ -83,6 +83,21 @@ impl AdminRequest {
     }
 }
 
+/// Refuses the requests that the system region cannot follow.
+pub(crate) fn check_system(region: &RegionReport, admin_request: &AdminRequest) -> Result<(), PlacementError> {
+    let why = match admin_request {
+        _ if !region.is_system() => return Ok(()),
+        AdminRequest::Split { .. } | AdminRequest::Merge { .. } | AdminRequest::Scatter { .. } => {
+            "it does not split, merge or scatter; its peers and its leader can move"
+        }
+        AdminRequest::RemovePeer { from } | AdminRequest::MovePeer { from, .. } if *from == region.leader.store_id => {
+            "the coordinator runs beside this peer; move it first, with `raftyard ctl coordinator transfer`"
+        }
+        _ => return Ok(()),
+    };
+    Err(PlacementError::System { region: region.id(), why })
+}
+
 /// An operator for an admin request, all but for `Scatter`, which needs to know the region's group.
 pub(crate) fn propose(
     context: Context<'_>,

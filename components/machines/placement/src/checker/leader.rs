@@ -38,6 +38,7 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     }
     let running = context.controller.running();
     let has_capacity = match evictor {
+        _ if region.is_system() => true,
         Some(_) => running.of(Scheduler::Slow) + running.of(Scheduler::Evict) < MAX_EVICTIONS,
         None => context.controller.has_capacity(context.config, true),
     };

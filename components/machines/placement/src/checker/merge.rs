@@ -18,6 +18,7 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     let config = context.config;
     let is_off = config.max_merge_region_mib == 0 || config.merge_schedule_limit == 0;
     if is_off
+        || region.is_system()
         || !context.merges.are_understood
         || !is_small(context, region)
         || is_hot(context, region)

@@ -11,7 +11,8 @@
 //! 8. A leader moves away from a store that is evicted or slow, or that its rule does not want.
 //! 9. Small regions merge.
 //!
-//! The first seven are *repairs*. They wait for no rest, and go before the balancers.
+//! The first seven are *repairs*. They wait for no rest, and go before the balancers. The system region has only the steps
+//! 1 to 3, 5 and 8, and a search for better stores of its own.
 
 mod joint;
 pub(crate) mod leader;
@@ -21,6 +22,7 @@ pub mod obstacle;
 mod replica;
 mod rule;
 mod space;
+mod system;
 
 use types::{Peer, PeerId, StoreId};
 
@@ -58,6 +60,9 @@ impl Verdict {
 pub(crate) fn mend(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
         return joint::check(context, region);
+    }
+    if region.is_system() {
+        return replica::check(context, region, ids).or_else(|| system::check(context, region, ids));
     }
     // The parts have different rules. So the split comes first, unless it would delay the replacement of a lost peer.
     if context.policy.rules.cut(&region.descriptor.range) {

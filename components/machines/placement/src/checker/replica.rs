@@ -9,6 +9,7 @@ use crate::operator::members::Members;
 use crate::operator::step::Step;
 use crate::plan::Goal;
 use crate::plan::candidates::Context;
+use crate::plan::system::SYSTEM_DOWN_TIME;
 use crate::table::RegionReport;
 
 /// Why a peer has no future.
@@ -64,8 +65,13 @@ fn loss(context: Context<'_>, region: &RegionReport, peer: Peer) -> Option<Loss>
     let is_down = region.down_seconds(peer.id).is_some_and(|seconds| {
         seconds > max_down.as_secs() || store.is_some_and(|store| store.silence(context.now) > max_down)
     });
+    // The system region's leader is this coordinator's store, so our own silence counts too (C4).
+    let is_missed = region.is_system()
+        && peer.id != region.leader.id
+        && (region.down_seconds(peer.id).is_some_and(|seconds| seconds >= SYSTEM_DOWN_TIME.as_secs())
+            || store.is_some_and(|store| store.silence(context.now) > SYSTEM_DOWN_TIME));
     match store {
-        _ if is_down => Some(Loss::Down),
+        _ if is_down || is_missed => Some(Loss::Down),
         Some(store) => store.is_leaving.then_some(Loss::Leaving),
         None => Some(Loss::Leaving),
     }
@@ -149,6 +155,9 @@ fn too_many(context: Context<'_>, region: &RegionReport, voters: &[Peer], learne
 
 /// The voter to do without: one that the rule does not want, and never the only one that the rule wants as the leader.
 fn least_needed(context: Context<'_>, region: &RegionReport, voters: &[Peer]) -> Option<Peer> {
+    if region.is_system() {
+        return context.worst_system_voters(region).first().copied();
+    }
     let Some(rule) = context.rule(region) else { return context.worst_peer(voters) };
     let store = |peer: &Peer| context.cluster.store(peer.store_id);
     let may_lead = |peer: &Peer| store(peer).is_some_and(|store| rule.fits_leader(store));

@@ -2,7 +2,7 @@
 
 use types::Peer;
 
-use super::{PeerIds, Verdict};
+use super::{PeerIds, Verdict, system};
 use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
 use crate::operator::command::SplitPolicy;
@@ -22,9 +22,10 @@ pub(super) fn split(context: Context<'_>, region: &RegionReport) -> Verdict {
 
 /// Looks at a region that has as many voters as it should have. Where no store fits, the replica stays.
 pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
-    let Some(rule) = context.rule(region) else { return Verdict::Fine };
+    let Some(rule) = context.rule(region) else { return system::keep_apart(context, region, ids) };
     let store = |peer: &Peer| context.cluster.store(peer.store_id);
-    let misplaced: Vec<Peer> = region.voters().filter(|peer| !store(peer).is_some_and(|on| rule.fits(on))).collect();
+    let may_stay = |on: &StoreState| if context.policy.is_reserved(on) { rule.admits(on) } else { rule.fits(on) };
+    let misplaced: Vec<Peer> = region.voters().filter(|peer| !store(peer).is_some_and(may_stay)).collect();
     let is_for_leader = misplaced.is_empty();
     if is_for_leader && region.voters().filter_map(|peer| store(&peer)).any(|on| rule.fits_leader(on)) {
         return Verdict::Fine;

@@ -313,8 +313,10 @@ impl Controller {
         let is_there = |peer: &Peer| cluster.store(peer.store_id).is_some_and(|store| store.is_connected(now));
         let lacks = |operator: &Operator| {
             let stage = operator.stages.get(operator.current)?;
-            // A balancer's copy does not wait for its target to return: it would keep repairs from the region.
-            let is_in_vain = matches!(operator.origin, Origin::Scheduler(_))
+            // A copy of a balancer or of the system region does not wait for its target to return: it would keep repairs from
+            // the region.
+            let is_system = cluster.system().is_some_and(|system| system.id() == operator.region);
+            let is_in_vain = (is_system || matches!(operator.origin, Origin::Scheduler(_)))
                 && matches!(&stage.step, Step::AddLearner { peer } if !is_there(peer));
             let why = stage.lacks_stores(is_there).or(is_in_vain.then_some("the store it adds a peer to is silent"))?;
             Some((operator.region, why))

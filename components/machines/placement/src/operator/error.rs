@@ -114,6 +114,14 @@ pub enum PlacementError {
     /// No id for a new peer is at hand.
     #[error("no id for a new peer is at hand yet: try again")]
     NoId,
+    /// The system region cannot do that (C1, C4).
+    #[error("region {region} holds the coordinator's records: {why}")]
+    System {
+        /// The region.
+        region: RegionId,
+        /// Why not, and what is possible.
+        why: &'static str,
+    },
     /// There is no operator to cancel.
     #[error("region {region} has no operator")]
     NoOperator {
@@ -142,6 +150,7 @@ impl PlacementError {
             Self::NoId => "RY-PLACEMENT-014",
             Self::NoOperator { .. } => "RY-PLACEMENT-015",
             Self::NoMerge { .. } => "RY-PLACEMENT-016",
+            Self::System { .. } => "RY-PLACEMENT-017",
         })
     }
 

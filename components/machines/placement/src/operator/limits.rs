@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use types::{Instant, StoreId};
 
+use crate::config::UNLIMITED;
 use crate::table::StoreMap;
 
 /// Regions up to this size cost a fifth.
@@ -42,7 +43,10 @@ impl StoreLimits {
     /// The same question, for many stores.
     pub(crate) fn limit(&self, now: Instant, charge: Charge, store_limit: u64, bytes: u64) -> impl Fn(StoreId) -> bool {
         let latest = now + SAVED_UP.saturating_sub(cost(store_limit, bytes));
-        move |store| self.full_at.get(&store).is_none_or(|full_at| full_at[charge as usize] <= latest)
+        move |store| {
+            store_limit == UNLIMITED
+                || self.full_at.get(&store).is_none_or(|full_at| full_at[charge as usize] <= latest)
+        }
     }
 
     /// Takes the tokens. People's operators take them too, though none stops them: the debt is bounded.

@@ -167,6 +167,10 @@ impl Operator {
 
     /// Works out its `shifts` from a report that the table has already.
     fn count_shifts(&mut self, region: &RegionReport, rates: Rates) {
+        // No score sees the system region (C1).
+        if region.is_system() {
+            return;
+        }
         let successors = self.remaining().filter_map(|step| match step {
             Step::TransferLeader { to } => to.first(),
             _ => None,

@@ -6,7 +6,6 @@ use types::{Instant, Peer, StoreId, planted};
 
 use crate::config::PlacementConfig;
 use crate::operator::controller::Controller;
-use crate::plan::rules::check_labels;
 use crate::plan::score::{fill, is_isolated, isolation};
 use crate::policy::{LeaderBar, Policy};
 use crate::table::{Cluster, RegionReport, StoreCounts, StoreMerges, StoreState};
@@ -123,8 +122,12 @@ impl<'a> Context<'a> {
 
     /// Whether a checker may choose a store for a peer of a region.
     pub(crate) fn check_candidate(&self, region: &RegionReport, store: &StoreState) -> Result<(), Unfit> {
-        check_labels(self.rule(region), store)?;
+        self.check_labels(region, store)?;
         self.check_target(store)?;
+        // A new coordinator takes each store as connected for a while, and these repairs do not wait that long.
+        if store.load.is_none() && self.is_urgent(region) {
+            return Err(Unfit::Disconnected);
+        }
         if store.load.is_some_and(|load| load.is_busy) {
             return Err(Unfit::Busy);
         }
@@ -163,7 +166,8 @@ impl<'a> Context<'a> {
     }
 
     /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best isolated
-    /// one, then the emptiest. A store that the rule needs as a leader comes first, and a slow or evicted store comes last.
+    /// one, then the emptiest. A store that the rule needs as a leader comes first, and for the system region one of the
+    /// coordinator's own stores. A slow or evicted store comes last.
     ///
     /// # Errors
     /// What stands in the way of the stores that are nearest to be fit.
@@ -204,7 +208,8 @@ impl<'a> Context<'a> {
                 if is_no_better || region.peer_on(store.id).is_some() {
                     continue;
                 }
-                let checked = check_labels(rule, store)
+                let checked = self
+                    .check_labels(region, store)
                     .and_then(|()| if is_apart { check(store) } else { Err(Unfit::Isolation) })
                     .and_then(|()| self.check_candidate(region, store));
                 if let Err(unfit) = checked {
@@ -213,6 +218,7 @@ impl<'a> Context<'a> {
                 }
                 let rank = (
                     lacks_leader.is_some_and(|rule| !rule.fits_leader(store)),
+                    region.is_system() && !store.is_for_coordinator(),
                     Reverse(isolation),
                     self.policy.store_bar(self.now, store.id).is_some(),
                     fill(store, self.counts_ahead(store.id)),

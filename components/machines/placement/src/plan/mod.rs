@@ -6,10 +6,11 @@ pub(crate) mod candidates;
 pub(crate) mod rules;
 pub(crate) mod score;
 mod space;
+pub(crate) mod system;
 
 use std::sync::Arc;
 
-use types::{Peer, PeerRole, RegionDescriptor};
+use types::{Peer, PeerRole, RegionDescriptor, planted};
 
 use crate::operator::error::PlacementError;
 use crate::operator::members::Members;
@@ -68,6 +69,13 @@ impl Context<'_> {
         if must_hand_over && successors.is_empty() && goal.promote.is_empty() {
             let why = "it has no voter that stays and keeps up, to take the leadership";
             return Err(PlacementError::StoreUnfit { store: region.leader.store_id, why });
+        }
+        // The operator would end with this coordinator's leadership, and the next coordinator would undo its half (C4).
+        if must_hand_over && region.is_system() && !planted!("moves-own-peer") {
+            return match successors.is_empty() {
+                true => self.plan(region, Goal { remove: Vec::new(), ..goal }),
+                false => self.check(region, vec![Step::TransferLeader { to: successors }]),
+            };
         }
         let late = if must_hand_over && successors.is_empty() { goal.promote.clone() } else { Vec::new() };
         if must_hand_over && !successors.is_empty() {

@@ -10,11 +10,14 @@ use crate::table::{RegionReport, StoreState};
 impl<'a> Context<'a> {
     /// A region's rule. A region across a rule's border has none until it is split.
     pub(crate) fn rule(&self, region: &RegionReport) -> Option<&'a Rule> {
-        self.policy.rules.of(&region.descriptor.range)
+        self.policy.rules.of(&region.descriptor.range).filter(|_| !region.is_system())
     }
 
     /// How many voters a region with these keys should have.
     pub(crate) fn replicas(&self, range: &KeyRange) -> usize {
+        if range.is_system() {
+            return self.system_voters();
+        }
         self.policy.rules.of(range).map_or(self.config.max_replicas, |rule| rule.replicas)
     }
 

@@ -39,9 +39,18 @@ pub(crate) struct Policy {
     pub(crate) evicted: BTreeSet<StoreId>,
     pub(crate) paused: BTreeSet<Scheduler>,
     pub(crate) slow: SlowStores,
+    /// Whether the cluster has a system region.
+    pub(crate) is_hosted: bool,
+    /// Whether the first regions still lack their voters. Clients have no routes meanwhile.
+    pub(crate) is_founding: bool,
 }
 
 impl Policy {
+    /// Whether a store keeps only the system region, and the regions of rules that name its label (C4).
+    pub(crate) fn is_reserved(&self, store: &StoreState) -> bool {
+        self.is_hosted && store.is_for_coordinator()
+    }
+
     /// Why a store should lead no region at all.
     pub(crate) fn store_bar(&self, now: Instant, store: StoreId) -> Option<LeaderBar> {
         if self.evicted.contains(&store) {

@@ -62,6 +62,26 @@ impl Cluster {
         self.table.region(region)?.reported()
     }
 
+    /// The system region, if it has reported.
+    pub fn system(&self) -> Option<&RegionReport> {
+        self.table.system().map(|system| &system.report)
+    }
+
+    pub(crate) fn has_system_peer(&self, store: StoreId) -> bool {
+        self.system().is_some_and(|system| system.peer_on(store).is_some())
+    }
+
+    /// How many peers a store has by the reports. As in the store's own count, a peer of the system region is among them.
+    pub fn peers(&self, store: StoreId) -> u64 {
+        self.counts(store).regions + u64::from(self.has_system_peer(store))
+    }
+
+    /// The reports that name a store: the system region's first, then the others by id.
+    pub fn reports_on(&self, store: StoreId) -> impl Iterator<Item = &RegionReport> {
+        let system = self.system().filter(|_| self.has_system_peer(store));
+        system.into_iter().chain(self.regions_on(store).filter_map(|id| self.region(id)))
+    }
+
     /// All regions that have reported, ordered by id.
     pub fn regions(&self) -> impl Iterator<Item = &RegionReport> {
         self.table.records().filter_map(RegionInfo::reported)

@@ -106,6 +106,7 @@ pub struct RegionTable {
     pending: BTreeMap<RegionId, Vec<(PeerId, Instant)>>,
     stale_routes: StaleRoutes,
     with_leader: usize,
+    system: Option<RegionInfo>,
 }
 
 /// Changes.
@@ -137,7 +138,11 @@ impl RegionTable {
         let id = report.id();
         let has_same_keys =
             |known: &&mut RegionInfo| known.heard.is_some() && known.descriptor().range == report.descriptor.range;
-        let removed = if let Some(known) = self.by_id.get_mut(id).filter(has_same_keys) {
+        let removed = if report.is_system() {
+            self.check_epoch(&report.descriptor)?;
+            self.system = Some(RegionInfo { report, heard: Some(now), split: now });
+            Vec::new()
+        } else if let Some(known) = self.by_id.get_mut(id).filter(has_same_keys) {
             if known.report.descriptor == report.descriptor {
                 // The index by key points to the old descriptor. So the old one stays, and its equal is freed.
                 report.descriptor = Arc::clone(&known.report.descriptor);
@@ -297,9 +302,14 @@ impl RegionTable {
         RegionCounts { known: self.by_id.len(), with_leader: self.with_leader }
     }
 
-    /// A region by its id.
+    /// A region by its id, also the system region.
     pub fn region(&self, id: RegionId) -> Option<&RegionInfo> {
-        self.by_id.get(id)
+        self.by_id.get(id).or_else(|| self.system().filter(|system| system.descriptor().id == id))
+    }
+
+    /// The system region, if it has reported.
+    pub fn system(&self) -> Option<&RegionInfo> {
+        self.system.as_ref()
     }
 
     /// The region that holds a key.

@@ -21,6 +21,11 @@ pub const YOUNG_STORE_FREE_BYTES: u64 = 8 << 30;
 const EXCLUSIVE_LABEL: &str = "exclusive";
 const EXCLUSIVE_PREFIX: char = '$';
 
+/// Whether these labels keep a store for the system region (C4).
+pub fn is_for_coordinator(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(EXCLUSIVE_LABEL).is_some_and(|value| value == "coordinator")
+}
+
 /// What a store's heartbeat says of its load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreLoad {
@@ -81,6 +86,10 @@ impl StoreState {
     /// Whether the store takes only the regions of rules that name its exclusive labels.
     pub fn is_exclusive(&self) -> bool {
         self.is_exclusive
+    }
+
+    pub(crate) fn is_for_coordinator(&self) -> bool {
+        self.is_exclusive && is_for_coordinator(&self.labels)
     }
 
     pub(crate) fn exclusive_labels(&self) -> impl Iterator<Item = &str> {

@@ -244,7 +244,7 @@ impl Join {
     fn store(&self) -> metapb::Store {
         let decided = self.records.bootstrapped.map(|ident| ident.kind).filter(|kind| *kind != ClusterKind::Open);
         let kind = decided.or(self.api).unwrap_or(ClusterKind::Open).to_string();
-        metapb::Store { id: self.ident.store.0, kind, ..self.description.clone() }
+        metapb::Store { id: self.ident.store.0, kind, instance: self.ident.instance.0, ..self.description.clone() }
     }
 
     fn check_api(&self, kind: ClusterKind) -> Result<(), JoinError> {

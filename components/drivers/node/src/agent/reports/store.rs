@@ -286,6 +286,7 @@ impl StoreReports {
         let snapshots = Snapshots::count(&store.snapshots());
         StoreStats {
             store_id: store.ident().store.0,
+            instance: store.ident().instance.0,
             capacity,
             available,
             used_size: self.figures.used_bytes,

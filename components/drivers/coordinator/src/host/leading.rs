@@ -1,0 +1,47 @@
+//! The task of a hosted coordinator during one term: it ticks, and asks for a successor when the store cannot serve (C6).
+//!
+//! The task never steps the machine itself, so it outlives a panic of the machine.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use layer::Executor;
+use placement::{LEAST_LEADERSHIP, TICK};
+use types::{Term, planted};
+
+use super::mailbox::Question;
+use super::surroundings::HandOver;
+use super::turn::Shared;
+
+/// The coordinator hands over when its store has let it wait for so long.
+const STALL: Duration = Duration::from_secs(1);
+
+/// The time between two attempts to hand over.
+const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) async fn lead(me: Weak<Shared>, executor: Arc<dyn Executor>, term: Term) {
+    let mut may_hand_over = executor.now() + LEAST_LEADERSHIP;
+    loop {
+        executor.sleep_until(executor.now() + TICK).await;
+        let Some(shared) = me.upgrade().filter(|shared| shared.mailbox.lock().term == Some(term)) else { return };
+        let Some(hosted) = &shared.hosted else { return };
+        if let Some(reason) = reason_to_hand_over(&shared).filter(|_| executor.now() >= may_hand_over) {
+            may_hand_over = executor.now() + HAND_OVER_PAUSE;
+            (hosted.hosting.hand_over)(reason);
+        }
+        let mut mailbox = shared.mailbox.lock();
+        if !mailbox.is_lost && !std::mem::replace(&mut mailbox.has_tick, true) {
+            mailbox.ask(Question::Tick, true);
+            shared.wake(mailbox);
+        }
+    }
+}
+
+fn reason_to_hand_over(shared: &Shared) -> Option<HandOver> {
+    let (now, mailbox) = (shared.around.clock.now(), shared.mailbox.lock());
+    if mailbox.is_lost || mailbox.has_failed {
+        return Some(HandOver::Failed);
+    }
+    let is_stalled = mailbox.waits_since().is_some_and(|since| now.since(since) >= STALL);
+    (is_stalled && !planted!("stalled-leader-stays")).then_some(HandOver::Stalled)
+}
