@@ -34,7 +34,7 @@
 //!
 //! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`kind`], [`routing`],
 //! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], [`first_records`], and last [`journal`],
-//! [`host`] and [`leadership`].
+//! [`host`] and [`leadership`]. [`hosted`] stands on all of them.
 
 pub mod config;
 pub mod convert;
@@ -42,6 +42,7 @@ pub mod error;
 pub mod first_records;
 mod gauges;
 pub mod host;
+pub mod hosted;
 mod ids;
 pub mod journal;
 pub mod kind;

@@ -8,6 +8,7 @@ mod host;
 mod hosted;
 mod kinds;
 mod machine;
+mod meetings;
 mod operators;
 mod recovery;
 mod safe_points;

@@ -16,7 +16,7 @@ impl Simulation {
         let node = &mut self.nodes[at];
         let Process::Joining(joining) = &mut node.process else { return Ok(()) };
         let bootstrapped = joining.bootstrapped.then_some(joining.ident);
-        let records = JoinRecords { bootstrapped, intent: node.intent, first_region: None };
+        let records = JoinRecords { bootstrapped, intent: node.intent, ..JoinRecords::default() };
         let (address, version) = (format!("store-{}:20160", node.store), "8.5.6".to_owned());
         let label = |(key, value): (&str, &str)| metapb::StoreLabel { key: key.to_owned(), value: value.to_owned() };
         let labels = crate::rules::labels(node.store).into_iter().map(label).collect();

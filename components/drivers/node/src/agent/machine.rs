@@ -40,7 +40,7 @@ impl Agent {
         around.store.attach_split_ids(Arc::new(around.inbox.clone()));
         let requests = SplitRequests::default();
         Self {
-            registration: Registration::new(now, unregistered, &around.logger),
+            registration: Registration::new(now, unregistered, &around),
             kind: KindQuestions::new(now, &around.store),
             store_reports: StoreReports::new(now, config, &around.store),
             region_reports: RegionReports::new(now, config),

@@ -35,7 +35,8 @@ pub(super) async fn join(
 ) -> Result<(PdClient, Membership), NodeError> {
     let bootstrapped = store::bootstrapped(engines)?;
     let first_region = if bootstrapped.is_none() { intent::read_first(data_dir)? } else { None };
-    let records = JoinRecords { bootstrapped, intent: intent::read(data_dir)?, first_region };
+    let has_roster = store::stored_roster(engines)?.is_some();
+    let records = JoinRecords { bootstrapped, intent: intent::read(data_dir)?, first_region, has_roster };
     let pd = match records.member() {
         Some(ident) => PdClient::of_cluster(config, ident.cluster, logger.clone()),
         None => connect(config, logger).await?,

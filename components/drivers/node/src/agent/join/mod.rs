@@ -7,6 +7,9 @@
 //! A new store learns the kind of the cluster when it registers, and is bootstrapped with that kind (T21). pd-server knows no
 //! kinds, so there the store's own setting counts.
 //!
+//! Under a hosted coordinator, the calls commit the store's id and instance before the store opens (C8). A store with a roster
+//! opens without any call, because the coordinator may need this store's vote (C7).
+//!
 //! `founding` gives a cluster under pd-server its first region. `registration` is for stores that are members already.
 
 mod founding;
@@ -18,7 +21,7 @@ use std::time::Duration;
 use engine::{StoreIdent, fail_point};
 use proto::metapb;
 use proto::pdpb::ErrorType;
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
 use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
 
 use self::founding::Founding;
@@ -31,6 +34,8 @@ const ENOUGH_STORES: &str = "the store waits until enough stores have joined the
 /// How long a new store waits before it asks again for its first regions.
 const LAYOUT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long a patient store waits before it repeats a call.
+const REPEAT_PAUSE: Duration = Duration::from_secs(1);
 /// Calls for the layout between two lines in the log.
 const LAYOUT_CALLS_PER_LINE: u32 = 100;
 
@@ -43,12 +48,14 @@ pub struct JoinRecords {
     pub intent: Option<StoreIdent>,
     /// The record of [`JoinWrite::FirstRegion`]. Needed only by a store that is not bootstrapped.
     pub first_region: Option<RegionDescriptor>,
+    /// Whether the log engine holds a roster. A store writes its first roster after it has joined.
+    pub has_roster: bool,
 }
 
 impl JoinRecords {
     /// The ident of a store that has finished joining. Such a store starts without a coordinator too.
     pub fn member(&self) -> Option<StoreIdent> {
-        self.bootstrapped.filter(|_| self.intent.is_none())
+        self.bootstrapped.filter(|_| self.intent.is_none() || self.has_roster)
     }
 }
 
@@ -130,6 +137,13 @@ pub struct Join {
     layout_calls: u32,
     /// How many stores have joined and how many are needed, by the last answer.
     stores: Option<(u32, u32)>,
+    is_patient: bool,
+    /// The call that a patient store is making.
+    call: Option<Call>,
+    /// Why that call has failed the last time.
+    obstacle: Option<String>,
+    /// Whether the driver pauses before that call is repeated.
+    repeats: bool,
     logger: Logger,
 }
 
@@ -169,6 +183,10 @@ impl Join {
             stage: Stage::Start,
             layout_calls: 0,
             stores: None,
+            is_patient: false,
+            call: None,
+            obstacle: None,
+            repeats: false,
             logger,
         }
     }
@@ -179,10 +197,21 @@ impl Join {
         Self { api, ..self }
     }
 
+    /// A new store repeats its calls while the coordinator has no leader, or while the store's address belongs to a connected
+    /// store (C8). For a cluster with a hosted coordinator.
+    #[must_use]
+    pub fn patiently(self) -> Self {
+        Self { is_patient: true, ..self }
+    }
+
     /// What a store that joins waits for, in words for people.
     pub fn waits_for(&self) -> Option<String> {
         match self.stores {
             _ if self.records.member().is_some() => None,
+            _ if self.is_patient && self.stores.is_none() => {
+                let obstacle = self.obstacle.as_ref().map(|obstacle| format!(": {obstacle}")).unwrap_or_default();
+                Some(format!("the store waits until the coordinator takes it{obstacle}"))
+            }
             Some((joined, needed)) if needed > 0 => Some(format!("{ENOUGH_STORES}: {joined} of {needed}")),
             _ => Some(ENOUGH_STORES.to_owned()),
         }
@@ -193,10 +222,44 @@ impl Join {
     /// # Errors
     /// The start has failed. A later start goes on from the records.
     pub fn step(&mut self, outcome: Outcome) -> Result<JoinOutput, JoinError> {
+        if let Some(output) = self.repeat(&outcome) {
+            return Ok(output);
+        }
+        let output = self.advance(outcome)?;
+        (self.call, self.obstacle) = match &output {
+            JoinOutput::Call(call) if self.is_patient && self.records.member().is_none() => (Some(call.clone()), None),
+            _ => (None, None),
+        };
+        Ok(output)
+    }
+
+    /// The pause after a failure that may pass, and then the same call.
+    fn repeat(&mut self, outcome: &Outcome) -> Option<JoinOutput> {
+        let call = self.call.as_ref()?;
+        if std::mem::take(&mut self.repeats) {
+            return Some(JoinOutput::Call(call.clone()));
+        }
+        let passing = [CallErrorKind::Unreachable, CallErrorKind::Refused(ErrorType::DuplicatedEntry)];
+        let obstacle = outcome.as_ref().err().filter(|error| passing.contains(&error.kind))?.to_string();
+        if self.obstacle.as_ref() != Some(&obstacle) {
+            warn!(self.logger, "the store cannot join yet, and tries again"; "reason" => &obstacle);
+        }
+        (self.obstacle, self.repeats) = (Some(obstacle), true);
+        Some(JoinOutput::Pause(REPEAT_PAUSE))
+    }
+
+    fn advance(&mut self, outcome: Outcome) -> Result<JoinOutput, JoinError> {
         if let Some(ident) = self.records.bootstrapped {
             self.check_api(ident.kind)?;
         }
         let (stage, output) = match std::mem::replace(&mut self.stage, Stage::Start) {
+            Stage::Start if self.records.has_roster && self.records.member().is_some() => {
+                // A crash may have undone the deletion of the intent.
+                if self.records.intent.take().is_none() {
+                    return Ok(JoinOutput::Joined(Membership { ident: self.ident, unregistered: Some(self.store()) }));
+                }
+                (Stage::Start, JoinOutput::Write(JoinWrite::ForgetIntent))
+            }
             Stage::Start if self.records.member().is_some() => {
                 (Stage::Rejoining, JoinOutput::Call(registration::call(self.store())))
             }

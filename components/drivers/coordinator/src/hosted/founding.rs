@@ -1,0 +1,121 @@
+//! How an empty store founds a cluster.
+//!
+//! The founder marks itself, and only then asks its seeds, which must all be empty and unmarked. All founders are seeds, and have
+//! the same seeds. So of two founders the later one finds the mark or the cluster of the earlier one, and gives up.
+
+use engine::StoreIdent;
+use futures::future::join_all;
+use slog::{error, info};
+use store::Engines;
+use types::{ClusterKind, InstanceId, planted};
+
+use super::decision::Decision;
+use super::error::HostedError;
+use super::knowledge::{Knowledge, Stage};
+use super::meeting::{call, tell};
+use super::shared::Shared;
+use super::wire::Destination;
+use crate::config::CoordinatorConfig;
+use crate::first_records::for_founding;
+use crate::store_info::StoreDescription;
+
+/// What a founder needs.
+pub struct Founding {
+    /// The store's engines, without an ident.
+    pub engines: Engines,
+    /// A random number for its disk (D14).
+    pub instance: InstanceId,
+    /// The store as the coordinator shall know it. With the id 0 it becomes store 1.
+    pub store: StoreDescription,
+    /// How many replicas each region shall have.
+    pub replicas: usize,
+    /// The cluster's kind.
+    pub kind: ClusterKind,
+    /// Whether the seeds must agree. False only where a person or a program knows that there is no other founder.
+    pub asks_seeds: bool,
+}
+
+/// Must run to its end: a founder that is dropped keeps its mark.
+pub(super) async fn found(shared: &Shared, founding: Founding) -> Result<StoreIdent, HostedError> {
+    let Founding { engines, instance, store, replicas, kind, asks_seeds } = founding;
+    let own = &shared.around.address;
+    shared.read(|state| check_empty(&state.known, own))?;
+    let mut config = CoordinatorConfig { replicas, kind, ..shared.around.config.clone() };
+    config.expected_stores = config.expected_stores.max(replicas);
+    config.validate()?;
+    let (first, mut regions) = for_founding(&config, store, instance, shared.around.machine.wall_clock.unix_ms())?;
+    let store = first.system.peers[0].store_id;
+    let ident = StoreIdent { cluster: first.cluster, store, instance, kind: first.kind };
+
+    let asks_first = asks_seeds && planted!("asks-before-marking");
+    if asks_first {
+        ask_seeds(shared).await?;
+    }
+    shared.change(|state| check_empty(&state.known, own).map(|()| state.known.stage = Stage::Asking))?;
+    let agreed = if asks_seeds && !asks_first { ask_seeds(shared).await } else { Ok(()) };
+    shared.change(|state| {
+        // A member may have met this store meanwhile.
+        state.known.stage = Stage::Empty;
+        check_empty(&state.known, own).and(agreed).map(|()| state.known.stage = Stage::Founding)
+    })?;
+
+    regions.push(first.system.clone());
+    let Decision { records, roster } = Decision::from(first);
+    let stored = roster.encode();
+    let written = shared.job(move || store::bootstrap_system(&engines, ident, &regions, &records, stored)).await;
+    let ended = || HostedError::Founding { address: own.clone() };
+    if let Err(failure) = written.ok_or_else(ended)?.map_err(HostedError::from) {
+        error!(shared.logger(), "the store has failed to found a cluster: restart it"; "error" => %failure);
+        shared.change(|state| state.known.stage = Stage::Broken(failure.clone()));
+        return Err(failure);
+    }
+    info!(shared.logger(), "the store has founded a cluster"; "cluster_id" => ident.cluster.0, "replicas" => replicas);
+    shared.change(|state| {
+        state.known.enter(Stage::Member(ident));
+        state.known.merge(&roster);
+        state.known.has_founded = true;
+    });
+    Ok(ident)
+}
+
+fn check_empty(known: &Knowledge, address: &str) -> Result<(), HostedError> {
+    match (&known.stage, known.cluster()) {
+        (_, Some(cluster)) => Err(HostedError::InCluster { cluster, address: address.to_owned() }),
+        (Stage::Broken(failure), _) => Err(failure.clone()),
+        (Stage::Empty, _) => Ok(()),
+        _ => Err(HostedError::Founding { address: address.to_owned() }),
+    }
+}
+
+/// Of several refusals, a cluster that exists comes first, and then a mistake that a person must mend.
+async fn ask_seeds(shared: &Shared) -> Result<(), HostedError> {
+    let answers = join_all(shared.around.seeds.iter().map(|seed| ask_seed(shared, seed))).await;
+    let refusals = answers.iter().filter_map(|answer| answer.clone().err());
+    match refusals.min_by_key(|refusal| (!matches!(refusal, HostedError::InCluster { .. }), refusal.is_retryable())) {
+        Some(refusal) => Err(refusal),
+        None if answers.contains(&Ok(true)) => Ok(()),
+        None => Err(HostedError::NoSeed { seeds: shared.seed_list().join(",") }),
+    }
+}
+
+/// Whether a seed that agrees is the founder itself.
+async fn ask_seed(shared: &Shared, seed: &Destination) -> Result<bool, HostedError> {
+    let address = seed.address.clone();
+    if address == shared.around.address {
+        return Ok(true);
+    }
+    let meet = match call(shared, seed, tell(shared, None)).await {
+        Ok(meet) => meet,
+        Err(cause) => return Err(HostedError::SeedSilent { address, cause }),
+    };
+    let seeds = shared.seed_list();
+    match meet.empty {
+        None => Err(HostedError::InCluster { cluster: meet.cluster_id.into(), address }),
+        Some(empty) if empty.process == shared.process => Ok(true),
+        Some(empty) if empty.seeds != seeds => {
+            Err(HostedError::OtherSeeds { address, theirs: empty.seeds.join(","), own: seeds.join(",") })
+        }
+        Some(empty) if empty.is_founding => Err(HostedError::Founding { address }),
+        Some(_) => Ok(false),
+    }
+}

@@ -1,0 +1,267 @@
+//! A store's part of the hosted coordinator: it finds the other stores and the leader, founds a cluster, and runs the
+//! [`Coordinator`] beside the system region. Servers, embedded members and the simulator all drive this code, and give it only an
+//! executor, a [`Wire`] and a way to the disk.
+//!
+//! A start is: [`Hosted::new`] on the open engines; serve [`answer`](Hosted::answer); an empty store [founds](Hosted::found) or
+//! [joins](Hosted::join); open the store with the [observer](Hosted::observer); [attach](Hosted::attach) it.
+//!
+//! Invariants:
+//! - Without a roster, a store sends nothing and writes nothing, unless it is told to found, to adopt or to search.
+//! - **C7.** A meeting needs no coordinator, and waits for no disk.
+//! - **C8.** A store enters a roster only from the coordinator's records. Afterwards only the store itself changes its addresses.
+//! - **C13.** A coordinator gets the cluster's clock only from a quorum of the voters.
+//! - A store founds or joins, never both. Of the stores with the same seeds, at most one founds.
+//!
+//! Reading order: `roster`, `wire`, `knowledge`, `shared`, `meeting`, `asking`, `clock`, `leading`, `decision`, `founding`, `tasks`.
+
+mod asking;
+mod clock;
+mod decision;
+mod error;
+mod founding;
+mod knowledge;
+mod leading;
+mod meeting;
+mod roster;
+mod shared;
+mod tasks;
+mod wire;
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use engine::StoreIdent;
+use futures::channel::oneshot;
+use layer::{BoxFuture, Reply};
+use proto::cluster::refusal::Code;
+use proto::cluster::{Answer, Question, question};
+use store::{Engines, StoreHandle, StoreObserver};
+use types::{ClusterId, StoreId};
+
+pub use self::decision::{Decision, deliver};
+pub use self::error::HostedError;
+pub use self::founding::Founding;
+pub use self::knowledge::Leader;
+use self::knowledge::{Knowledge, Stage};
+pub use self::roster::{Entry, Roster};
+pub use self::shared::{Jobs, Surroundings};
+use self::shared::{Shared, State};
+pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal};
+use crate::Coordinator;
+
+/// A store's part of the hosted coordinator. Clones are the same. No function blocks, except [`new`](Self::new).
+#[derive(Clone)]
+pub struct Hosted(Arc<Shared>);
+
+/// The hosted coordinator, as one store sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// The leader, unless it is unknown or in doubt.
+    pub leader: Option<Leader>,
+    /// The stores with a voter of the system region.
+    pub voters: Vec<StoreId>,
+    /// At the leader: the voters whose clocks differ too much from the cluster's clock, and how far each is ahead (C13).
+    pub clocks_off_ms: BTreeMap<StoreId, i64>,
+    /// Whether this store leads, and does not serve because no quorum has told its clocks.
+    pub waits_for_clocks: bool,
+}
+
+impl Hosted {
+    /// Reads the ident and the roster, and starts the task. `intent` is the ident that a joining store has recorded.
+    ///
+    /// # Errors
+    /// Impossible settings, an error of the log engine, or a roster that cannot be read.
+    pub fn new(around: Surroundings, engines: &Engines, intent: Option<StoreIdent>) -> Result<Self, HostedError> {
+        around.config.validate()?;
+        let joining = intent.map_or(Stage::Empty, |intent| Stage::Joining(intent.cluster));
+        let stage = store::bootstrapped(engines)?.map_or(joining, Stage::Member);
+        let mut known = Knowledge::new(stage, around.address.clone(), around.status_address.clone());
+        // A founder that crashed before its ident was durable has founded nothing.
+        if let Some(stored) = known.ident().and(store::stored_roster(engines)?) {
+            known.merge(&Roster::decode(&stored)?);
+        }
+        let shared = Arc::new(Shared::new(around, known));
+        shared.executor().spawn(tasks::run(Arc::clone(&shared)));
+        Ok(Self(shared))
+    }
+
+    /// Answers the question of another store.
+    pub fn answer(&self, question: Question) -> Reply<Answer> {
+        let cluster = self.0.read(|state| state.known.cluster()).unwrap_or_default();
+        let answer = match question.kind {
+            Some(question::Kind::Meet(meet)) => meeting::answer(&self.0, meet),
+            _ if question.cluster_id != cluster.0 => {
+                refusal(Code::OtherCluster, format!("this store is not in cluster {}", question.cluster_id))
+            }
+            Some(question::Kind::Decision(message)) => match Decision::try_from(message) {
+                Ok(decision) => {
+                    let shared = Arc::clone(&self.0);
+                    return Box::pin(async move { Ok(decision::take(&shared, decision).await) });
+                }
+                Err(error) => refusal(Code::Invalid, error),
+            },
+            None => refusal(Code::Invalid, "this release does not know the question: upgrade the store"),
+        };
+        Box::pin(ready(Ok(answer)))
+    }
+
+    /// Founds a cluster. When the result is `Ok`, the store's bootstrap is durable. The founding goes on if the future is dropped.
+    pub fn found(&self, founding: Founding) -> BoxFuture<'static, Result<StoreIdent, HostedError>> {
+        let (shared, (done, result)) = (Arc::clone(&self.0), oneshot::channel());
+        self.0.executor().spawn(Box::pin(async move { drop(done.send(founding::found(&shared, founding).await)) }));
+        let address = self.0.around.address.clone();
+        Box::pin(async move { result.await.unwrap_or(Err(HostedError::Founding { address })) })
+    }
+
+    /// Ends when this process has founded a cluster.
+    pub fn founded(&self) -> BoxFuture<'static, StoreIdent> {
+        self.until(|state| state.known.ident().filter(|_| state.known.has_founded))
+    }
+
+    /// Says that the store is about to join a cluster, so that it founds none. False if it founds or has founded one.
+    pub fn join(&self, cluster: ClusterId) -> bool {
+        self.0.change(|state| match state.known.stage {
+            Stage::Empty | Stage::Joining(_) => {
+                state.known.enter(Stage::Joining(cluster));
+                true
+            }
+            Stage::Asking | Stage::Founding | Stage::Broken(_) => false,
+            Stage::Member(_) => !state.known.has_founded,
+        })
+    }
+
+    /// Says that the store's cluster has a hosted coordinator. The store meets its seeds, although it has no roster.
+    pub fn search(&self) {
+        self.0.change(|state| state.known.searches = true);
+    }
+
+    /// Checks that the store is empty, or the only store of its cluster.
+    ///
+    /// # Errors
+    /// [`HostedError::NotAlone`].
+    pub fn check_single(&self) -> Result<(), HostedError> {
+        self.0.read(|State { known, .. }| {
+            let is_alone = |roster: &Arc<Roster>| roster.live().all(|(store, _)| Some(store) == known.id());
+            let cluster = known.cluster().filter(|_| !known.roster().is_some_and(is_alone));
+            cluster.map_or(Ok(()), |cluster| Err(HostedError::NotAlone { cluster }))
+        })
+    }
+
+    /// Must get the events of the store.
+    pub fn observer(&self) -> Arc<dyn StoreObserver> {
+        Arc::new(tasks::Observer(Arc::downgrade(&self.0)))
+    }
+
+    /// Takes the open store, before or after it runs.
+    pub fn attach(&self, store: &StoreHandle) {
+        self.0.change(|state| {
+            state.known.enter(Stage::Member(store.ident()));
+            state.store = Some(store.downgrade());
+        });
+        // From here on the observer misses no change, and its news are newer than this view.
+        if let Some(view) = store.system_region() {
+            self.0.change(|state| (!state.has_seen_peer).then(|| state.known.see(&view)));
+        }
+    }
+
+    /// Takes a decision that this attached store has read itself, and delivers it until a leader is known. After a crash too few
+    /// voters may exist, so each start without a leader must adopt the decision again.
+    pub fn adopt(&self, decision: Decision) -> BoxFuture<'static, ()> {
+        let hosted = self.clone();
+        Box::pin(async move {
+            let shared = &*hosted.0;
+            decision::take(shared, decision.clone()).await;
+            let delivered = async {
+                let (_, roster) = deliver(&hosted, shared.executor(), &decision, shared.logger()).await;
+                shared.change(|state| state.known.is_in(&roster).then(|| state.known.merge(&roster)));
+            };
+            wire::unless(hosted.next_leader(None), delivered).await;
+        })
+    }
+
+    /// Gives the leadership of the system region to another voter, before a stop (C6). Takes at most 3 s.
+    pub fn hand_over(&self) -> BoxFuture<'static, ()> {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move { leading::hand_over(&shared).await })
+    }
+
+    /// Has the leader's store answer a question. Without a leader that serves, the question waits for 1.5 s.
+    ///
+    /// The error is `Undetermined` if the question may have taken effect.
+    pub fn ask_leader(&self, question: Question) -> Reply<Answer> {
+        let hosted = self.clone();
+        Box::pin(async move { asking::ask_leader(&hosted.0, &hosted, question).await })
+    }
+
+    /// The leader, unless it is unknown or in doubt. Its coordinator may still load its records.
+    pub fn leader(&self) -> Option<Leader> {
+        self.0.read(|state| state.known.leader())
+    }
+
+    /// Ends when there is a leader that differs from `known` in store, term or address.
+    pub fn next_leader(&self, known: Option<Leader>) -> BoxFuture<'static, Leader> {
+        self.until(move |state| state.known.leader().filter(|leader| Some(leader) != known.as_ref()))
+    }
+
+    /// Says that a call has not reached this leader. The store searches until it meets the leader or a successor.
+    pub fn doubt(&self, leader: &Leader) {
+        self.0.change(|state| state.known.doubt(leader.term));
+    }
+
+    /// The store's ident, once it has founded a cluster or is open.
+    pub fn ident(&self) -> Option<StoreIdent> {
+        self.0.read(|state| state.known.ident())
+    }
+
+    /// The roster. An empty seed has one too, in memory, after a member has met it.
+    pub fn roster(&self) -> Option<Arc<Roster>> {
+        self.0.read(|state| state.known.roster().cloned())
+    }
+
+    /// Ends as soon as there is a roster.
+    pub fn next_roster(&self) -> BoxFuture<'static, Arc<Roster>> {
+        self.until(|state| state.known.roster().cloned())
+    }
+
+    /// The address of a store, by the roster.
+    pub fn address_of(&self, store: StoreId) -> Option<String> {
+        self.0.read(|state| state.known.roster()?.address_of(store).map(str::to_owned))
+    }
+
+    /// The store's coordinator, which serves only while the store leads. There is one soon after an attached store has a roster.
+    pub fn coordinator(&self) -> Option<Coordinator> {
+        self.0.read(|state| state.coordinator.clone())
+    }
+
+    /// Ends as soon as the store has its coordinator.
+    pub fn next_coordinator(&self) -> BoxFuture<'static, Coordinator> {
+        self.until(|state| state.coordinator.clone())
+    }
+
+    /// The leader, the voters and the clocks.
+    pub fn status(&self) -> Status {
+        self.0.read(|State { known, clocks_off_ms, .. }| Status {
+            leader: known.leader(),
+            voters: known.roster().iter().flat_map(|roster| roster.voters()).collect(),
+            clocks_off_ms: clocks_off_ms.clone().unwrap_or_default(),
+            waits_for_clocks: known.leads().is_some() && clocks_off_ms.is_none(),
+        })
+    }
+
+    fn until<T: 'static>(&self, find: impl Fn(&State) -> Option<T> + Send + Sync + 'static) -> BoxFuture<'static, T> {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move { shared.until(&find).await })
+    }
+}
+
+/// The store's wire, which also reaches the store itself.
+impl Wire for Hosted {
+    fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
+        let is_here = to.store.is_some() && to.store == self.0.read(|state| state.known.id());
+        if is_here { self.answer(question) } else { self.0.around.wire.ask(to, question) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! The one task that a store runs for the hosted coordinator, and the observer that feeds it.
+
+use std::sync::{Arc, Weak};
+
+use futures::future::join3;
+use layer::BoxFuture;
+use slog::{error, warn};
+use store::{RegionView, StoreError, StoreHandle, StoreObserver};
+use types::{InstanceId, RegionId};
+
+use super::clock::ClusterClock;
+use super::leading::lead;
+use super::meeting::keep_in_touch;
+use super::roster::Roster;
+use super::shared::Shared;
+use crate::{Coordinator, HandOver, Hosting, SystemJournal};
+
+/// Runs until the executor drops it.
+pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        join3(keep_in_touch(&shared), keep_on_disk(&shared), host(&shared)).await;
+    })
+}
+
+/// Writes each new roster to the log engine, with its instances (C8). A roster on disk makes its store a member at the next
+/// start, so only a roster that names the store's disk is written.
+async fn keep_on_disk(shared: &Shared) {
+    let mut written: Option<Arc<Roster>> = None;
+    loop {
+        let is_new = |roster: &Arc<Roster>| !written.as_ref().is_some_and(|written| Arc::ptr_eq(written, roster));
+        let roster = shared
+            .until(&|state| {
+                let roster = state.known.roster().filter(|roster| is_new(roster) && state.known.is_in(roster));
+                state.store.as_ref().and(roster).cloned()
+            })
+            .await;
+        let Some(store) = shared.store() else { return };
+        written = Some(Arc::clone(&roster));
+        if let Some(Err(failure)) = shared.job(move || write(&store, &roster)).await {
+            error!(shared.logger(), "the roster is not written"; "code" => %failure.code(), "error" => %failure);
+        }
+    }
+}
+
+fn write(store: &StoreHandle, roster: &Roster) -> Result<(), StoreError> {
+    let others = roster.live().filter(|(id, entry)| *id != store.ident().store && entry.instance != InstanceId(0));
+    store.remember_instances(&others.map(|(id, entry)| (id, entry.instance)).collect::<Vec<_>>())?;
+    store.remember_roster(roster.encode())
+}
+
+/// Makes the coordinator as soon as the store is open and has a roster.
+async fn host(shared: &Arc<Shared>) {
+    shared.until(&|state| state.store.as_ref().and(state.known.roster()).map(drop)).await;
+    let Some(journal) = shared.store().map(SystemJournal::new) else { return };
+    let (around, weak) = (&shared.around, Arc::downgrade(shared));
+    let hand_over = Box::new(move |cause: HandOver| {
+        if let Some(shared) = weak.upgrade() {
+            warn!(shared.logger(), "the coordinator asks for another leader"; "cause" => %cause);
+            shared.change(|state| state.must_hand_over = true);
+        }
+    });
+    let hosting = Hosting { executor: Arc::clone(&around.executor), admission: around.admission, hand_over };
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&around.machine.clock), Arc::clone(&around.machine.wall_clock)));
+    let machine = crate::Surroundings { wall_clock: clock.clone(), ..around.machine.clone() };
+    let coordinator = Coordinator::hosted(around.config.clone(), journal, machine, hosting);
+    let coordinator = coordinator.expect("the settings were checked at the start");
+    if let Some(commands) = &around.commands {
+        coordinator.send_commands_by(Arc::clone(commands));
+    }
+    let _release = Release(shared);
+    shared.change(|state| state.coordinator = Some(coordinator.clone()));
+    lead(shared, &coordinator, &clock).await;
+}
+
+/// Lets go of the coordinator when the task is dropped. The coordinator keeps the store open, whose network may hold the state.
+struct Release<'a>(&'a Shared);
+
+impl Drop for Release<'_> {
+    fn drop(&mut self) {
+        drop(self.0.change(|state| state.coordinator.take()));
+    }
+}
+
+/// Notes the changes of the store's system peer. The store's threads do no more than that (C6).
+pub(super) struct Observer(pub(super) Weak<Shared>);
+
+impl StoreObserver for Observer {
+    fn region_changed(&self, view: &RegionView) {
+        if let Some(shared) = view.descriptor.is_system().then(|| self.0.upgrade()).flatten() {
+            shared.change(|state| {
+                state.has_seen_peer = state.store.is_some();
+                state.known.see(view);
+            });
+        }
+    }
+
+    fn region_gone(&self, region: RegionId) {
+        let Some(shared) = self.0.upgrade() else { return };
+        if shared.read(|state| state.known.roster().is_some_and(|roster| roster.system.id == region)) {
+            shared.change(|state| state.known.lose_peer());
+        }
+    }
+
+    fn store_failed(&self, _: &StoreError) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.change(|state| state.known.lose_peer());
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! How a question travels to another store.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+use layer::{Executor, Reply};
+use proto::cluster::refusal::Code;
+use proto::cluster::{Answer, Meet, Question, Refusal, answer};
+use types::StoreId;
+
+use super::roster::Roster;
+
+/// Most bytes of a question or an answer. The first records are the largest content.
+pub const MAX_MESSAGE_BYTES: usize = 8 << 20;
+
+/// Another store. A server's seed has only an address, and an embedded member may have only an id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
+    /// Its id, if that is known.
+    pub store: Option<StoreId>,
+    /// Its address; empty if that is not known.
+    pub address: String,
+}
+
+impl Destination {
+    /// The server at `host:port`.
+    pub fn at(address: impl Into<String>) -> Self {
+        Self { store: None, address: address.into() }
+    }
+
+    /// A store whose address the wire knows, or does not need.
+    pub fn store(store: StoreId) -> Self {
+        Self { store: Some(store), address: String::new() }
+    }
+
+    pub(super) fn in_roster(roster: &Roster, store: StoreId) -> Self {
+        Self { store: Some(store), address: roster.address_of(store).unwrap_or_default().to_owned() }
+    }
+
+    /// Whether both lead to the same store, as far as ids and spelling show.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        match (self.store, other.store) {
+            (Some(store), Some(other)) => store == other,
+            _ => !self.address.is_empty() && self.address == other.address,
+        }
+    }
+}
+
+/// Carries questions to [`Hosted::answer`](super::Hosted::answer) of other stores.
+pub trait Wire: Send + Sync + 'static {
+    /// Delivers a question at most once. The error is `Undetermined` if the question may have arrived. The reply needs no
+    /// timeout, because the caller drops it.
+    fn ask(&self, to: &Destination, question: Question) -> Reply<Answer>;
+}
+
+/// The answer to a question that had no effect.
+pub fn refusal(code: Code, reason: impl ToString) -> Answer {
+    Answer { kind: Some(answer::Kind::Refusal(Refusal { code: code.into(), reason: reason.to_string() })) }
+}
+
+/// Asks a question whose answer is a meet. The error is the cause in words.
+pub(super) async fn ask_for_meet(
+    reply: Reply<Answer>,
+    executor: &dyn Executor,
+    limit: Duration,
+) -> Result<Meet, String> {
+    let answer = within(executor, limit, reply).await.ok_or_else(|| format!("no answer within {limit:?}"))?;
+    match answer.map_err(|error| error.to_string())?.kind {
+        Some(answer::Kind::Meet(meet)) => Ok(meet),
+        Some(answer::Kind::Refusal(refusal)) => Err(refusal.reason),
+        _ => Err("the answer is of another kind".to_owned()),
+    }
+}
+
+/// The result of a future; `None` if the time passes first.
+pub(super) async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    unless(executor.sleep_until(executor.now() + limit), future).await
+}
+
+/// The result of a future; `None` if `end` comes first, or if both have come while the process was paused.
+pub(super) async fn unless<T>(end: impl Future, future: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(end), pin!(future)).await {
+        Either::Left(_) => None,
+        Either::Right((result, _)) => Some(result),
+    }
+}
