@@ -30,7 +30,7 @@ pub mod state;
 pub use change::{Change, ChangeKind, Child, HashTask};
 pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
-pub use id_counter::IdCounter;
+pub use id_counter::{ClosedCounter, IdCounter};
 pub use log::{
     Birth, Durability, HardState, Invitation, Lifecycle, LogBatch, LogEngine, LogOp, LogStatistics, RegionLog,
     RegionLogState, StoreIdent, Told,

@@ -41,12 +41,14 @@ mod raftyard {
         coordinator = "raftyard.coordinator";
         /// What the stores of a cluster with a hosted coordinator ask each other.
         cluster = "raftyard.cluster";
+        /// What embedded members ask their hosted coordinator.
+        remote = "raftyard.remote";
         /// Requests of transactions beyond `kvrpcpb`, and the service that carries the calls of a layer.
         txn = "raftyard.txn";
     }
 }
 
-pub use raftyard::{cluster, coordinator, log, members, transport, txn};
+pub use raftyard::{cluster, coordinator, log, members, remote, transport, txn};
 
 packages! {
     /// Stores, regions and peers.

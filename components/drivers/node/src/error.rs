@@ -58,7 +58,7 @@ pub enum Error {
     AcrossRegions {
         /// The region of the first key.
         first: u64,
-        /// Another region.
+        /// Another region; 0 if the member does not hold it.
         second: u64,
         /// Where the other region begins, in hex.
         key: String,

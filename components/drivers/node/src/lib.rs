@@ -23,4 +23,4 @@ mod static_node;
 
 pub use error::Error;
 pub use failure::StoreFailure;
-pub use static_node::{Environment, StaticNode};
+pub use static_node::{Coordinated, Environment, StaticNode};

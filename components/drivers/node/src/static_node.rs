@@ -3,20 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use layer::{Host, Layer};
+use layer::{Executor, Host, Layer};
 use observe::StoreMetrics;
 use region::Inconsistency;
 use runtime::clock::Clock;
-use slog::{Logger, o};
+use slog::{Logger, o, warn};
 use store::{Engines, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, Surroundings};
 use types::{InstanceId, Peer, RegionDescriptor, RegionId};
 
 use crate::error::Error;
 use crate::failure::StoreFailure;
-use crate::layers::{AnyHost, AnyLayer, Tasks};
+use crate::layers::{AnyHost, AnyLayer, Tasks, executor};
 use crate::members::agreement::layer_in_words;
-use crate::members::{IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox};
-use crate::route::{Reader, Routing, Timers, Writer};
+use crate::members::{
+    Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox,
+};
+use crate::route::{DistantRegions, Reader, Routing, Timers, Writer};
 
 /// What a member gets from the program that opens it.
 pub struct Environment {
@@ -42,6 +44,16 @@ pub struct Environment {
     pub on_failure: Option<OnFailure>,
 }
 
+/// What a member with `replicas` has beside its [`Environment`].
+pub struct Coordinated {
+    /// The way to the coordinator.
+    pub coordination: Arc<dyn Coordination>,
+    /// The result of [`executor`]. The member's layer shares it.
+    pub tasks: (Arc<dyn Executor>, Tasks),
+    /// Called at the end of a successful opening.
+    pub opened: Box<dyn FnOnce(Member, Writer, IdAllocator)>,
+}
+
 /// A member of a static cluster with its operations. It does not drive its store.
 pub struct StaticNode {
     routing: Routing,
@@ -50,6 +62,8 @@ pub struct StaticNode {
     writer: Writer,
     host: Option<AnyHost>,
     tasks: Option<Tasks>,
+    /// All other parts of the member hold it weakly.
+    coordination: Option<Arc<dyn Coordination>>,
 }
 
 impl StaticNode {
@@ -64,12 +78,36 @@ impl StaticNode {
         environment: Environment,
         drive: impl FnOnce(Store) -> Result<D, StoreError>,
     ) -> Result<(Self, D), Error> {
+        Self::open_with(config, store_config, environment, None, drive)
+    }
+
+    /// [`open`](Self::open) for a member that may have asked for `replicas`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn open_with<D>(
+        config: &MemberConfig,
+        store_config: StoreConfig,
+        environment: Environment,
+        coordinated: Option<Coordinated>,
+        drive: impl FnOnce(Store) -> Result<D, StoreError>,
+    ) -> Result<(Self, D), Error> {
         let Environment { engines, instance, network, clock, timers, timeout, metrics, logger, observer, on_failure } =
             environment;
         let mut regions = config.first_regions()?;
         let ident = config.identify(&engines, &regions, instance, &logger)?;
 
-        let status = MemberStatus::default();
+        if coordinated.is_none() && store::stored_roster(&engines)?.is_some() {
+            let directory = config.data_dir.display();
+            return Err(Error::Config(format!(
+                "{directory} belongs to a cluster with replicas, and such a cluster never becomes static again: add Config::replicas"
+            )));
+        }
+        let (coordination, tasks, opened) = match coordinated {
+            Some(Coordinated { coordination, tasks, opened }) => (Some(coordination), Some(tasks), Some(opened)),
+            None => (None, None, None),
+        };
+        let status = MemberStatus::new(coordination.as_ref());
         let outbox = Arc::new(SealingOutbox { network: Arc::clone(&network), from: ident });
         let around = Surroundings {
             outbox: outbox.clone(),
@@ -85,55 +123,60 @@ impl StaticNode {
         let handle = store.handle();
         regions.extend(last_region(&handle)?);
         let ids = IdAllocator::new(handle.downgrade(), Arc::clone(&network), &regions, clock, logger.clone());
-        handle.attach_split_ids(Arc::new(ids));
+        handle.attach_split_ids(Arc::new(ids.clone()));
         let routing = Routing {
             store: handle.clone(),
             network: Arc::clone(&network),
             status: status.clone(),
+            distant: DistantRegions::default(),
             timers,
             timeout,
             replica_read: false,
         };
-        let mut node = Self::new(routing);
-        // Before the store runs: without its layer a store serves no call, and splits nothing.
-        if let Some(layer) = &config.layer {
-            node.attach_layer(layer, seed);
+        let mut node = Self { coordination, ..Self::new(routing) };
+        let tasks = tasks.or_else(|| config.layer.is_some().then(|| executor(node.routing.timers.clone(), seed)));
+        if let Some((executor, tasks)) = tasks {
+            // Before the store runs: without its layer a store serves no call, and splits nothing.
+            node.host = config.layer.as_ref().map(|layer| layer.attach(&node.routing, executor));
+            node.tasks = Some(tasks);
         }
         let driver = drive(store)?;
-
-        network.join(Member::new(
-            handle.clone(),
-            &config.members,
-            config.joins,
-            election_timeout,
-            status.clone(),
-            logger,
-        )?);
+        if config.joins && node.coordination.is_none() && handle.hosts().is_empty() {
+            warn!(logger, "this member holds no region, and stays empty until Store::replace moves the regions of another member \
+                here; a cluster that shall grow needs Config::replicas at all members"; "store_id" => config.store.0);
+        }
+        let member =
+            Member::new(handle.clone(), &config.members, config.joins, election_timeout, status.clone(), logger)?;
+        network.join(member.clone());
         // After the join, so that a refusal at the first meeting is the result of this call.
         if let Err(refusal) = status.watch(on_failure) {
             network.leave(&handle);
             return Err(refusal);
+        }
+        if let Some(opened) = opened {
+            opened(member, node.writer.clone(), ids);
         }
         Ok((node, driver))
     }
 
     /// The operations of a store that is open already. The node does not join the network.
     pub fn attach(store: StoreHandle, network: Arc<dyn Network>, timers: Timers, timeout: Duration) -> Self {
-        Self::new(Routing { store, network, status: MemberStatus::default(), timers, timeout, replica_read: false })
+        let (status, distant) = (MemberStatus::default(), DistantRegions::default());
+        Self::new(Routing { store, network, status, distant, timers, timeout, replica_read: false })
     }
 
     fn new(routing: Routing) -> Self {
         let (reader, replica) = (Reader::new(&routing, false), Reader::new(&routing, true));
-        Self { reader, replica, writer: Writer::new(&routing), routing, host: None, tasks: None }
+        Self { reader, replica, writer: Writer::new(&routing), routing, host: None, tasks: None, coordination: None }
     }
 
     /// Gives the store of an [attached](Self::attach) node its layer, once. `seed` decides the random numbers of the layer's host.
     pub fn attach_layer(&mut self, layer: &AnyLayer, seed: u64) {
-        let (host, tasks) = layer.attach(&self.routing, seed);
-        (self.host, self.tasks) = (Some(host), Some(tasks));
+        let (executor, tasks) = executor(self.routing.timers.clone(), seed);
+        (self.host, self.tasks) = (Some(layer.attach(&self.routing, executor)), Some(tasks));
     }
 
-    /// The tasks of the member's layer, for the driver to run. `None` without a layer, and at a second call.
+    /// The tasks of the member's layer and of its `replicas`, for the driver to run. `None` without both, and at a second call.
     pub fn take_tasks(&mut self) -> Option<Tasks> {
         self.tasks.take()
     }
@@ -172,6 +215,14 @@ impl StaticNode {
     /// Why the store has stopped by itself, or why the other members refuse it.
     pub fn failure(&self) -> Option<StoreFailure> {
         self.routing.status.failure()
+    }
+
+    /// Reports later failures to `on_failure`, in place of [`Environment::on_failure`].
+    ///
+    /// # Errors
+    /// When the member has failed or is refused already.
+    pub fn watch(&self, on_failure: Option<OnFailure>) -> Result<(), Error> {
+        self.routing.status.watch(on_failure)
     }
 
     /// Leaves the network. May be repeated.

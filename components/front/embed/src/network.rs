@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 pub use node::members::Network;
 use node::members::member::introduce;
-use node::members::{Member, Sealed};
+use node::members::{AskResponder, Member, Sealed};
 use node::serve::request::{RegionRequest, RegionResponder, execute};
 use parking_lot::{Mutex, RwLock};
 use region::RegionMessage;
@@ -103,5 +104,17 @@ impl Network for LocalNetwork {
             Some((store, header)) => store.read(header, responder),
             None => responder.respond(Err(UNREACHABLE)),
         }
+    }
+
+    fn ask(&self, to: StoreId, question: Sealed<Bytes>, responder: AskResponder) -> bool {
+        let member = {
+            let members = self.inner.members.read();
+            members.get(&to).filter(|_| members.contains_key(&question.from())).cloned()
+        };
+        match member {
+            Some(member) => member.answer(question, responder),
+            None => responder.respond(Err(RequestError::ServerIsBusy { reason: "the member is not reachable" })),
+        }
+        true
     }
 }

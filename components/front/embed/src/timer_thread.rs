@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
-use node::route::{RESOLUTION, Timers};
+use node::route::Timers;
 use runtime::clock::Clock;
 use runtime::spawn::{Joinable, Spawner};
 use store::StoreError;
@@ -34,7 +34,7 @@ impl TimerThread {
 
 fn run(timers: &Timers, stopped: &Receiver<()>, notified: &Receiver<()>) {
     loop {
-        let tick = if timers.next().is_none() { never() } else { after(RESOLUTION) };
+        let tick = timers.pause().map_or_else(never, after);
         select! {
             recv(stopped) -> _ => return,
             recv(notified) -> _ => {}

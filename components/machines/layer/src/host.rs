@@ -138,7 +138,7 @@ impl<L: Layer> Host<L> {
                     return Ok((route.region, Some(answer)));
                 }
                 Err(error) => {
-                    self.correct(&route, &error);
+                    self.cache.write().correct(&route, &error);
                     self.pause(&mut pauses, &to, error).await?;
                 }
             }
@@ -204,21 +204,6 @@ impl<L: Layer> Host<L> {
             }
             self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
                 .await?;
-        }
-    }
-
-    /// Learns from a failed try.
-    fn correct(&self, route: &Route, error: &RequestError) {
-        let mut cache = self.cache.write();
-        match error {
-            RequestError::NotLeader { leader: Some(leader), .. } => cache.redirect(route, *leader),
-            RequestError::NotLeader { leader: None, .. } | RequestError::Undetermined { .. } => cache.failed(route),
-            RequestError::EpochNotMatch { current, .. } => cache.replace(route, current.clone()),
-            RequestError::StoreNotMatch { .. }
-            | RequestError::RegionNotFound { .. }
-            | RequestError::MismatchPeerId { .. }
-            | RequestError::KeyNotInRegion { .. } => cache.invalidate(route),
-            _ => {}
         }
     }
 

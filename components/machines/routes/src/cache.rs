@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RequestHeader};
+use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RequestError, RequestHeader};
 
 use crate::seek::Seek;
 
@@ -125,6 +125,20 @@ impl RegionCache {
             // The parts of a split have the same stores, and most likely their leaders are on the store of the old leader.
             let leader = region.peer_on(route.peer.store_id).copied();
             self.learn(region, leader);
+        }
+    }
+
+    /// Learns from the error that an attempt on this route has ended with.
+    pub fn correct(&mut self, route: &Route, error: &RequestError) {
+        match error {
+            RequestError::NotLeader { leader: Some(leader), .. } => self.redirect(route, *leader),
+            RequestError::NotLeader { leader: None, .. } | RequestError::Undetermined { .. } => self.failed(route),
+            RequestError::EpochNotMatch { current, .. } => self.replace(route, current.clone()),
+            RequestError::StoreNotMatch { .. }
+            | RequestError::RegionNotFound { .. }
+            | RequestError::MismatchPeerId { .. }
+            | RequestError::KeyNotInRegion { .. } => self.invalidate(route),
+            _ => {}
         }
     }
 

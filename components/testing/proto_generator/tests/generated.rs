@@ -23,6 +23,7 @@ const FILES: [&str; 18] = [
     "raftyard/coordinator.proto",
     "raftyard/log.proto",
     "raftyard/members.proto",
+    "raftyard/remote.proto",
     "raftyard/transport.proto",
     "raftyard/txn.proto",
     "tikvpb.proto",

@@ -4,7 +4,7 @@ pub struct Question {
     /// The caller's cluster; 0 if it knows none.
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    #[prost(oneof = "question::Kind", tags = "2, 3")]
+    #[prost(oneof = "question::Kind", tags = "2, 3, 10")]
     pub kind: ::core::option::Option<question::Kind>,
 }
 /// Nested message and enum types in `Question`.
@@ -17,11 +17,14 @@ pub mod question {
         /// For a first voter of the system region (C3). Answered by a meet with the roster. Repeating it is harmless.
         #[prost(message, tag = "3")]
         Decision(super::Decision),
+        /// Of an embedded member.
+        #[prost(message, tag = "10")]
+        Request(super::super::remote::Request),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 10")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -32,6 +35,8 @@ pub mod answer {
         Refusal(super::Refusal),
         #[prost(message, tag = "2")]
         Meet(super::Meet),
+        #[prost(message, tag = "10")]
+        Response(super::super::remote::Response),
     }
 }
 /// The question had no effect.

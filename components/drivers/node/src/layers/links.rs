@@ -14,7 +14,7 @@ use crate::members::{MemberStatus, Network, Sealed};
 use crate::route::find;
 use crate::serve::request::{RegionRequest, RegionResponse};
 
-/// The links of one member. Regions are found in the table of the member's own store.
+/// The links of one member. Regions are found in the table of the member's own store, or else at the coordinator.
 pub(super) struct MemberLinks<L: Layer> {
     store: WeakStoreHandle,
     local: LayerHandle<L>,
@@ -50,14 +50,24 @@ impl<L: Layer> MemberLinks<L> {
 impl<L: Layer> Links<L> for MemberLinks<L> {
     fn locate(&self, seek: Seek<'_>) -> Reply<(RegionDescriptor, Option<Peer>)> {
         let unknown = RequestError::ServerIsBusy { reason: "no region is known to hold the key" };
-        let view = self.store().and_then(|store| find(&store, seek).ok_or(unknown));
+        let view = self.store().map(|store| find(&store, seek));
+        if let Ok(None) = view
+            && let Some(coordinator) = self.status.coordinator()
+        {
+            return coordinator.locate(seek);
+        }
+        let view = view.and_then(|view| view.ok_or(unknown));
         Box::pin(ready(view.map(|view| ((*view.descriptor).clone(), view.leader))))
     }
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
         let region = call.header.region_id;
-        let store = match self.store().and_then(|store| check_leader(&store, region, to).map(|()| store)) {
-            Ok(store) => store,
+        let checked = self.store().and_then(|store| match check_leader(&store, region, to) {
+            Err(RequestError::RegionNotFound { .. }) if self.status.coordinator().is_some() => Ok((store, false)),
+            checked => checked.map(|()| (store, true)),
+        });
+        let (store, is_held) = match checked {
+            Ok(checked) => checked,
             Err(error) => return Box::pin(ready(Err(error))),
         };
         // The executor and the stores may have different clocks.
@@ -84,7 +94,14 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
                 // This store's peer may sleep, and not know that its leader is gone.
                 store.miss_leader(region);
             }
-            answer
+            match answer {
+                // A network says "busy" of a store that it cannot reach, and no peer here hears of the next election. So the host
+                // must ask another voter.
+                Err(RequestError::ServerIsBusy { .. }) if !is_held => {
+                    Err(RequestError::NotLeader { region, leader: None })
+                }
+                answer => answer,
+            }
         }))
     }
 

@@ -16,7 +16,7 @@ use layer::{Executor, Host, Layer};
 use store::StoreHandle;
 
 use self::links::MemberLinks;
-pub use self::tasks::Tasks;
+pub use self::tasks::{Tasks, executor};
 pub(crate) use crate::members::AnyHost;
 pub use crate::members::AnyLayer;
 use crate::members::{MemberStatus, Network};
@@ -36,9 +36,8 @@ impl AnyLayer {
         Self { name: L::NAME, row: L::row, attach: Arc::new(attach) }
     }
 
-    /// Attaches a new layer to a store. `seed` decides the host's random numbers.
-    pub(crate) fn attach(&self, routing: &Routing, seed: u64) -> (AnyHost, Tasks) {
-        let (executor, tasks) = tasks::executor(routing.timers.clone(), seed);
-        ((self.attach)(&routing.store, &routing.network, &routing.status, executor), tasks)
+    /// Attaches a new layer to a store.
+    pub(crate) fn attach(&self, routing: &Routing, executor: Arc<dyn Executor>) -> AnyHost {
+        (self.attach)(&routing.store, &routing.network, &routing.status, executor)
     }
 }

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::task::Poll;
 
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::{FutureExt, StreamExt};
@@ -38,8 +39,8 @@ struct MemberExecutor {
     chance: Mutex<Rng>,
 }
 
-/// An executor, and the tasks that it starts.
-pub(super) fn executor(timers: Timers, seed: u64) -> (Arc<dyn Executor>, Tasks) {
+/// An executor, and the tasks that it starts. `seed` decides its random numbers.
+pub fn executor(timers: Timers, seed: u64) -> (Arc<dyn Executor>, Tasks) {
     let (spawned, tasks) = unbounded();
     (Arc::new(MemberExecutor { timers, spawned, chance: Mutex::new(Rng::new(seed)) }), Tasks(tasks))
 }
@@ -50,7 +51,15 @@ impl Executor for MemberExecutor {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        Box::pin(self.timers.sleep_until(at).map(drop))
+        let (mut sleep, mut has_yielded) = (self.timers.sleep_until(at), false);
+        Box::pin(std::future::poll_fn(move |context| match sleep.poll_unpin(context) {
+            // The timers are closed. A task that sleeps in a loop must let its thread go, so that the thread can drop it.
+            Poll::Ready(Err(_)) if !std::mem::replace(&mut has_yielded, true) => {
+                context.waker().wake_by_ref();
+                Poll::Pending
+            }
+            poll => poll.map(drop),
+        }))
     }
 
     fn spawn(&self, task: Task) {

@@ -61,7 +61,10 @@ impl MemberConfig {
 
     /// The identity of the store in `engines`, which must be this member. Bootstraps empty engines, with `instance`, if the
     /// configuration allows it.
-    pub(crate) fn identify(
+    ///
+    /// # Errors
+    /// Engines of another member or layer, empty engines at a later start, and the engines' own.
+    pub fn identify(
         &self,
         engines: &Engines,
         first_regions: &[RegionDescriptor],

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::IdCounter;
+use engine::{ClosedCounter, IdCounter};
 use parking_lot::Mutex;
 use runtime::clock::Clock;
-use slog::{Logger, debug, error, info};
+use slog::{Logger, debug, error, info, warn};
 use store::layout::FIRST_STATIC_ID;
 use store::{SplitIds, SplitIdsAnswer, StoreHandle, WeakStoreHandle};
 use types::reserved::RESERVED_KEY;
@@ -156,6 +156,11 @@ impl IdAllocator {
         let least = layout.iter().map(above).max().unwrap_or(0).max(FIRST_STATIC_ID);
         Self { shared: Arc::new(Shared { store, network, least, clock, logger, state: Mutex::default() }) }
     }
+
+    /// The smallest unused id, while the counter was never written.
+    pub fn first_id(&self, store: &StoreHandle) -> u64 {
+        self.shared.first_id(store)
+    }
 }
 
 impl SplitIds for IdAllocator {
@@ -248,6 +253,13 @@ impl Shared {
         let guess = self.state.lock().guess.clone();
         let first = match guess.as_ref().map(|guess| IdCounter::decode(guess)).transpose() {
             Ok(found) => found.map_or_else(|| self.first_id(&store), |counter| counter.0),
+            Err(_) if guess.as_ref().is_some_and(|guess| ClosedCounter::decode(guess).is_ok()) => {
+                warn!(
+                    self.logger,
+                    "ids come from the coordinator now: a member without Config::replicas splits no region"
+                );
+                return taken(self, Err("the counter is closed"));
+            }
             Err(error) => {
                 error!(self.logger, "the counter of ids does not read: no region can be split"; "error" => %error);
                 return taken(self, Err("the counter does not read"));

@@ -15,19 +15,24 @@
 //!
 //! Members of one process are [introduced](introduce) together. Those of different processes tell each other their [`Card`]s
 //! and [`Setup`]s.
+//!
+//! With `replicas`, only the first members meet in this way. The coordinator [admits](Member::admit) later members (C8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use engine::{RegionLog, StoreIdent};
 use parking_lot::Mutex;
 use slog::{Logger, error, warn};
 use store::{StoreError, StoreHandle};
 use types::limits::INITIAL_LOG_TERM;
-use types::{ClusterId, InstanceId, Peer, PeerRole, StoreId};
+use types::{ClusterId, InstanceId, Peer, PeerRole, RequestError, StoreId};
 
 use super::agreement::{Difference, Setup};
+use super::network::AskResponder;
+use super::sealed::Sealed;
 use super::status::{MemberStatus, State};
 
 /// Most differences to other members that one member logs.
@@ -159,7 +164,7 @@ impl Member {
 
     /// Whether it takes part in its cluster: all other members remember its disk.
     pub fn has_begun(&self) -> bool {
-        self.0.had_voted || self.0.store.instance_of(self.id()).is_some()
+        self.0.had_voted || self.0.store.instance_of(self.id()) == Some(self.0.store.ident().instance)
     }
 
     /// Whether it may exchange raft messages: it has begun, and is not refused.
@@ -181,9 +186,9 @@ impl Member {
         &self.0.setup
     }
 
-    /// The other members that it knows of.
+    /// The other members with which it exchanges cards.
     pub fn others(&self) -> BTreeSet<StoreId> {
-        self.card().others().collect()
+        if self.goes_by_roster() { BTreeSet::new() } else { self.card().others().collect() }
     }
 
     /// Compares its setup with those of other members, and logs the differences. A network calls this before [`greet`](Self::greet)
@@ -281,7 +286,7 @@ impl Member {
     /// Takes the cards of members that run in other processes, as they are now. Says whether it has nothing to wait for. Blocks on the
     /// log engine.
     pub fn meet(&self, cards: &[Card]) -> bool {
-        if self.is_refused() {
+        if self.is_refused() || self.goes_by_roster() {
             return true;
         }
         let own = self.card();
@@ -319,7 +324,8 @@ impl Member {
         }
     }
 
-    fn refuse(&self, by: StoreId) {
+    /// Says that another member knows this id with another disk (D14).
+    pub fn refuse(&self, by: StoreId) {
         warn!(self.0.logger, "this member is refused: its disk is not the one that voted";
             "store_id" => self.id().0, "by_store" => by.0);
         self.0.status.set(State::Refused { store: self.id(), by });
@@ -328,6 +334,67 @@ impl Member {
     /// Says that a network does not take it, and why. Every operation at the member ends with that reason then.
     pub fn turn_away(&self, reason: impl Into<String>) {
         self.0.status.set(State::TurnedAway(reason.into()));
+    }
+}
+
+/// A member of a cluster with `replicas`.
+impl Member {
+    /// Answers a question that has come by [`Network::ask`](super::Network::ask). Does not block. The answer is `Invalid` if the
+    /// member was opened without `replicas`.
+    pub fn answer(&self, question: Sealed<Bytes>, responder: AskResponder) {
+        let (from, question) = question.unseal();
+        let refusal = match self.0.status.coordination() {
+            _ if self.is_refused() => RequestError::ServerIsBusy { reason: "the member is refused by its cluster" },
+            Some(coordination) => return coordination.answer(self, from, question, responder),
+            None => RequestError::Invalid { reason: format!("store {} runs without Config::replicas", self.id()) },
+        };
+        responder.respond(Err(refusal));
+    }
+
+    /// The address of another member, by the roster.
+    pub fn address_of(&self, store: StoreId) -> Option<String> {
+        self.0.status.coordination()?.address_of(store)
+    }
+
+    /// Whether it joins with `replicas`, and the coordinator has not recorded its disk yet (C8).
+    pub fn awaits_admission(&self) -> bool {
+        self.0.joins && !self.has_begun() && self.0.status.coordination().is_some()
+    }
+
+    /// Says that the coordinator has recorded the member's disk. The member takes part from now on. Blocks on the log engine.
+    pub fn admit(&self) {
+        self.remember(&[self.0.store.ident()]);
+        self.0.status.set(State::Met);
+    }
+
+    /// Whether it remembers another disk under this store's id (D14).
+    pub fn knows_other_disk(&self, of: StoreIdent) -> bool {
+        self.0.store.instance_of(of.store).is_some_and(|known| known != of.instance)
+    }
+
+    /// Refuses a member that [awaits admission](Self::awaits_admission), if its seed has another cluster id or layer.
+    pub fn compare_seed(&self, seed: StoreIdent) {
+        let own = self.0.store.ident();
+        if seed.cluster != own.cluster {
+            self.0.status.set(self.disagree(seed.store, &Difference::Cluster([own.cluster, seed.cluster])));
+        } else if seed.kind != own.kind {
+            self.0.status.set(self.disagree(seed.store, &Difference::Kind([own.kind, seed.kind])));
+        }
+    }
+
+    /// Why a guest that comes with its card cannot join. A network asks this before it [greets](Self::greet) the guest, and has the
+    /// guest [turned away](Self::turn_away).
+    pub fn turns_away(&self, guest: &Card) -> Option<String> {
+        let is_stranger = guest.joins && !guest.has_begun && self.0.store.instance_of(guest.ident.store).is_none();
+        let comes_here = guest.ident.cluster == self.0.store.ident().cluster && guest.knows(self.id());
+        (is_stranger && comes_here && self.0.status.coordinator().is_some()).then(|| {
+            let (guest, own) = (guest.ident.store, self.id());
+            format!("store {guest} would stay empty: the cluster of store {own} has replicas; add Config::replicas")
+        })
+    }
+
+    fn goes_by_roster(&self) -> bool {
+        self.awaits_admission() || self.0.status.coordinator().is_some()
     }
 }
 
@@ -342,6 +409,24 @@ fn has_voter(store: &StoreHandle, host: StoreId) -> bool {
 ///
 /// Blocks on the log engines of members that meet for the first time: not to be called where messages come through.
 pub fn introduce(members: &[Member]) {
+    // C8: no member may remember a disk before the coordinator has recorded it.
+    let (waiting, mut members): (Vec<_>, Vec<_>) = members.iter().cloned().partition(Member::awaits_admission);
+    for guest in waiting {
+        let ident = guest.store().ident();
+        let is_witness = |at: &&Member| at.store().ident().cluster == ident.cluster && at.knows_other_disk(ident);
+        if let Some(witness) = members.iter().find(is_witness) {
+            guest.refuse(witness.id());
+        }
+    }
+    let all = members.clone();
+    members.retain(|guest| {
+        let card = guest.card();
+        all.iter().find_map(|at| at.turns_away(&card)).map(|reason| guest.turn_away(reason)).is_none()
+    });
+    exchange_cards(&members);
+}
+
+fn exchange_cards(members: &[Member]) {
     let cards: Vec<Card> = members.iter().map(Member::card).collect();
     let setups = members.iter().map(|member| Some(member.setup().clone()));
     let told: Vec<_> = cards.iter().cloned().zip(setups).collect();

@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use engine::StoreIdent;
 use region::RegionMessage;
 use store::{Outbox, ReadResponder, Shipment, Signal, SnapshotCarrier, StoreHandle};
-use types::{RequestError, RequestHeader, StoreId};
+use types::{RequestError, RequestHeader, Responder, StoreId};
 
 use super::member::Member;
 use super::sealed::Sealed;
 use crate::serve::request::{RegionRequest, RegionResponder};
+
+/// Gets the answer to a question of [`Network::ask`].
+pub type AskResponder = Responder<Result<Bytes, RequestError>>;
 
 /// Connects a store with the other members.
 ///
@@ -48,6 +52,20 @@ pub trait Network: Send + Sync + 'static {
     fn snapshot(&self, to: StoreId, _: Sealed<RequestHeader>, responder: ReadResponder) {
         let reason = format!("a snapshot can be taken only at the region's leader, which is on store {to}");
         responder.respond(Err(RequestError::Invalid { reason }));
+    }
+
+    /// Carries a question about the cluster to [`Member::answer`] of another member, at most once, and its answer back. Must not
+    /// block. Fails like [`call`](Self::call). A member asks before it [takes part](Member::takes_part), too.
+    ///
+    /// Returns whether the network carries questions at all, also before a member has joined. `replicas` needs them.
+    fn ask(&self, _: StoreId, _: Sealed<Bytes>, _: AskResponder) -> bool {
+        false
+    }
+
+    /// Where the others reach this member, which is about to join. The roster tells them, by [`Member::address_of`]. `None` in a
+    /// network without addresses.
+    fn own_address(&self, _: StoreId) -> Option<String> {
+        None
     }
 }
 

@@ -1,10 +1,11 @@
 //! Whether a member takes part in its cluster, waits for other members, is refused, or has failed.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
 use types::StoreId;
 
+use super::coordination::Coordination;
 use crate::error::Error;
 use crate::failure::StoreFailure;
 
@@ -22,6 +23,8 @@ struct Inner {
     failure: Option<StoreFailure>,
     /// The program's callback for a failure of the store.
     on_failure: Option<OnFailure>,
+    /// Weak, because the store owns this status.
+    coordination: Option<Weak<dyn Coordination>>,
 }
 
 #[derive(Default)]
@@ -40,6 +43,20 @@ pub(super) enum State {
 }
 
 impl MemberStatus {
+    pub(crate) fn new(coordination: Option<&Arc<dyn Coordination>>) -> Self {
+        Self(Arc::new(RwLock::new(Inner { coordination: coordination.map(Arc::downgrade), ..Inner::default() })))
+    }
+
+    /// The way to the coordinator, while a member with `replicas` is open.
+    pub(crate) fn coordination(&self) -> Option<Arc<dyn Coordination>> {
+        self.0.read().coordination.as_ref()?.upgrade()
+    }
+
+    /// The same, once the member has a roster. Only then may it lack regions.
+    pub(crate) fn coordinator(&self) -> Option<Arc<dyn Coordination>> {
+        self.coordination().filter(|coordination| coordination.has_roster())
+    }
+
     pub(super) fn set(&self, state: State) {
         self.change(|inner| {
             // For good: every operation is told so until the store is closed.

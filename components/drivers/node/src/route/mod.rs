@@ -1,7 +1,8 @@
-//! The operations of a program at a member of a static cluster. Each goes to the leader of its region, here or on another member.
+//! The operations of a program at a member. Each goes to the leader of its region, here or on another member.
 //!
 //! Invariant: an operation is tried again only if the last try had no effect, or if a second effect is harmless.
 
+mod distant;
 pub mod operation;
 mod reader;
 mod routing;
@@ -9,6 +10,7 @@ pub mod snapshot;
 mod timers;
 mod writer;
 
+pub(crate) use distant::DistantRegions;
 pub use operation::Operation;
 pub use reader::{Reader, ScanOptions};
 pub(crate) use routing::{Routing, find};

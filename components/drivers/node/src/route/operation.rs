@@ -14,7 +14,9 @@ use crate::error::Error;
 pub struct Operation<T>(BoxFuture<'static, Result<T, Error>>);
 
 impl<T> Operation<T> {
-    pub(crate) fn new(future: impl Future<Output = Result<T, Error>> + Send + 'static) -> Self {
+    /// An operation that runs this future.
+    #[doc(hidden)]
+    pub fn new(future: impl Future<Output = Result<T, Error>> + Send + 'static) -> Self {
         Self(Box::pin(future))
     }
 

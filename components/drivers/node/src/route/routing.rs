@@ -1,6 +1,6 @@
 //! Takes one request to the leader of its region, and retries it when that is harmless.
 //!
-//! Unlike the gRPC client, a member needs no cache of regions: it reads its store's own table.
+//! A member finds the regions that it holds in its store's own table. Only the other regions need a cache and the coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use routes::Seek;
+use routes::{Route, Seek};
 use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
-use types::{Instant, Peer, RegionDescriptor, RequestError, Responder};
+use types::{Instant, RegionDescriptor, RequestError, Responder};
 
+use super::distant::{DistantRegions, Source};
 use super::timers::{RESOLUTION, Timers};
 use crate::error::Error;
 use crate::members::{MemberStatus, Network, Sealed};
-use crate::serve::request::{RegionRequest, RegionResponse, execute_call, header};
+use crate::serve::request::{RegionRequest, RegionResponse, execute_call};
 use crate::serve::{Call, Request, serve};
 
 /// How long a request waits before it is tried again.
@@ -31,6 +32,7 @@ pub(crate) struct Routing {
     pub(crate) store: StoreHandle,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) status: MemberStatus,
+    pub(crate) distant: DistantRegions,
     pub(crate) timers: Timers,
     pub(crate) timeout: Duration,
     /// Whether this store's own replica serves the requests, which must be reads then.
@@ -70,8 +72,8 @@ impl Routing {
         unknown: OnUnknown,
         build: impl Fn(&RegionDescriptor) -> Result<RegionRequest, Error>,
     ) -> Result<(Arc<RegionDescriptor>, RegionResponse), Error> {
-        let ask = |view: &RegionView, leader: Peer, responder| {
-            let (header, request) = (header(view, leader), build(&view.descriptor)?);
+        let ask = |route: &Route, responder| {
+            let (leader, header, request) = (route.peer, route.header(), build(&route.region)?);
             if leader.store_id == self.store.ident().store {
                 let mut call = Call { replica_read: self.replica_read, ..Call::new(header, request.into()) };
                 // Only a read is dropped at its deadline. The timers and the store may have different clocks.
@@ -89,8 +91,8 @@ impl Routing {
 
     /// Takes a snapshot of the region that holds `key`.
     pub(crate) async fn snapshot(&self, key: &Bytes, deadline: Instant) -> Result<RegionSnapshot, Error> {
-        let ask = |view: &RegionView, leader: Peer, responder: ReadResponder| {
-            let header = header(view, leader);
+        let ask = |route: &Route, responder: ReadResponder| {
+            let (leader, header) = (route.peer, route.header());
             if leader.store_id == self.store.ident().store {
                 let call =
                     Call { replica_read: self.replica_read, ..Call::new(header, Request::Read(Query::Snapshot)) };
@@ -115,7 +117,7 @@ impl Routing {
         deadline: Instant,
         unknown: OnUnknown,
         leader_can_serve: bool,
-        ask: impl Fn(&RegionView, Peer, Responder<Result<T, RequestError>>) -> Result<(), Error>,
+        ask: impl Fn(&Route, Responder<Result<T, RequestError>>) -> Result<(), Error>,
     ) -> Result<(Arc<RegionDescriptor>, T), Error> {
         let full_until = deadline.min(self.timers.now() + FULL_DISK_TIMEOUT);
         let mut asks_replica = self.replica_read;
@@ -125,24 +127,45 @@ impl Routing {
             }
             let view = find(&self.store, seek);
             let region = view.as_ref().map(|view| view.descriptor.id);
-            let refusal = match view.map(|view| (view.leader, view)) {
-                Some((Some(leader), view)) => {
+            let found = match view {
+                Some(RegionView { descriptor, leader: Some(leader), peer, .. }) => {
+                    let route = Route { region: descriptor, peer: if asks_replica { peer } else { leader } };
+                    // A replica that cannot serve takes turns with the leader. Only the replica may be able to give a snapshot.
+                    asks_replica = self.replica_read && !(asks_replica && leader_can_serve);
+                    Ok((route, Source::OwnPeer))
+                }
+                Some(view) => Err(RequestError::NotLeader { region: view.descriptor.id, leader: None }),
+                None => match self.status.coordinator() {
+                    Some(_) if self.replica_read && !leader_can_serve => return Err(no_replica()),
+                    Some(coordinator) => self.distant.route(coordinator, &self.timers, seek, deadline).await,
+                    None => Err(self.no_region()),
+                },
+            };
+            let refusal = match found {
+                Ok((route, source)) => {
                     let (sender, receiver) = oneshot::channel();
                     let responder = Responder::new(move |answer| {
                         // An operation that has stopped waiting has reported an unknown outcome.
                         let _ = sender.send(answer);
                     });
-                    ask(&view, if asks_replica { view.peer } else { leader }, responder)?;
-                    // A replica that cannot serve takes turns with the leader. Only the replica may be able to give a snapshot.
-                    asks_replica = self.replica_read && !(asks_replica && leader_can_serve);
-                    match self.answer(receiver, deadline, unknown).await {
-                        Ok(answer) => return Ok((view.descriptor, answer)),
+                    let outcome = match ask(&route, responder) {
+                        Ok(()) => self.answer(receiver, deadline, unknown).await,
+                        // A merge may have removed the border that the request crosses.
+                        Err(_) if source == Source::Cache => {
+                            Err(Miss::Again(RequestError::RegionNotFound { region: route.region.id }))
+                        }
+                        Err(error) => return Err(error),
+                    };
+                    if source != Source::OwnPeer {
+                        self.learn(&route, outcome.as_ref().err());
+                    }
+                    match outcome {
+                        Ok(answer) => return Ok((route.region, answer)),
                         Err(Miss::Over(error)) => return Err(error),
                         Err(Miss::Again(refusal)) => refusal,
                     }
                 }
-                Some((None, view)) => RequestError::NotLeader { region: view.descriptor.id, leader: None },
-                None => RequestError::ServerIsBusy { reason: "no region is known to hold the keys" },
+                Err(refusal) => refusal,
             };
             if let Some(region) = region {
                 // This store's peer may sleep, and not know that its leader is gone.
@@ -162,6 +185,27 @@ impl Routing {
             // An error here means that the store is gone; the next try says so.
             let _ = self.timers.sleep_until(self.timers.now() + PAUSE).await;
         }
+    }
+
+    /// Tells the cache how a try on one of its routes has ended.
+    fn learn(&self, route: &Route, miss: Option<&Miss>) {
+        match miss {
+            None | Some(Miss::Over(Error::Refused(_))) => self.distant.served(route),
+            Some(Miss::Again(refusal)) => self.distant.missed(route, Some(refusal)),
+            Some(Miss::Over(_)) => self.distant.missed(route, None),
+        }
+    }
+
+    /// Why a member without a roster finds no region.
+    fn no_region(&self) -> RequestError {
+        let reason = match (self.store.region_before(&[]), self.status.coordination()) {
+            (Some(_), _) => "no region is known to hold the keys",
+            (None, Some(_)) => "this member holds no region, and has not found the coordinator through its seeds",
+            (None, None) => {
+                "this member holds no region: call Store::replace, or open all members with Config::replicas"
+            }
+        };
+        RequestError::ServerIsBusy { reason }
     }
 
     async fn answer<T>(
@@ -194,6 +238,11 @@ pub(crate) fn find(store: &StoreHandle, seek: Seek<'_>) -> Option<RegionView> {
         Seek::At(key) => store.region_at(key),
         Seek::Before(end) => store.region_before(end).filter(|view| seek.fits(&view.descriptor.range)),
     }
+}
+
+fn no_replica() -> Error {
+    let reason = "this member holds no replica of the key's region: take the snapshot at a member that does".to_owned();
+    Error::Refused(RequestError::Invalid { reason })
 }
 
 pub(super) fn unexpected(response: &RegionResponse) -> Error {

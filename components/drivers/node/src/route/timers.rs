@@ -27,6 +27,10 @@ struct Waiting {
     next: u64,
     sleepers: BTreeMap<(Instant, u64), oneshot::Sender<()>>,
     closed: bool,
+    /// The number of the last sleeper when the driver's thread last asked for its pause.
+    seen: u64,
+    /// Whether that thread pauses for longer than the resolution.
+    is_resting: bool,
 }
 
 impl Timers {
@@ -61,6 +65,18 @@ impl Timers {
         self.waiting.lock().sleepers.first_key_value().map(|((moment, _), _)| *moment)
     }
 
+    /// How long the driver's thread may pause before its next beat; `None` until it is notified. While new sleepers come, the pause
+    /// is the resolution, so that they need not notify the thread.
+    #[doc(hidden)]
+    pub fn pause(&self) -> Option<Duration> {
+        let mut waiting = self.waiting.lock();
+        (waiting.is_resting, waiting.seen) = (waiting.seen == waiting.next, waiting.next);
+        if !waiting.is_resting {
+            return Some(RESOLUTION);
+        }
+        waiting.sleepers.first_key_value().map(|((moment, _), _)| moment.since(self.now()).max(RESOLUTION))
+    }
+
     /// Done at the first [`beat`](Self::beat) that is so much later.
     pub fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + use<> {
         let moment = self.sleep_until(self.now() + duration);
@@ -93,8 +109,8 @@ impl Timers {
             waiting.next += 1;
             let key = (moment, waiting.next);
             waiting.sleepers.insert(key, sender);
-            // Only for the first sleeper: the thread begins its pause again with each notification.
-            if let (1, Some(notify)) = (waiting.sleepers.len(), &self.notify) {
+            // Only once: the thread begins its pause again with each notification.
+            if let (true, Some(notify)) = (std::mem::take(&mut waiting.is_resting), &self.notify) {
                 // A full channel wakes the thread too.
                 let _ = notify.try_send(());
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proto::log::{Command, Operation as KeyOperation};
 use routes::{RangeWalk, Seek};
+use types::reserved::RESERVED_KEY;
 use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
 
 use super::operation::Operation;
@@ -60,6 +61,7 @@ impl WriteBatch {
 }
 
 /// The writes of an embedded store.
+#[derive(Clone)]
 pub struct Writer {
     routing: Arc<Routing>,
 }
@@ -102,10 +104,20 @@ impl Writer {
         expected: Option<Bytes>,
         value: Option<Bytes>,
     ) -> Operation<Swap> {
-        let (routing, key) = (self.routing.clone(), key.into());
+        let key = key.into();
+        let command = apply::build::compare_and_swap(ColumnFamily::Default, key.clone(), expected, value);
+        self.swap(key, RegionRequest::Write(command))
+    }
+
+    /// The same for the [counter of ids](crate::members::ids).
+    pub fn swap_counter(&self, expected: Option<Bytes>, value: Bytes) -> Operation<Swap> {
+        self.swap(RESERVED_KEY, RegionRequest::SwapReserved { expected, value })
+    }
+
+    fn swap(&self, key: Bytes, request: RegionRequest) -> Operation<Swap> {
+        let routing = self.routing.clone();
         Operation::new(async move {
-            let command = apply::build::compare_and_swap(ColumnFamily::Default, key.clone(), expected, value);
-            let build = |_: &RegionDescriptor| Ok(RegionRequest::Write(command.clone()));
+            let build = |_: &RegionDescriptor| Ok(request.clone());
             match routing.request(Seek::At(&key), routing.deadline(), OnUnknown::Report, build).await? {
                 (_, RegionResponse::Written(CommandOutput::Compared { swapped, previous })) => {
                     Ok(Swap { swapped, previous })

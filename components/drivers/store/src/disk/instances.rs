@@ -22,6 +22,10 @@ impl Instances {
         self.known.read().get(&store).copied()
     }
 
+    pub(crate) fn all(&self) -> BTreeMap<StoreId, InstanceId> {
+        self.known.read().clone()
+    }
+
     /// Remembers those that are met for the first time, all or none of them. Durable when it returns.
     pub(crate) fn remember(&self, met: &[(StoreId, InstanceId)], log: &dyn LogEngine) -> engine::Result<()> {
         let is_new = |(store, _): &&(StoreId, InstanceId)| self.get(*store).is_none();

@@ -1,6 +1,8 @@
 //! What the store remembers for its caller, in the log engine: the disks of other stores (D14), the coordinator's last
 //! state, the roster (C7), and the kind of the cluster (T21).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use engine::{Durability, EngineError, LogBatch, LogOp, StoreIdent, Told};
 use types::{ClusterKind, InstanceId, StoreId, planted};
@@ -34,6 +36,11 @@ impl StoreHandle {
     /// The remembered instance id of another store, if there is one. Does not block.
     pub fn instance_of(&self, store: StoreId) -> Option<InstanceId> {
         self.shared.instances.get(store)
+    }
+
+    /// All remembered instance ids. Does not block.
+    pub fn instances(&self) -> BTreeMap<StoreId, InstanceId> {
+        self.shared.instances.all()
     }
 
     /// The last state from the coordinator; `None` before the first one.

@@ -2,12 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use types::StoreId;
-
-use crate::{AddressResolver, ResolveError};
 
 /// Most addresses that are remembered beside those that the program names.
 const MAX_LEARNED: usize = 1024;
@@ -34,14 +30,11 @@ impl AddressBook {
         }
     }
 
-    pub(crate) fn find(&self, store: StoreId) -> Option<String> {
-        self.named.get(&store).cloned().or_else(|| self.learned.read().get(&store).cloned())
+    pub(crate) fn named(&self, store: StoreId) -> Option<String> {
+        self.named.get(&store).cloned()
     }
-}
 
-impl AddressResolver for AddressBook {
-    fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>> {
-        let found = self.find(store).ok_or(ResolveError::Unknown(store));
-        async { found }.boxed()
+    pub(crate) fn learned(&self, store: StoreId) -> Option<String> {
+        self.learned.read().get(&store).cloned()
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::StoreIdent;
+use futures::future::BoxFuture;
 use node::members::{Member, Sealed};
 use node::serve::request::{RegionResponse, execute};
 use region::RegionMessage;
@@ -14,7 +15,7 @@ use types::{ClusterId, ClusterKind, InstanceId, RequestError, Responder, StoreId
 
 use super::address_book::AddressBook;
 use super::wire::{self, Introduction, MemberCall};
-use crate::{Answer, InstanceCheck, InstanceError, Receiver, StoreIdentity};
+use crate::{AddressResolver, Answer, InstanceCheck, InstanceError, Receiver, ResolveError, StoreIdentity};
 
 /// A member as the transport sees it.
 pub(crate) struct Inbox {
@@ -50,6 +51,9 @@ impl Receiver for Inbox {
             Ok(MemberCall::Meet(Introduction { card, setup, address }))
                 if card.ident == StoreIdent { kind: card.ident.kind, ..from } =>
             {
+                if let Some(reason) = self.member.turns_away(&card) {
+                    return answer.give(wire::turned_away(reason));
+                }
                 self.book.learn(from.store, &address);
                 let (member, own) = (self.member.clone(), self.address.clone());
                 // It may write the guest's disk down.
@@ -66,6 +70,10 @@ impl Receiver for Inbox {
                     Some(request) => execute(store, header, request, responder),
                     None => responder.respond(Err(RequestError::ServerIsBusy { reason: "the members have not met" })),
                 }
+            }
+            Ok(MemberCall::Cluster(question)) => {
+                let responder = Responder::new(move |answered| answer.give(wire::cluster_answer(answered)));
+                self.member.answer(Sealed::received(from, question), responder);
             }
             _ => {
                 let reason = "this member does not understand the question: it may run an earlier release".to_owned();
@@ -99,6 +107,15 @@ fn within_frame(answered: Result<RegionResponse, RequestError>) -> Result<Region
             Err(RequestError::Undetermined { reason: "the layer's answer is too large for the network" })
         }
         answered => answered,
+    }
+}
+
+impl AddressResolver for Inbox {
+    /// Addresses that the program names win (C7). Members with a roster exchange no cards, so the roster is newer than those.
+    fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>> {
+        let found =
+            self.book.named(store).or_else(|| self.member.address_of(store)).or_else(|| self.book.learned(store));
+        Box::pin(std::future::ready(found.ok_or(ResolveError::Unknown(store))))
     }
 }
 

@@ -59,7 +59,10 @@ impl Introductions {
         });
         self.transport.call(other, wire::meet(own, self.member.setup(), &self.address), told);
         let answer = timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()?.ok()?;
-        let Introduction { card, setup, address } = wire::decode_card_answer(answer).ok()?;
+        let Ok(Introduction { card, setup, address }) = wire::decode_card_answer(answer.clone()) else {
+            self.member.turn_away(wire::decode_turned_away(answer)?);
+            return None;
+        };
         self.book.learn(card.ident.store, &address);
         (card.ident.store == other).then_some((card, setup))
     }

@@ -5,8 +5,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use net::{Bounds, Port, Security};
-use node::members::{Member, Network, Sealed};
+use node::members::{AskResponder, Member, Network, Sealed};
 use node::serve::request::{RegionRequest, RegionResponder};
 use observe::{ConnectionMetrics, Registry, critical_logger};
 use parking_lot::RwLock;
@@ -142,6 +143,11 @@ impl TcpNetwork {
         &self.address
     }
 
+    /// Members that name this one reach it at that address.
+    fn address_of(&self, member: StoreId) -> String {
+        self.book.named(member).unwrap_or_else(|| self.address.clone())
+    }
+
     fn runtime(&self) -> &Runtime {
         self.runtime.as_ref().expect("it is there until the network is dropped")
     }
@@ -160,8 +166,7 @@ impl TcpNetwork {
         let _in_runtime = self.runtime().enter();
         let (store, logger) = (member.store().clone(), self.options.logger.clone());
         let ident = store.ident();
-        // Members that name this one reach it at that address.
-        let address = self.book.find(ident.store).unwrap_or_else(|| self.address.clone());
+        let address = self.address_of(ident.store);
         let security = self.options.security.for_server(&address).map_err(|error| error.to_string())?;
         security.show_in(&self.options.metrics, Some(ident.store));
         let inbox =
@@ -172,7 +177,7 @@ impl TcpNetwork {
             StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
             Collaborators {
                 receiver: inbox.clone(),
-                resolver: self.book.clone(),
+                resolver: inbox.clone(),
                 instances: inbox,
                 clock: Arc::new(StoreClock(store)),
             },
@@ -287,6 +292,29 @@ impl Network for TcpNetwork {
             });
         };
         joined.transport.call(to, wire::region_call(&header, request), Box::new(answered));
+    }
+
+    fn ask(&self, to: StoreId, question: Sealed<Bytes>, responder: AskResponder) -> bool {
+        let not_sent = RequestError::ServerIsBusy { reason: "the member is not reachable" };
+        let Some(joined) = self.joined().filter(|joined| !joined.member.is_refused()) else {
+            responder.respond(Err(not_sent));
+            return true;
+        };
+        let unknown = |reason| Err(RequestError::Undetermined { reason });
+        let answered = move |answer| {
+            responder.respond(match answer {
+                Ok(answer) => wire::decode_cluster_answer(answer)
+                    .unwrap_or_else(|_| unknown("the member gave an answer that makes no sense")),
+                Err(CallError::NotSent) => Err(not_sent),
+                Err(CallError::Lost) => unknown("the connection to the member broke"),
+            });
+        };
+        joined.transport.call(to, wire::cluster_question(question.unseal().1), Box::new(answered));
+        true
+    }
+
+    fn own_address(&self, member: StoreId) -> Option<String> {
+        Some(self.address_of(member))
     }
 }
 

@@ -40,6 +40,8 @@ pub(crate) enum MemberCall {
     Meet(Introduction),
     /// For a region that it leads.
     Region(RequestHeader, RegionRequest),
+    /// About the cluster, from a member with replicas.
+    Cluster(Bytes),
 }
 
 type Answered = Result<RegionResponse, RequestError>;
@@ -76,6 +78,11 @@ pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Byt
     }))
 }
 
+/// A question about the cluster.
+pub(crate) fn cluster_question(body: Bytes) -> Bytes {
+    question(QuestionKind::Cluster(body))
+}
+
 fn question(kind: QuestionKind) -> Bytes {
     Question { kind: Some(kind) }.encode_to_vec().into()
 }
@@ -84,6 +91,7 @@ pub(crate) fn decode_question(bytes: Bytes) -> Result<MemberCall, Unknown> {
     let question = Question::decode(bytes).map_err(|_| Unknown)?;
     match question.kind.ok_or(Unknown)? {
         QuestionKind::Meet(card) => Ok(MemberCall::Meet(decode_card(card)?)),
+        QuestionKind::Cluster(body) => Ok(MemberCall::Cluster(body)),
         QuestionKind::Region(call) => {
             let header = RequestHeader {
                 region_id: call.region_id.into(),
@@ -145,6 +153,31 @@ pub(crate) fn region_answer(answered: Answered) -> Bytes {
     })
 }
 
+/// How a question about the cluster ended.
+pub(crate) fn cluster_answer(answered: Result<Bytes, RequestError>) -> Bytes {
+    answer(answered.map_or_else(|error| AnswerKind::Failure(encode_error(error)), AnswerKind::Cluster))
+}
+
+pub(crate) fn decode_cluster_answer(bytes: Bytes) -> Result<Result<Bytes, RequestError>, Unknown> {
+    match Answer::decode(bytes).map_err(|_| Unknown)?.kind {
+        Some(AnswerKind::Cluster(body)) => Ok(Ok(body)),
+        Some(AnswerKind::Failure(failure)) => decode_error(failure).map(Err),
+        _ => Err(Unknown),
+    }
+}
+
+/// "You cannot join", in place of a card.
+pub(crate) fn turned_away(reason: String) -> Bytes {
+    answer(AnswerKind::TurnedAway(reason))
+}
+
+pub(crate) fn decode_turned_away(bytes: Bytes) -> Option<String> {
+    match Answer::decode(bytes).ok()?.kind? {
+        AnswerKind::TurnedAway(reason) => Some(reason),
+        _ => None,
+    }
+}
+
 fn answer(kind: AnswerKind) -> Bytes {
     Answer { kind: Some(kind) }.encode_to_vec().into()
 }
@@ -174,7 +207,7 @@ pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
         }
         AnswerKind::Layer(answer) => RegionResponse::Layer(answer),
         AnswerKind::Failure(failure) => return Ok(Err(decode_error(failure)?)),
-        AnswerKind::Card(_) => return Err(Unknown),
+        AnswerKind::Card(_) | AnswerKind::Cluster(_) | AnswerKind::TurnedAway(_) => return Err(Unknown),
     }))
 }
 
