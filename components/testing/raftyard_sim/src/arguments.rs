@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use sim::planted::{HUNTS, Hunt};
 use sim::scenes::{SCENES, Scene};
-use sim::{Api, Profile, Topic};
+use sim::{Api, Profile, Topic, WayIn};
 
 /// Runs whole clusters on one thread each, from seeds, under faults, and checks what they do.
 #[derive(Clone, Debug, Parser)]
@@ -27,6 +27,10 @@ pub(crate) struct Arguments {
     /// Which clients there are, in turn: raw, txn, or open for both in a race. By default raw, and all three with `--profile all`.
     #[arg(long, value_delimiter = ',')]
     pub(crate) api: Vec<Api>,
+    /// Where the coordinator is: single, init or move-in. By default each seed chooses.
+    #[arg(long, value_name = "WAY")]
+    pub(crate) coordinator: Option<WayIn>,
+
     /// What the runs are about: something that chance alone brings too seldom.
     #[arg(long, value_name = "TOPIC")]
     pub(crate) about: Option<Topic>,

@@ -7,8 +7,10 @@ use sim::{Failure, Settings};
 
 /// Writes the trace, and gives the line that says what failed and how to see it again.
 pub(crate) fn report(failure: &Failure, traces: Option<&Path>) -> String {
-    let Settings { seed, profile, api, steps, stores, regions, planted, topic, scene, .. } = failure.settings;
-    let shape = format!("--api {api} --steps {steps} --stores {stores} --regions {regions}");
+    let Settings { seed, profile, api, coordinator, steps, stores, regions, planted, topic, scene, .. } =
+        failure.settings;
+    let shape =
+        format!("--api {api} --coordinator {coordinator} --steps {steps} --stores {stores} --regions {regions}");
     let about = topic.map(|topic| format!(" --about {topic}"));
     let about = about.or(scene.map(|scene| format!(" --scene {scene}"))).unwrap_or_default();
     let planted: String = planted.iter().map(|bug| format!(" --planted {bug}")).collect();

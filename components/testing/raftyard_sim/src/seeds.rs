@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sim::{Api, Profile, Settings};
+use sim::{Api, Profile, Settings, WayIn};
 
 use crate::arguments::Arguments;
 
@@ -13,6 +13,8 @@ pub(crate) struct Seeds {
     next: AtomicU64,
     seeds: Range<u64>,
     variants: Vec<(Profile, Api)>,
+    /// Without one, each seed chooses.
+    coordinator: Option<WayIn>,
     model: Settings,
 }
 
@@ -41,7 +43,7 @@ impl Seeds {
             scene: arguments.scene,
             ..Settings::new(0, profiles[0])
         };
-        Self { next: AtomicU64::new(0), seeds, variants, model }
+        Self { next: AtomicU64::new(0), seeds, variants, coordinator: arguments.coordinator, model }
     }
 
     /// The next run; nothing when all are handed out.
@@ -50,7 +52,8 @@ impl Seeds {
         let variants = self.variants.len() as u64;
         let seed = self.seeds.start.checked_add(number / variants).filter(|seed| *seed < self.seeds.end)?;
         let (profile, api) = self.variants[(number % variants) as usize];
-        Some(Settings { seed, profile, api, ..self.model })
+        let coordinator = self.coordinator.unwrap_or_else(|| WayIn::of_seed(seed));
+        Some(Settings { seed, profile, api, coordinator, ..self.model })
     }
 }
 

@@ -3,24 +3,25 @@
 
 use std::process::Command;
 
-use sim::{Api, Profile, Settings, run};
+use sim::{Api, Profile, Settings, WayIn, run};
 
 const STEPS: u64 = 30_000;
 
 fn settings(seed: u64, profile: Profile) -> Settings {
-    Settings { steps: STEPS, regions: 8, ..Settings::new(seed, profile) }
+    let coordinator = WayIn::ALL[(seed as usize + profile as usize) % WayIn::ALL.len()];
+    Settings { steps: STEPS, regions: 8, coordinator, ..Settings::new(seed, profile) }
 }
 
 /// The trace of a run by the binary.
 fn trace_of_binary(settings: &Settings) -> u64 {
-    let Settings { seed, profile, api, .. } = settings;
+    let Settings { seed, profile, api, coordinator, .. } = settings;
     // Cargo builds examples before tests, in the directory beside theirs.
     let program = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples").join("raftyard-sim");
     assert!(program.exists(), "{} is missing: `make test` builds it", program.display());
     let output = Command::new(program)
         .args(["--seed", &seed.to_string(), "--profile", profile.name(), "--steps", &settings.steps.to_string()])
         .args(["--stores", &settings.stores.to_string(), "--regions", &settings.regions.to_string()])
-        .args(["--api", &api.to_string()])
+        .args(["--api", &api.to_string(), "--coordinator", &coordinator.to_string()])
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();

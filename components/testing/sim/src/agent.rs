@@ -34,7 +34,7 @@ pub(crate) struct AgentDriver {
     /// The planned step for a deadline, by the process's own clock.
     wakes_at: Option<Instant>,
     jobs: VecDeque<Job>,
-    /// The life of the coordinator's process to which the stream of heartbeats is open; zero before the first one.
+    /// The stream of heartbeats, by the single coordinator's life or by the hosted one's term; zero before the first one.
     stream: u64,
 }
 
@@ -80,7 +80,13 @@ impl Simulation {
         }
         running.agent =
             Some(AgentDriver { agent, turn: Turn::default(), wakes_at: None, jobs: VecDeque::new(), stream: 0 });
+        self.follow_leaders(at)?;
         self.step_agent(at, Input::Wake)
+    }
+
+    /// The stream of heartbeats that a store's agent has.
+    pub(crate) fn report_stream(&mut self, at: usize) -> Option<u64> {
+        self.driver(at).map(|driver| driver.stream)
     }
 
     fn driver(&mut self, at: usize) -> Option<&mut AgentDriver> {
@@ -184,11 +190,13 @@ impl Simulation {
     pub(crate) fn tell_coordinator(&mut self, at: usize, after: Duration, mut what: ToCoordinator) {
         self.model_heartbeat(at, &mut what);
         let cargo = Cargo::ToCoordinator { store: self.nodes[at].store, what: Box::new(what) };
-        self.send(after, Packet { from: Endpoint(at), to: Endpoint(self.home()), cargo });
+        if let Some(to) = self.way_to_coordinator(at) {
+            self.send(after, Packet { from: Endpoint(at), to, cargo });
+        }
     }
 
     /// A message of the coordinator reaches a store.
-    pub(crate) fn hear_coordinator(&mut self, at: usize, what: FromCoordinator) -> Result<(), Wrong> {
+    pub(crate) fn hear_coordinator(&mut self, from: Endpoint, at: usize, what: FromCoordinator) -> Result<(), Wrong> {
         match what {
             FromCoordinator::Outcome { number, outcome: Err(error) } if error.kind == CallErrorKind::Unreachable => {
                 if let Some(life) = self.nodes[at].life().map(|life| life.number) {
@@ -205,6 +213,7 @@ impl Simulation {
                 driver.stream = stream;
                 self.step_agent(at, Input::StreamOpened)
             }
+            FromCoordinator::OperatorStep(_) if self.has_left_coordinator(at, from) => Ok(()),
             FromCoordinator::OperatorStep(message) => self.step_agent(at, Input::OperatorStep(message)),
             // The coordinator knows nothing of this move, and may bury a store that leaves (C11).
             FromCoordinator::Move(ready) if !ready.targets().into_iter().all(|store| self.takes_peers(store)) => Ok(()),

@@ -21,8 +21,10 @@ use crate::chance::Dice;
 use crate::clock::{NodeClock, NodeWallClock};
 use crate::coordinator_node::FromCoordinator;
 use crate::guests::RemoteCall;
+use crate::hosting::Exchange;
 use crate::observation::Event;
 use crate::recorder::Recorder;
+use crate::simulation::Due;
 use crate::trace::Kind;
 use crate::txn::Envelope;
 
@@ -44,6 +46,10 @@ pub(crate) enum Outgoing {
     Agent(Output),
     /// A message of transactions.
     Txn(Box<Envelope>),
+    /// A question to an address, or an answer.
+    Exchange(Box<Exchange>),
+    /// A task wants an event of its own process.
+    Due(Due),
 }
 
 /// How a disk behaves in time.

@@ -74,6 +74,11 @@ pub(crate) struct Timepiece {
 /// The time of day at which every simulation begins: 2024-01-01 UTC.
 const EPOCH_MS: u64 = 1_704_067_200_000;
 
+/// The time of day by a clock that is right.
+pub(crate) fn true_unix_ms(now: Instant) -> u64 {
+    EPOCH_MS + now.0 / 1_000_000
+}
+
 impl Timepiece {
     /// A clock that goes right.
     pub(crate) fn new(origin: Instant) -> Self {
@@ -95,7 +100,7 @@ impl Timepiece {
 
     /// The node's time of day.
     pub(crate) fn unix_ms(&self, now: Instant) -> u64 {
-        (EPOCH_MS + now.0 / 1_000_000).saturating_add_signed(self.wall_offset_ms)
+        true_unix_ms(now).saturating_add_signed(self.wall_offset_ms)
     }
 
     /// Lets the clock go faster or slower from now on.

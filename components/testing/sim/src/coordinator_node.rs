@@ -1,26 +1,28 @@
-//! The coordinator's process: what stores and clients say to it, and what it answers.
+//! The process of a coordinator, single or hosted: what stores and clients say to it, and what it answers.
 //!
 //! Stores speak pdpb as in production, through the coordinator's own conversions.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use coordinator::journal::{LoadDone, WriteDone};
 use coordinator::record::{Record, RecordWrite};
 use coordinator::{
-    Change, CommandSink, Coordinator, CoordinatorError, IdBatch, Journal, LayoutAnswer, Leadership, Reply, Request,
-    StoreJournal, View, convert,
+    Change, CommandSink, Coordinator, CoordinatorError, IdBatch, Journal, ROUTE_PATIENCE, Reply, Request, StoreJournal,
+    View, convert,
 };
-use node::agent::{self, Answer, CallError, CallErrorKind, Outcome};
+use node::agent::{self, Answer, Outcome};
 use placement::RegionCommand;
 use proto::log::Command;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse};
+use region::Inconsistency;
 use store::{RegionView, StoreError, StoreObserver};
-use types::{ColumnFamily, NewRegionIds, RegionId, StoreId, Term};
+use types::{ColumnFamily, NewRegionIds, RegionId, StoreId, Term, Timestamp};
 
 use crate::call::{self, Call, CallId, Route};
 use crate::cell::{Life, Outgoing};
+use crate::check::oracle::Given;
 use crate::direct_moves::{ReadyMove, WantedMove};
+use crate::hosting::stream_of;
 use crate::observation::Event;
 
 /// A store's message to the coordinator.
@@ -28,7 +30,9 @@ use crate::observation::Event;
 pub(crate) enum ToCoordinator {
     /// One attempt of a call.
     Call { number: u64, call: agent::Call },
-    /// A heartbeat on the stream to this life of the coordinator's process.
+    /// A store wants a stream of heartbeats.
+    OpenStream,
+    /// A heartbeat on a stream.
     RegionHeartbeat { stream: u64, heartbeat: Box<RegionHeartbeatRequest> },
     /// A move of the simulator needs ids.
     Move(WantedMove),
@@ -47,7 +51,7 @@ impl ToCoordinator {
 pub(crate) enum FromCoordinator {
     /// The end of an attempt. `Unreachable` means that a later attempt may succeed.
     Outcome { number: u64, outcome: Outcome },
-    /// The store's stream has ended with an earlier process, and is open to this life now.
+    /// The store's earlier stream has ended with its process or its term, and this one is open now.
     StreamOpened(u64),
     /// A step of an operator, as the answer to a heartbeat or on its own.
     OperatorStep(Box<RegionHeartbeatResponse>),
@@ -66,6 +70,12 @@ impl Life {
     pub(crate) fn tell_store(&self, store: StoreId, what: FromCoordinator) {
         self.give(Outgoing::ToStore(store, Box::new(what)));
     }
+
+    /// A request arrives. Returns the function that shows its answer to the checker `answers`.
+    pub(crate) fn witness(&self) -> impl FnOnce(Given) + Send + use<> {
+        let (life, asked) = (self.clone(), self.cell.recorder.now());
+        move |given| life.observe(|| Event::Given { asked, given })
+    }
 }
 
 impl CommandSink for Life {
@@ -79,23 +89,32 @@ impl CommandSink for Life {
 
 /// Tells the coordinator who leads its region, and the simulation what happens in its store.
 pub(crate) struct CoordinatorObserver {
-    pub(crate) leadership: Leadership,
+    pub(crate) coordinator: Arc<dyn StoreObserver>,
     pub(crate) life: Life,
 }
 
 impl StoreObserver for CoordinatorObserver {
     fn region_changed(&self, view: &RegionView) {
         self.life.region_changed(view);
-        self.leadership.region_changed(view);
+        self.coordinator.region_changed(view);
     }
 
     fn region_gone(&self, region: RegionId) {
         self.life.region_gone(region);
+        self.coordinator.region_gone(region);
+    }
+
+    fn leader_missing(&self, region: RegionId) {
+        self.life.leader_missing(region);
+    }
+
+    fn replicas_differ(&self, found: &Inconsistency) {
+        self.life.replicas_differ(found);
     }
 
     fn store_failed(&self, error: &StoreError) {
         self.life.store_failed(error);
-        self.leadership.store_failed(error);
+        self.coordinator.store_failed(error);
     }
 }
 
@@ -159,20 +178,21 @@ impl Journal for WatchedJournal {
     }
 }
 
-/// Whether it serves.
-pub(crate) fn serves(coordinator: &Coordinator) -> bool {
-    let serves = Arc::new(AtomicBool::new(false));
-    let seen = Arc::clone(&serves);
-    coordinator.query(move |view| seen.store(view.is_ok(), Ordering::Relaxed));
-    serves.load(Ordering::Relaxed)
-}
-
 /// Hands a store's message to the coordinator; the answer goes back over the network.
 pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what: ToCoordinator) {
     let life = life.clone();
+    // A stream ends with the single coordinator's process, and with the hosted one's term.
+    let number = life.number;
+    let stream_to = move |view: View<'_>| if view.is_hosted() { stream_of(view.term()) } else { number };
+    let open = coordinator.peek(|view| view.ok().map(stream_to));
     match what {
-        ToCoordinator::Call { number, call } => serve_store(coordinator, Attempt { life, store, number }, call),
-        ToCoordinator::RegionHeartbeat { stream, heartbeat } if stream == life.number => {
+        ToCoordinator::Call { number, call } => coordinator::serve(coordinator, call, move |outcome| {
+            if let Ok(Answer::SplitIds(ids)) = &outcome {
+                note_split(&life, ids);
+            }
+            life.tell_store(store, FromCoordinator::Outcome { number, outcome });
+        }),
+        ToCoordinator::RegionHeartbeat { stream, heartbeat } if stream == open.unwrap_or(number) => {
             let report = Box::new(convert::region_report(*heartbeat).expect("an agent's heartbeat is valid"));
             let reply = Reply::new(move |result: Result<Option<RegionCommand>, _>| {
                 if let Ok(Some(command)) = result {
@@ -181,81 +201,12 @@ pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what:
             });
             coordinator.request(Request::RegionHeartbeat { report, reply });
         }
-        ToCoordinator::RegionHeartbeat { .. } => {
-            if serves(coordinator) {
-                life.tell_store(store, FromCoordinator::StreamOpened(life.number));
+        ToCoordinator::OpenStream | ToCoordinator::RegionHeartbeat { .. } => {
+            if let Some(stream) = open {
+                life.tell_store(store, FromCoordinator::StreamOpened(stream));
             }
         }
         ToCoordinator::Move(wanted) => wanted.take_ids(coordinator, life, store),
-    }
-}
-
-/// One attempt of a store's call, in the coordinator's process.
-struct Attempt {
-    life: Life,
-    store: StoreId,
-    number: u64,
-}
-
-impl Attempt {
-    fn end(self, result: Result<Answer, CoordinatorError>) {
-        let kind = |error: &CoordinatorError| {
-            convert::header_type(error).map_or(CallErrorKind::Unreachable, CallErrorKind::Refused)
-        };
-        let outcome = result.map_err(|error| CallError::new(kind(&error), error));
-        self.life.tell_store(self.store, FromCoordinator::Outcome { number: self.number, outcome });
-    }
-
-    fn reply<T: Send + 'static>(self, answer: impl FnOnce(T) -> Answer + Send + 'static) -> Reply<T> {
-        Reply::new(move |result: Result<T, _>| self.end(result.map(answer)))
-    }
-}
-
-fn serve_store(coordinator: &Coordinator, attempt: Attempt, call: agent::Call) {
-    let done = |()| Answer::Done;
-    match call {
-        agent::Call::PutStore { store, .. } => {
-            let kind = convert::kind(&store.kind).expect("a store names a kind");
-            let store = Box::new(convert::store_description(*store));
-            coordinator.request(Change::PutStore { store, kind, reply: attempt.reply(Answer::Kind) });
-        }
-        agent::Call::DecideKind(wish) => {
-            coordinator.request(Change::DecideKind { wish, reply: attempt.reply(Answer::Kind) });
-        }
-        agent::Call::GetLayout(store, instance) => {
-            let reply = attempt.reply(|layout| match layout {
-                LayoutAnswer::Ready { regions } => Answer::Layout(regions),
-                LayoutAnswer::Waiting { joined, expected } => {
-                    Answer::TooFewStores { joined: joined as u32, needed: expected as u32 }
-                }
-            });
-            coordinator.request(Change::GetLayout { store, instance, reply });
-        }
-        agent::Call::ConfirmBootstrap(store, instance) => {
-            coordinator.request(Change::ConfirmBootstrap { store, instance, reply: attempt.reply(done) });
-        }
-        agent::Call::StoreHeartbeat { stats, .. } => {
-            let reply = attempt.reply(|commands| Answer::StoreHeartbeat(Box::new(convert::store_answer(commands))));
-            coordinator.request(Request::StoreHeartbeat { stats: Box::new(convert::store_stats(&stats)), reply });
-        }
-        agent::Call::GetRegionById(region) => coordinator.query(move |view| {
-            let known = |view: View<'_>| view.region(region).map(|info| info.descriptor().clone());
-            attempt.end(view.map(known).map(Answer::Region));
-        }),
-        agent::Call::AskSplit { region, count, .. } => {
-            let life = attempt.life.clone();
-            let reply = attempt.reply(move |ids: Vec<NewRegionIds>| {
-                note_split(&life, &ids);
-                Answer::SplitIds(ids)
-            });
-            coordinator.request(Change::AskSplit { region: Box::new(region), count, reply });
-        }
-        agent::Call::CancelOperator(region) => {
-            coordinator.request(Request::CancelOperator { region, reply: attempt.reply(done) });
-        }
-        agent::Call::AllocId | agent::Call::Bootstrap { .. } | agent::Call::GetRegion(_) => {
-            unreachable!("only a store that founds the cluster calls {call:?}")
-        }
     }
 }
 
@@ -276,22 +227,37 @@ pub(crate) fn note_batch<E>(life: &Life, result: &Result<IdBatch, E>) {
 
 /// Hands a client's call to the coordinator.
 pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Call) {
-    let (life, noted) = (life.clone(), life.clone());
+    let (life, noted, witness) = (life.clone(), life.clone(), life.witness());
     let give = move |reply: Result<call::Reply, CoordinatorError>| {
         let reply = reply.unwrap_or_else(|error| call::Reply::Refused(error.to_string()));
         life.give(Outgoing::Reply(id, reply));
     };
     match call {
-        Call::Route { key } => coordinator.query(move |view| {
-            give(view.map(|view| call::Reply::Route(route(view, &key))));
-        }),
+        Call::Route { key } => {
+            let sought = key.clone();
+            coordinator.query_when(
+                ROUTE_PATIENCE,
+                move |view| route(view, &sought).is_some(),
+                move |view| {
+                    give(view.map(|view| call::Reply::Route(route(view, &key))));
+                },
+            );
+        }
         Call::Timestamps { count } => {
-            let reply = Reply::new(move |result: Result<_, _>| give(result.map(call::Reply::Timestamps)));
+            let reply = Reply::new(move |result: Result<Timestamp, _>| {
+                if let Ok(last) = result {
+                    witness(Given::Timestamps { last, count });
+                }
+                give(result.map(call::Reply::Timestamps));
+            });
             coordinator.request(Request::Timestamps { count, reply });
         }
         Call::Ids { count } => {
             let reply = Reply::new(move |result: Result<IdBatch, _>| {
                 note_batch(&noted, &result);
+                if let Ok(IdBatch { last, count }) = result {
+                    witness(Given::Ids { last, count });
+                }
                 give(result.map(|ids| call::Reply::Ids(ids.last)));
             });
             coordinator.request(Change::AllocateIds { count, reply });
@@ -300,7 +266,8 @@ pub(crate) fn call(coordinator: &Coordinator, life: &Life, id: CallId, call: Cal
     }
 }
 
-fn route(view: View<'_>, key: &[u8]) -> Option<Route> {
-    let info = view.region_at(key)?;
+/// A hosted coordinator holds its routes back until the first regions have their voters.
+pub(crate) fn route(view: View<'_>, key: &[u8]) -> Option<Route> {
+    let info = if view.is_hosted() { view.route_at(key) } else { view.region_at(key) }?;
     Some(Route { region: info.descriptor().clone(), leader: info.leader() })
 }

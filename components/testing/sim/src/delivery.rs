@@ -53,7 +53,9 @@ impl Simulation {
             Step::Connect { attempt } => {
                 let to_store = self.nodes[to].store;
                 let cargo = Cargo::Hello { from: ident.store, to: to_store, instance: ident.instance, life, attempt };
-                self.send(after, Packet { from: own, to: Endpoint(to), cargo });
+                if self.resolves(at, to) {
+                    self.send(after, Packet { from: own, to: Endpoint(to), cargo });
+                }
                 self.plan_by_own_clock(CONNECT_TIMEOUT, at, life, Due::ConnectTimeout { to, attempt });
             }
             Step::Retry(moment) => {
@@ -106,6 +108,11 @@ impl Simulation {
             self.schedule.plan(self.nodes[at].paused_until, Happening::Arrive(Box::new(packet)));
             return Ok(());
         }
+        let packet = match packet.cargo {
+            Cargo::Forwarded { origin, cargo } => Some(Packet { from: origin, to: packet.to, cargo: *cargo }),
+            _ => self.forward(packet),
+        };
+        let Some(packet) = packet else { return Ok(()) };
         match packet.cargo {
             Cargo::Hello { from, to, instance, life, attempt } => {
                 self.hello(packet.from, at, (from, to), instance, life, attempt)
@@ -138,15 +145,16 @@ impl Simulation {
                 Ok(())
             }
             Cargo::ToCoordinator { store, what } => self.run(at, true, |running, _| {
-                if let Some(coordinator) = &running.coordinator {
-                    coordinator_node::take(coordinator, &running.life, store, *what);
+                if let Some(coordinator) = running.coordinator() {
+                    coordinator_node::take(&coordinator, &running.life, store, *what);
                 }
             }),
-            Cargo::FromCoordinator(what) => self.hear_coordinator(at, *what),
+            Cargo::FromCoordinator(what) => self.hear_coordinator(packet.from, at, *what),
             Cargo::RemoteCall(remote_call) => self.run(at, true, |running, _| remote_call.run(&Host::of(running))),
             Cargo::Piece(piece) => self.take_piece(packet.from.0, at, *piece),
             Cargo::Txn(message) => self.receive(packet.from, packet.to, *message),
-            Cargo::Reply { .. } => Ok(()),
+            Cargo::Exchange(exchange) => self.take_exchange(packet.from, at, *exchange),
+            Cargo::Reply { .. } | Cargo::Forwarded { .. } => Ok(()),
         }
     }
 
@@ -242,8 +250,8 @@ impl Simulation {
     fn called(&mut self, at: usize, id: CallId, call: Call) -> Result<(), Wrong> {
         let Call::Region { header, request, replica_read, .. } = call else {
             return self.run(at, true, |running, _| {
-                if let Some(coordinator) = &running.coordinator {
-                    coordinator_node::call(coordinator, &running.life, id, call);
+                if let Some(coordinator) = running.coordinator() {
+                    coordinator_node::call(&coordinator, &running.life, id, call);
                 }
             });
         };

@@ -40,8 +40,8 @@ type Outcome = Result<(), CoordinatorError>;
 
 /// The attempt of the oldest directive.
 struct Attempt {
-    /// The life of the coordinator's process that was asked.
-    life: u64,
+    /// The coordinator's process that was asked.
+    life: Life,
     outcome: Arc<Mutex<Option<Outcome>>>,
 }
 
@@ -133,9 +133,9 @@ impl Directives {
     }
 
     /// The oldest directive with its answer, as soon as the answer is certain. Ends an attempt that has failed.
-    fn take_answer(&mut self, life: u64) -> Option<(Directive, Outcome)> {
+    fn take_answer(&mut self) -> Option<(Directive, Outcome)> {
         let attempt = self.attempt.as_ref()?;
-        let lost = (attempt.life != life).then_some(Err(CoordinatorError::Undetermined));
+        let lost = (!attempt.life.is_alive()).then_some(Err(CoordinatorError::Undetermined));
         let outcome = attempt.outcome.lock().take().or(lost)?;
         self.attempt = None;
         match outcome {
@@ -217,13 +217,13 @@ impl Simulation {
         self.directives.order(directive);
         if self.directives.dice.one_in(12) {
             let after = self.directives.dice.millis(0, 300);
-            self.plan(after, Happening::Inflict(Fault::StopInOrder { node: self.home() }));
+            self.plan(after, Happening::Inflict(Fault::StopInOrder { node: self.coordinator_node() }));
         }
     }
 
     /// Takes the answer to the oldest directive and sends the next one. Without a directive, checks the coordinator.
-    pub(crate) fn follow_directives(&mut self, life: u64) -> Result<(), Wrong> {
-        if let Some((directive, outcome)) = self.directives.take_answer(life) {
+    pub(crate) fn follow_directives(&mut self) -> Result<(), Wrong> {
+        if let Some((directive, outcome)) = self.directives.take_answer() {
             self.recorder.tell(0, "directive", format!("{directive:?}: {outcome:?}"));
             if let Directive::RestoreStore(store) = directive {
                 self.end_drain(store, matches!(outcome, Err(CoordinatorError::StoreTombstone { .. })));
@@ -235,10 +235,10 @@ impl Simulation {
             return difference
                 .map_or(Ok(()), |difference| Err(format!("directives: the coordinator has {difference}")));
         };
-        let process = self.nodes[self.home()].life().cloned();
+        let process = self.nodes[self.coordinator_node()].life().cloned();
         let Some(process) = process.filter(|_| self.directives.attempt.is_none()) else { return Ok(()) };
         let outcome = Arc::new(Mutex::new(None));
-        self.directives.attempt = Some(Attempt { life, outcome: Arc::clone(&outcome) });
+        self.directives.attempt = Some(Attempt { life: process.clone(), outcome: Arc::clone(&outcome) });
         self.tell_operator(|coordinator| coordinator.request(directive.change(process, outcome)))
     }
 

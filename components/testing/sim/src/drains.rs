@@ -12,6 +12,7 @@ use crate::direct_moves::Wanted;
 use crate::directives::Directive;
 use crate::faults::Undo;
 use crate::moves::Choice;
+use crate::node::Loss;
 use crate::simulation::{Happening, Simulation};
 
 /// The time between two looks at the race.
@@ -102,7 +103,13 @@ impl Simulation {
 
     /// The coordinator has answered that a store stays, or is gone.
     pub(crate) fn end_drain(&mut self, store: StoreId, has_left: bool) {
-        self.nodes[store.0 as usize - 1].has_left |= has_left;
+        let at = store.0 as usize - 1;
+        self.nodes[at].has_left |= has_left;
+        // Rosters keep no address of a removed store, so the store cannot be told of anything. It is turned off.
+        if has_left && self.hosting.is_on() {
+            self.kill(at, false);
+            self.nodes[at].loss = Some(Loss::Scrapped);
+        }
         if self.draining.take_if(|draining| *draining == store).is_some() {
             self.end_burial_race();
         }

@@ -8,8 +8,9 @@ use engine::memory::{Fault as DiskFault, FaultPoint};
 use types::{RegionId, Responder, StoreId};
 
 use crate::chance::Dice;
+use crate::hosting::HostingFault;
 use crate::node::Loss;
-use crate::profile::{FaultKind, Profile};
+use crate::profile::{FaultKind, HOSTING, Profile};
 use crate::simulation::{Happening, Simulation, Wrong};
 use crate::wire::{Endpoint, Weather};
 
@@ -179,6 +180,7 @@ pub(crate) enum Fault {
     HiddenPause {
         node: usize,
     },
+    Hosting(HostingFault),
 }
 
 /// The end of a fault.
@@ -235,17 +237,26 @@ impl Faults {
         Self { dice, mixture: profile.mixture(), interval, are_over: false }
     }
 
-    /// The next fault, and when the one after it comes.
-    pub(crate) fn next(&mut self, stores: usize) -> Option<(Fault, Duration)> {
+    /// Adds the faults of a hosted coordinator.
+    pub(crate) fn add_hosting(&mut self) {
+        let beside = |(kind, weight): &(FaultKind, u64)| {
+            HOSTING.iter().find(|(old, _)| old == kind).map(|(_, new)| (*new, *weight))
+        };
+        let added: Vec<_> = self.mixture.iter().filter_map(beside).collect();
+        self.mixture.extend(added);
+    }
+
+    /// The next fault, and when the one after it comes. `coordinator` is the node of the coordinator.
+    pub(crate) fn next(&mut self, stores: usize, coordinator: usize) -> Option<(Fault, Duration)> {
         if self.are_over {
             return None;
         }
         let interval = self.interval.as_micros() as u64;
         let pause = self.dice.micros(interval / 4, interval * 2);
-        Some((self.draw(stores), pause))
+        Some((self.draw(stores, coordinator), pause))
     }
 
-    fn draw(&mut self, stores: usize) -> Fault {
+    fn draw(&mut self, stores: usize, coordinator: usize) -> Fault {
         let total: u64 = self.mixture.iter().map(|(_, weight)| weight).sum();
         let mut at = self.dice.below(total);
         let mut kinds = self.mixture.iter();
@@ -256,13 +267,14 @@ impl Faults {
             }
             at -= weight;
         };
-        self.draw_one(kind, stores)
+        self.draw_one(kind, stores, coordinator)
     }
 
-    fn draw_one(&mut self, kind: FaultKind, stores: usize) -> Fault {
+    fn draw_one(&mut self, kind: FaultKind, stores: usize, coordinator: usize) -> Fault {
         let dice = &mut self.dice;
         // The coordinator is struck as often as one store, the clients' wires as well.
         let (store, node, place) = (dice.place(stores), dice.place(stores + 1), dice.place(stores + 2));
+        let node = if node == stores { coordinator } else { node };
         let other = (place + 1 + dice.place(stores + 1)) % (stores + 2);
         let lasts = if dice.one_in(4) { dice.millis(2000, 15_000) } else { dice.millis(50, 3000) };
         let machine = dice.one_in(2);
@@ -324,6 +336,18 @@ impl Faults {
             FaultKind::WallJump => Fault::WallJump { by_ms: dice.within(0, 7_200_000) as i64 - 3_600_000 },
             FaultKind::HiddenPause => Fault::HiddenPause { node: store },
             FaultKind::Pause => Fault::Pause { node, lasts },
+            FaultKind::TransferCoordinator => Fault::Hosting(HostingFault::Transfer { choice: dice.number() }),
+            FaultKind::MoveVoter => Fault::Hosting(HostingFault::MoveVoter { choice: dice.number() }),
+            FaultKind::NewAddresses => {
+                let nodes = if dice.one_in(2) { u64::MAX } else { dice.number() };
+                Fault::Hosting(HostingFault::NewAddresses {
+                    nodes,
+                    swaps: dice.one_in(3),
+                    to_strangers: dice.one_in(2),
+                })
+            }
+            FaultKind::WrongClock => Fault::Hosting(HostingFault::WrongClock { is_ahead: !dice.one_in(3), lasts }),
+            FaultKind::RestTasks => Fault::Hosting(HostingFault::RestTasks { node, lasts }),
         }
     }
 }
@@ -333,7 +357,8 @@ impl Simulation {
         match fault {
             Fault::MoveLeader { choice } => self.move_leader(choice)?,
             Fault::Rebuild { node, all, choice } => self.rebuild(node, all, choice)?,
-            Fault::StopInOrder { node } => self.stop(node)?,
+            Fault::StopInOrder { node } => self.stop_in_order(node)?,
+            Fault::Hosting(fault) => self.carry_out_hosting(fault)?,
             Fault::Weather { weather, lasts } => {
                 self.network.weather = weather;
                 self.plan_end(lasts, Undo::Weather);
@@ -440,8 +465,8 @@ impl Simulation {
             }
             Fault::Jump { node, by } => self.nodes[node].time.jump(self.now, by),
             Fault::WallJump { by_ms } => {
-                let home = self.home();
-                self.nodes[home].time.set_wall_offset(by_ms);
+                let at = self.coordinator_node();
+                self.nodes[at].time.set_wall_offset(by_ms);
             }
             Fault::HiddenPause { node } => {
                 let timeout = self.shape.election_timeout();
@@ -464,7 +489,7 @@ impl Simulation {
     }
 
     /// Plans the end of a fault that [`heal`](Self::heal) may end sooner.
-    fn plan_end(&mut self, lasts: Duration, undo: Undo) {
+    pub(crate) fn plan_end(&mut self, lasts: Duration, undo: Undo) {
         self.plan(lasts, Happening::End { undo, heals: self.heals });
     }
 
@@ -579,7 +604,7 @@ impl Simulation {
         let own = self.nodes[at].store;
         self.run(at, true, |running, _| {
             let handle = running.stepper.handle();
-            for view in handle.regions().iter().filter(|view| view.role == region::Role::Leader) {
+            for view in handle.all_regions().iter().filter(|view| view.role == region::Role::Leader) {
                 let voters = view.descriptor.peers.iter().filter(|peer| peer.role == types::PeerRole::Voter);
                 let others: Vec<StoreId> = voters.map(|peer| peer.store_id).filter(|store| *store != own).collect();
                 if let Some(target) = pick(&others) {
@@ -595,7 +620,7 @@ impl Simulation {
         }
         self.run(at, true, |running, _| {
             let handle = running.stepper.handle();
-            let regions = handle.regions();
+            let regions = handle.all_regions();
             let chosen = choice as usize % regions.len().max(1);
             for (_, view) in regions.iter().enumerate().filter(|(place, _)| all || *place == chosen) {
                 handle.rebuild(view.descriptor.id, Responder::new(|_| {}));

@@ -5,14 +5,14 @@
 //! number: a seed runs the same with and without it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use coordinator::{RegionInfo, StoreHealth, StoreView, View};
 use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
 use overview::problem::Kind;
 use overview::{Doubts, Overview, Poll};
-use parking_lot::Mutex;
+
 use region::Role;
 use store::{StoreHandle, StoreState, Trouble};
 use types::{Instant, LogIndex, RegionId};
@@ -112,15 +112,11 @@ impl Simulation {
 
     /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages hardest to see.
     fn poll(&self) -> Poll {
-        let answer = Arc::new(Mutex::new(None));
-        let home = &self.nodes[self.home()];
-        if let Some(coordinator) = self.at_work(home).and_then(|running| running.coordinator.as_ref()) {
-            let answer = Arc::clone(&answer);
-            coordinator.query(move |view| *answer.lock() = view.ok().map(of_coordinator));
-        }
-        let Some(mut poll) = answer.lock().take() else {
+        let at_work = self.at_work(&self.nodes[self.coordinator_node()]);
+        let Some(mut poll) = at_work.and_then(|_| self.ask_coordinator(of_coordinator)) else {
             return Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() };
         };
+        poll.hosting.region_id = self.hosting.region.map(|region| region.0);
         for store in poll.stores.iter().map(Store::id) {
             match self.nodes.iter().find(|node| node.store == store).and_then(|node| self.at_work(node)) {
                 Some(running) => {

@@ -16,7 +16,8 @@
 //! people tell it), `delivery` and `wire` (the network), `serving` (the calls
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
-//! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `static_mode` for members without a coordinator, and [`cluster`] for
+//! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `hosting` for a coordinator inside the stores,
+//! `static_mode` for members without a coordinator, and [`cluster`] for
 //! tests of programs that embed a store.
 
 mod absence;
@@ -35,10 +36,12 @@ mod direct_moves;
 mod directives;
 mod drains;
 mod engines;
+mod executor;
 mod faults;
 pub mod guests;
 mod health;
 pub mod history;
+mod hosting;
 mod joining;
 pub mod ledger;
 mod losses;
@@ -75,6 +78,7 @@ pub mod workload;
 pub use self::txn::Api;
 pub use cluster::{Cluster, scenario};
 pub use guests::{Guests, Host};
+pub use hosting::WayIn;
 pub use observation::{DiskContent, Event, Observation};
 pub use profile::Profile;
 pub use races::Topic;

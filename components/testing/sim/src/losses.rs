@@ -62,8 +62,11 @@ impl Simulation {
         let waiting = self.nodes.iter().filter(|node| node.loss == Some(Loss::Wiped)).count();
         let has_spare = self.shape.machines == self.shape.stores || self.spares().count() > waiting;
         let is_harmless = loss == Loss::Damaged || self.elects_nobody(at);
+        // A move-in needs all stores.
+        let has_moved_in = !self.hosting.is_on() || self.system_region().is_some();
         has_spare
             && is_harmless
+            && has_moved_in
             && self.can_replace(at)
             && self.possible_configurations().iter().all(|region| keeps_majority(region, &lost))
     }
@@ -94,6 +97,7 @@ impl Simulation {
         if is_bearable {
             match loss {
                 Loss::Damaged => self.damage(at),
+                Loss::Wiped | Loss::Scrapped if self.hosting.is_on() => self.replace_disk(at),
                 Loss::Wiped | Loss::Scrapped => self.empty(at),
             }
         }

@@ -476,13 +476,13 @@ impl Simulation {
 
     /// Somebody says something to the coordinator itself.
     pub(crate) fn tell_operator(&mut self, say: impl FnOnce(&coordinator::Coordinator)) -> Result<(), Wrong> {
-        let home = self.home();
-        if self.nodes[home].is_paused(self.now) {
+        let at = self.coordinator_node();
+        if self.nodes[at].is_paused(self.now) {
             return Ok(());
         }
-        self.run(home, true, |running, _| {
-            if let Some(coordinator) = &running.coordinator {
-                say(coordinator);
+        self.run(at, true, |running, _| {
+            if let Some(coordinator) = running.coordinator() {
+                say(&coordinator);
             }
         })
     }

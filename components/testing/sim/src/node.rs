@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Coordinator, StoreJournal, home_region};
+use coordinator::hosted::Hosted;
+use coordinator::{Coordinator, Leadership, StoreJournal, home_region};
 use engine::StoreIdent;
 use engine::memory::MemDisk;
 use node::agent::Join;
 use observe::{CoordinatorMetrics, Registry, StoreMetrics};
 use region::Role;
 use runtime::clock::Clock;
-use store::{Engines, Stepper, Store, StoreConfig, StoreError, Surroundings};
+use store::{Engines, Stepper, Store, StoreConfig, StoreError, StoreObserver, Surroundings};
 use types::seed::Seed;
 use types::{InstanceId, Instant, RegionDescriptor, StoreId};
 
@@ -20,6 +21,7 @@ use crate::cell::{Cell, Life};
 use crate::chance::Dice;
 use crate::clock::Timepiece;
 use crate::coordinator_node::{CoordinatorObserver, WatchedJournal};
+use crate::hosting::Tasks;
 use crate::serving::StalledReads;
 use crate::session::Session;
 use crate::streams::Streams;
@@ -62,6 +64,8 @@ pub(crate) struct Running {
     pub(crate) raft: Vec<Turn>,
     pub(crate) apply: Vec<Turn>,
     pub(crate) writer: Turn,
+    /// When the log writer ends its newest write.
+    pub(crate) written_at: Instant,
     pub(crate) reads: Turn,
     pub(crate) stalled_reads: StalledReads,
     pub(crate) lifecycle: Turn,
@@ -73,7 +77,10 @@ pub(crate) struct Running {
     pub(crate) sessions: BTreeMap<usize, Session>,
     /// Connections from other stores: which life of them opened the newest, and of which disk.
     pub(crate) accepted: BTreeMap<usize, (u64, InstanceId)>,
-    pub(crate) coordinator: Option<Coordinator>,
+    /// Only in the process of the single coordinator.
+    pub(crate) single: Option<Coordinator>,
+    /// Only in a store that hosts the coordinator, or may.
+    pub(crate) hosted: Option<Hosted>,
     /// Only in a store of a cluster that does not begin raw.
     pub(crate) server: Option<Server>,
     pub(crate) upkeeps: u64,
@@ -108,6 +115,10 @@ pub(crate) struct Node {
     pub(crate) disk: MemDisk,
     pub(crate) time: Timepiece,
     pub(crate) process: Process,
+    /// Where its process listens.
+    pub(crate) address: String,
+    /// Only while a process runs, in a cluster with a hosted coordinator.
+    pub(crate) tasks: Option<Tasks>,
     pub(crate) paused_until: Instant,
     /// Until when its apply pollers get no turn.
     pub(crate) apply_rests_until: Instant,
@@ -154,6 +165,11 @@ impl Node {
         }
     }
 
+    /// The `Hosted` of a server's process, also before its store is open.
+    pub(crate) fn hosted(&self) -> Option<&Hosted> {
+        self.tasks.as_ref()?.hosted.as_ref()
+    }
+
     /// Whether it must run when all is well.
     pub(crate) fn is_expected(&self) -> bool {
         self.loss.is_none() && self.is_in_service
@@ -195,20 +211,20 @@ impl Node {
         let clock: Arc<dyn Clock> = Arc::new(self.cell.clock.clone());
         let registry = Registry::new();
         let metrics = Arc::new(StoreMetrics::new(&registry, self.store));
-        let observer = Arc::new(CoordinatorObserver { leadership: coordinator::Leadership::new(), life: life.clone() });
-        let mut around = Surroundings {
+        let (leadership, hosted) = (Arc::new(Leadership::new()), self.hosted().cloned());
+        let listener = hosted.as_ref().map_or_else(|| leadership.clone() as Arc<dyn StoreObserver>, Hosted::observer);
+        let around = Surroundings {
             outbox: Arc::new(life.clone()),
             carrier: Arc::new(life.clone()),
-            observer: Arc::new(life.clone()),
+            observer: Arc::new(CoordinatorObserver { coordinator: listener, life: life.clone() }),
             clock: Arc::clone(&clock),
             metrics: Arc::clone(&metrics),
             logger: observe::discard_logger(),
         };
-        if self.part == Part::Coordinator {
-            around.observer = observer.clone();
-        }
+
         let store = Store::open(config, engines, around)?;
-        let coordinator = coordinator.map(|config| {
+        hosted.iter().for_each(|hosted| hosted.attach(&store.handle()));
+        let single = coordinator.map(|config| {
             let journal = StoreJournal::new(store.handle(), home_region(HOME).id);
             let journal = WatchedJournal { inner: journal, life: life.clone() };
             let around = coordinator::Surroundings {
@@ -219,10 +235,10 @@ impl Node {
             };
             let coordinator = Coordinator::new(config, journal, around).expect("the configuration was checked");
             coordinator.send_commands_by(Arc::new(life.clone()));
-            observer.leadership.attach(&coordinator);
+            leadership.attach(&coordinator);
             coordinator
         });
-        Ok(Running { coordinator, ..Running::new(life, store.into_stepper()?, metrics, &mut self.dice) })
+        Ok(Running { single, hosted, ..Running::new(life, store.into_stepper()?, metrics, &mut self.dice) })
     }
 }
 
@@ -241,6 +257,7 @@ impl Running {
             raft: vec![Turn::default(); stepper.raft_pollers()],
             apply: vec![Turn::default(); stepper.apply_pollers()],
             writer: Turn::default(),
+            written_at: Instant::ORIGIN,
             reads: Turn::default(),
             stalled_reads: StalledReads::new(),
             lifecycle: Turn::default(),
@@ -251,11 +268,26 @@ impl Running {
             accepted: BTreeMap::new(),
             stepper,
             metrics,
-            coordinator: None,
+            single: None,
+            hosted: None,
             server: None,
             upkeeps: 0,
             guests_at: None,
         }
+    }
+
+    /// The coordinator in this process, which need not lead.
+    pub(crate) fn coordinator(&self) -> Option<Coordinator> {
+        self.single.clone().or_else(|| self.hosted.as_ref()?.coordinator())
+    }
+
+    pub(crate) fn has_system_peer(&self) -> bool {
+        self.hosted.is_some() && self.stepper.handle().system_region().is_some()
+    }
+
+    /// How many regions of users are awake. The system region never sleeps.
+    pub(crate) fn awake_regions(&self) -> u64 {
+        self.metrics.awake_regions.get().unsigned_abs().saturating_sub(self.has_system_peer().into())
     }
 
     /// The connection to another node.

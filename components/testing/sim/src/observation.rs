@@ -12,6 +12,7 @@ use region::RegionMessage;
 use store::RegionView;
 use types::{InstanceId, Instant, LogIndex, RegionDescriptor, RegionId, StoreId, Term};
 
+use crate::check::oracle::Given;
 use crate::check::txn::TxnEvent;
 
 /// Something that happened, and when.
@@ -190,6 +191,13 @@ pub enum Event {
     IdsGiven {
         /// From the first to the last of each batch, both included.
         ids: Vec<(u64, u64)>,
+    },
+    /// Its coordinator gives an answer.
+    Given {
+        /// When the request arrived at the process.
+        asked: Instant,
+        /// The answer.
+        given: Given,
     },
     /// The coordinator writes that the store is gone for good.
     Buried,

@@ -63,6 +63,11 @@ pub(crate) enum FaultKind {
     Pause,
     HiddenPause,
     Crowd,
+    TransferCoordinator,
+    MoveVoter,
+    NewAddresses,
+    WrongClock,
+    RestTasks,
 }
 
 use FaultKind::*;
@@ -122,6 +127,15 @@ const IDLE: Mixture = &[
     (Pause, 2),
 ];
 const BALANCE: Mixture = &[(MoveLeader, 4), (StopInOrder, 1), (KillMachine, 2), (CutOff, 2), (Weather, 1)];
+
+/// The faults of a hosted coordinator. Each joins the mixtures that have the first fault of its line, and comes as often.
+pub(crate) const HOSTING: [(FaultKind, FaultKind); 5] = [
+    (MoveLeader, TransferCoordinator),
+    (Rebuild, MoveVoter),
+    (KillMany, NewAddresses),
+    (WallJump, WrongClock),
+    (Crowd, RestTasks),
+];
 
 impl Profile {
     /// All of them.

@@ -33,6 +33,11 @@ impl Recorder {
         self.0.lock().now = now;
     }
 
+    /// The simulation's clock.
+    pub(crate) fn now(&self) -> Instant {
+        self.0.lock().now
+    }
+
     /// Takes down what the checkers are to see.
     pub(crate) fn observe(&self, store: StoreId, event: Event) {
         let mut inner = self.0.lock();

@@ -1,11 +1,10 @@
 //! The checker `reports`: in a cluster at peace, the coordinator soon knows each region as it is. Checkers and schedulers decide by
 //! these reports alone.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::RegionInfo;
-use parking_lot::Mutex;
+
 use store::RegionView;
 
 use crate::simulation::{Simulation, Wrong};
@@ -37,12 +36,7 @@ impl Simulation {
 
     /// The coordinator's table of regions; empty while the coordinator does not serve.
     fn reported_regions(&self) -> Vec<RegionInfo> {
-        let regions = Arc::new(Mutex::new(Vec::new()));
-        if let Some(coordinator) = self.nodes[self.home()].running().and_then(|running| running.coordinator.as_ref()) {
-            let regions = Arc::clone(&regions);
-            coordinator.query(move |view| regions.lock().extend(view.iter().flat_map(|view| view.regions()).cloned()));
-        }
-        std::mem::take(&mut regions.lock())
+        self.ask_coordinator(|view| view.regions().cloned().collect()).unwrap_or_default()
     }
 
     fn wrong_report(&self) -> Option<String> {

@@ -12,10 +12,10 @@ use region::{Inspector, RegionStatus};
 use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
-use crate::coordinator_node::serves;
 use crate::directives::Directives;
 use crate::faults::Faults;
 use crate::guests::NoGuests;
+use crate::hosting::WayIn;
 use crate::losses::keeps_majority;
 use crate::moves::Moves;
 use crate::profile::Profile;
@@ -55,6 +55,8 @@ pub struct Settings {
     pub profile: Profile,
     /// Which clients there are.
     pub api: Api,
+    /// Where the coordinator is. The profile `static` and scenes have their own ways.
+    pub coordinator: WayIn,
     /// How many events the disturbance lasts.
     pub steps: u64,
     /// How many stores there are.
@@ -72,12 +74,13 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// An ordinary run of a seed: raw clients, three stores, twenty regions.
+    /// An ordinary run of a seed: raw clients, the single coordinator, three stores, twenty regions.
     pub fn new(seed: u64, profile: Profile) -> Self {
         Self {
             seed,
             profile,
             api: Api::Raw,
+            coordinator: WayIn::Single,
             steps: 20_000,
             stores: 3,
             regions: 20,
@@ -149,6 +152,9 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let is_balance = settings.profile == Profile::Balance;
     let mut simulation = if is_balance { crate::balance::prepare(settings) } else { prepare_cluster(settings) };
+    if settings.profile != Profile::Static {
+        simulation.choose_way(settings.coordinator, settings.seed);
+    }
     if settings.api != Api::Raw {
         simulation.add_transactions(settings);
     }
@@ -277,18 +283,21 @@ impl Simulation {
         Ok(())
     }
 
-    /// Starts the coordinator alone, has it allocate the stores' ids, and starts the stores.
+    /// Founds the cluster. A single coordinator starts alone and allocates the stores' ids, and then the stores start.
     pub(crate) fn found(&mut self) -> Result<(), Wrong> {
+        if self.hosting.way == WayIn::Init {
+            return self.found_by_init();
+        }
         let home = self.home();
         self.plan_start(Duration::ZERO, home);
         self.until(FOUNDING_BOUND, "the coordinator serves", |simulation| {
-            simulation.nodes[home].running().and_then(|running| running.coordinator.as_ref()).is_some_and(serves)
+            simulation.ask_coordinator(|_| ()).is_some()
         })?;
         let allocated = Arc::new(Mutex::new(None));
         let (slot, count) = (Arc::clone(&allocated), self.shape.machines as u32);
         self.run(home, true, |running, _| {
             let reply = Reply::new(move |result: Result<IdBatch, _>| *slot.lock() = Some(result.map(|ids| ids.last)));
-            let coordinator = running.coordinator.as_ref().expect("the coordinator's node runs one");
+            let coordinator = running.coordinator().expect("the coordinator's node runs one");
             coordinator.request(Change::AllocateIds { count, reply });
         })?;
         self.until(FOUNDING_BOUND, "the ids of the stores are allocated", |_| allocated.lock().is_some())?;
@@ -296,11 +305,15 @@ impl Simulation {
         if !matches!(last, Some(Ok(last)) if last == u64::from(count)) {
             return Err(format!("the first {count} ids of a fresh cluster ended with {last:?}"));
         }
+        self.plan_first_starts();
+        Ok(())
+    }
+
+    pub(crate) fn plan_first_starts(&mut self) {
         for at in 0..self.shape.stores {
             let after = self.dice.millis(0, 200);
             self.plan_start(after, at);
         }
-        Ok(())
     }
 
     /// Lets faults strike for so many events.
@@ -342,10 +355,10 @@ impl Simulation {
         Ok(())
     }
 
-    /// The regions of the cluster, each of which must still have a majority.
+    /// The regions of users. Each of them must still have a majority, and so must the system region.
     pub(crate) fn living_regions(&self) -> Result<Vec<RegionDescriptor>, Wrong> {
         let ledger = self.stores_watch.ledger();
-        let seen = ledger.regions().count();
+        let seen = self.regions_seen();
         if seen < self.shape.regions {
             return Err(format!("of {} regions only {seen} were ever seen", self.shape.regions));
         }
@@ -355,7 +368,7 @@ impl Simulation {
         let lost = |store| self.nodes.iter().any(|node| node.store == store && node.loss.is_some());
         match regions.iter().find(|region| !keeps_majority(region, &lost)) {
             Some(region) => Err(format!("region {} has lost its majority: {:?}", region.id, region.peers)),
-            None => Ok(regions),
+            None => Ok(regions.into_iter().filter(|region| !region.is_system()).collect()),
         }
     }
 
@@ -448,7 +461,7 @@ impl Simulation {
             let found = Arc::new(Mutex::new(Vec::new()));
             self.run(at, true, |running, _| {
                 let handle = running.stepper.handle();
-                for view in handle.regions() {
+                for view in handle.all_regions() {
                     let found = Arc::clone(&found);
                     handle.inspect(view.descriptor.id, Inspector::new(move |status| found.lock().push(status)));
                 }
@@ -457,7 +470,8 @@ impl Simulation {
             for status in found.lock().drain(..) {
                 // A region that is too busy to be looked at, or is being rebuilt, tells nothing.
                 let Some(status) = status else { return Ok(false) };
-                ends.entry((at == self.home(), status.descriptor.id)).or_default().push(status);
+                let is_coordinator = at == self.home() || status.descriptor.is_system();
+                ends.entry((is_coordinator, status.descriptor.id)).or_default().push(status);
             }
         }
         ends.retain(|(is_coordinator, _), _| with_coordinator || !is_coordinator);

@@ -1,13 +1,13 @@
 //! The coordinator's tick, on which its schedulers run, and the store that joins to give them work (B1 to B9).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use coordinator::View;
-use parking_lot::Mutex;
+
 use placement::{Ending, OperatorId, Origin, Scheduler, Slowness, TICK};
-use types::StoreId;
+use types::{StoreId, Term};
 
 use crate::chance::Dice;
 use crate::faults::Fault;
@@ -28,19 +28,22 @@ pub(crate) struct Scheduling {
     pub(crate) slow_stores: BTreeSet<StoreId>,
     /// The stores that are slow, or not trusted again yet (B7).
     pub(crate) distrusted: BTreeSet<StoreId>,
-    /// The newest operator whose end is counted, and the life of the coordinator's process that ran the operator.
-    counted: Option<(u64, OperatorId)>,
+    /// The newest operator whose end is counted, and the term of the coordinator that ran the operator.
+    counted: Option<(Term, OperatorId)>,
 }
 
 /// One look at the coordinator.
 struct Look {
+    term: Term,
     /// The operators that have ended since the last look, the newest first; with the scheduler of each that finished.
     ended: Vec<(OperatorId, Option<Scheduler>)>,
     slowness: Vec<(StoreId, Slowness)>,
 }
 
 impl Look {
-    fn of(view: View<'_>, counted: Option<OperatorId>) -> Self {
+    fn of(view: View<'_>, counted: Option<(Term, OperatorId)>) -> Self {
+        let term = view.term();
+        let counted = counted.filter(|(of, _)| *of == term).map(|(_, operator)| operator);
         let placement = view.placement();
         let records = placement.records().rev().take_while(|record| Some(record.operator.id()) != counted);
         let ended = records.map(|record| match (record.operator.origin(), &record.ending) {
@@ -48,7 +51,7 @@ impl Look {
             _ => (record.operator.id(), None),
         });
         let slowness = placement.cluster().stores().map(|store| (store.id, placement.slowness(view.now(), store.id)));
-        Self { ended: ended.collect(), slowness: slowness.collect() }
+        Self { term, ended: ended.collect(), slowness: slowness.collect() }
     }
 }
 
@@ -81,34 +84,36 @@ impl Shape {
 
 impl Simulation {
     /// Reads the coordinator's state without an event. `None` while the coordinator does not serve.
-    pub(crate) fn ask_coordinator<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(View<'_>) -> T + Send + 'static,
-    ) -> Option<T> {
-        let coordinator = self.nodes[self.home()].running()?.coordinator.as_ref()?;
-        let answer = Arc::new(Mutex::new(None));
-        let slot = Arc::clone(&answer);
-        coordinator.query(move |view| *slot.lock() = view.ok().map(read));
-        answer.lock().take()
+    pub(crate) fn ask_coordinator<T>(&self, read: impl FnOnce(View<'_>) -> T) -> Option<T> {
+        self.coordinator()?.peek(|view| view.ok().map(read))
     }
 
-    /// One tick of the coordinator's process.
+    /// One tick of the single coordinator's process.
     pub(crate) fn tick_coordinator(&mut self, life: u64) -> Result<(), Wrong> {
         self.plan_by_own_clock(TICK, self.home(), life, Due::Schedule);
+        if self.coordinator_node() != self.home() {
+            return Ok(());
+        }
         if self.shape.balances {
             self.tell_operator(coordinator::Coordinator::tick)?;
-            self.check_swings()?;
+            self.ask_coordinator(self.balance.judge());
         }
-        self.look_at_schedulers(life);
-        self.follow_directives(life)
+        self.look_at_coordinator()
     }
 
-    fn look_at_schedulers(&mut self, life: u64) {
-        let counted = self.scheduling.counted.filter(|(of, _)| *of == life).map(|(_, operator)| operator);
-        let Some(look) = self.ask_coordinator(move |view| Look::of(view, counted)) else { return };
+    /// The checkers and the person with the directives look at the coordinator, whose process is at work.
+    pub(crate) fn look_at_coordinator(&mut self) -> Result<(), Wrong> {
+        self.balance.verdict()?;
+        self.look_at_schedulers();
+        self.follow_directives()
+    }
+
+    fn look_at_schedulers(&mut self) {
+        let counted = self.scheduling.counted;
+        let Some(look) = self.ask_coordinator(|view| Look::of(view, counted)) else { return };
         let scheduling = &mut self.scheduling;
         if let Some((newest, _)) = look.ended.first() {
-            scheduling.counted = Some((life, *newest));
+            scheduling.counted = Some((look.term, *newest));
         }
         for scheduler in look.ended.iter().filter_map(|(_, scheduler)| *scheduler) {
             scheduling.finished[scheduler as usize] += u64::from(!self.faults.are_over);
@@ -152,7 +157,7 @@ impl Simulation {
 
     /// Whether all first regions exist.
     pub(crate) fn is_born(&self) -> bool {
-        self.stores_watch.ledger().regions().count() >= self.shape.regions
+        self.regions_seen() >= self.shape.regions
     }
 
     /// An operator that is under way, in words.

@@ -135,7 +135,7 @@ impl Simulation {
             peers.insert(store, found);
         }
         let open = self.open_replacement().or_else(|| self.open_directive()).or_else(|| self.what_is_amiss(&peers));
-        Ok(open.or_else(|| self.strangers()).or_else(|| self.open_operator()))
+        Ok(open.or_else(|| self.open_hosting()).or_else(|| self.strangers()).or_else(|| self.open_operator()))
     }
 
     /// Snapshots, streams and tasks of one store that have not come to their end.
@@ -166,7 +166,7 @@ impl Simulation {
         let found = Arc::new(Mutex::new(Some(BTreeMap::new())));
         self.run(at, true, |running, _| {
             let handle = running.stepper.handle();
-            for view in handle.regions() {
+            for view in handle.all_regions() {
                 let (found, region) = (Arc::clone(&found), view.descriptor.id);
                 let tell = move |status: Option<RegionStatus>| {
                     let mut found = found.lock();
@@ -216,6 +216,7 @@ impl Simulation {
         }
         let members: BTreeSet<(StoreId, RegionId, PeerId)> = regions
             .iter()
+            .chain(self.system_region())
             .flat_map(|region| region.peers.iter().map(move |peer| (peer.store_id, region.id, peer.id)))
             .collect();
         let here = peers.iter().flat_map(|(store, peers)| {
@@ -238,7 +239,7 @@ impl Simulation {
             let Some(account) = ledger.store(node.store) else { continue };
             for (region, log) in &account.log.durable().regions {
                 let Some(peer) = log.lifecycle.and_then(|lifecycle| lifecycle.peer) else { continue };
-                let known = regions.iter().find(|known| known.id == *region);
+                let known = regions.iter().chain(self.system_region()).find(|known| known.id == *region);
                 if known.is_none_or(|known| known.peer(peer).is_none()) {
                     return Some(format!("store {} still has peer {peer} of region {region}", node.store));
                 }

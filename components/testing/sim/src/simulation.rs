@@ -21,6 +21,7 @@ use crate::drains::BurialRace;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
 use crate::health::HealthCheck;
+use crate::hosting::{Hosting, WayIn};
 use crate::missed_merges::Laggard;
 use crate::moves::Moves;
 use crate::node::{HOME, Node, Part, Process, Running, Turn, draw_cpu};
@@ -53,6 +54,14 @@ pub(crate) enum Due {
     Guests,
     /// A timer of the tasks of transactions, by the process's own clock.
     Tasks(Instant),
+    /// A timer of the tasks of a hosted coordinator, by the process's own clock.
+    Hosted(Instant),
+    /// The store knows a leader of the system region, and wants a stream of heartbeats to it.
+    OpenReports,
+    /// The store has handed its coordinator over, and stops.
+    Stop,
+    /// A new store looks again for a coordinator.
+    Search,
     /// The agent's inbox has news.
     AgentNews,
     /// The agent's deadline, by the process's own clock.
@@ -135,6 +144,8 @@ pub(crate) enum Happening {
     Retire,
     /// The administrator of a static cluster takes a step.
     Administer,
+    /// The administrator and the checkers look at a hosted coordinator.
+    Oversee,
     /// What another fault has led to.
     Inflict(Fault),
     Undo(Undo),
@@ -179,6 +190,7 @@ pub(crate) struct Simulation {
     pub(crate) static_cluster: Option<StaticCluster>,
     /// Only in a cluster that does not begin raw.
     pub(crate) transactions: Option<Transactions>,
+    pub(crate) hosting: Hosting,
     pub(crate) dice: Dice,
     pub(crate) faults: crate::faults::Faults,
     pub(crate) moves: Moves,
@@ -260,6 +272,8 @@ impl Simulation {
                 disk,
                 time: Timepiece::new(origin),
                 process: Process::Down,
+                address: format!("store-{store}:20160"),
+                tasks: None,
                 paused_until: Instant::ORIGIN,
                 apply_rests_until: Instant::ORIGIN,
                 is_crowded_until: Instant::ORIGIN,
@@ -287,6 +301,7 @@ impl Simulation {
             guests,
             static_cluster: None,
             transactions: None,
+            hosting: Hosting::new(WayIn::Single, seed, shape.stores),
             dice: Dice::fork(seed, "schedule", 0),
             faults,
             moves: Moves::none(),
@@ -358,6 +373,7 @@ impl Simulation {
             Happening::Newcomer => self.add_newcomer(),
             Happening::Retire => self.retire(),
             Happening::Administer => self.administer()?,
+            Happening::Oversee => self.oversee()?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}
             // This fault has been healed. Its end must not end a later fault of the same kind.
@@ -384,8 +400,15 @@ impl Simulation {
         self.observe_rivals();
         self.recorder.take(&mut self.seen);
         for observation in self.seen.drain(..) {
-            self.stirs += u64::from(matches!(observation.event, Event::Sent { .. }));
-            let watch = if observation.store == HOME { &mut self.home_watch } else { &mut self.stores_watch };
+            match &observation.event {
+                Event::Sent { message } if Some(message.region) != self.hosting.region => self.stirs += 1,
+                Event::RegionChanged { view } => self.hosting.region_changed(view),
+                _ => {}
+            }
+            // The answers of a single coordinator must fit those of the hosted one that follows it.
+            let is_answer = matches!(observation.event, Event::Given { .. } | Event::IdsGiven { .. });
+            let watch =
+                if observation.store == HOME && !is_answer { &mut self.home_watch } else { &mut self.stores_watch };
             watch.observe(&observation).map_err(|violation| violation.to_string())?;
             if let Some(transactions) = self.transactions.as_mut().filter(|_| observation.store != HOME) {
                 transactions.observe(&observation, watch.ledger())?;
@@ -414,7 +437,9 @@ impl Simulation {
         (0..self.nodes.len()).try_for_each(|at| self.upkeep(at))?;
         self.look()?;
         self.stores_watch.finish().map_err(|violation| violation.to_string())?;
-        self.home_watch.finish().map_err(|violation| violation.to_string())?;
+        if self.nodes[self.home()].is_in_service {
+            self.home_watch.finish().map_err(|violation| violation.to_string())?;
+        }
         if let Some(transactions) = &mut self.transactions {
             transactions.finish(self.stores_watch.ledger())?;
         }
@@ -443,9 +468,10 @@ impl Simulation {
                     }
                     let had_work = running.stepper.has_raft_work();
                     running.stepper.tick();
-                    let has_woken = !had_work && running.stepper.has_raft_work();
+                    // The system region gets each tick (C1).
+                    let has_woken = !had_work && running.stepper.has_raft_work() && !running.has_system_peer();
                     running.life.observe(|| Event::Ticked);
-                    awake = running.metrics.awake_regions.get().unsigned_abs() + u64::from(has_woken);
+                    awake = running.awake_regions() + u64::from(has_woken);
                 })?;
                 self.stirs += if at == self.home() { 0 } else { awake };
                 Ok(())
@@ -464,6 +490,13 @@ impl Simulation {
             }),
             Due::Guests => self.run(at, true, |running, _| running.guests_at = None),
             Due::Tasks(moment) => self.wake_tasks(at, moment),
+            Due::Hosted(moment) => self.wake_hosted(at, moment),
+            Due::OpenReports => {
+                self.open_reports(at, life);
+                Ok(())
+            }
+            Due::Stop => self.stop(at),
+            Due::Search => self.begin_join(at),
             Due::AgentNews => self.agent_news(at),
             Due::AgentDeadline(deadline) => self.agent_deadline(at, deadline),
             Due::AgentJob => self.agent_job(at),
@@ -523,6 +556,7 @@ impl Simulation {
         work(running, &mut self.dice);
         let wakes = self.run_guests(at);
         self.run_tasks(at);
+        self.run_hosted(at);
         self.take_up(at)?;
         if let Some((after, life)) = wakes {
             self.plan_by_own_clock(after, at, life, Due::Guests);
@@ -583,6 +617,12 @@ impl Simulation {
                     }
                 }
                 Outgoing::Shipment(shipment) => self.ship(at, *shipment, after),
+                Outgoing::Exchange(exchange) => self.send_exchange(at, after, *exchange),
+                Outgoing::Due(due) => {
+                    if let Some(life) = self.nodes[at].life().map(|life| life.number) {
+                        self.plan_due(after, at, life, due);
+                    }
+                }
                 Outgoing::Agent(output) => self.agent_output(at, output, after),
                 Outgoing::Txn(envelope) => self.post(Endpoint(at), after, *envelope),
             }
@@ -671,7 +711,7 @@ impl Simulation {
         }
         let to = match &call {
             Call::Region { to, .. } => Endpoint(to.0 as usize - 1),
-            _ => Endpoint(self.home()),
+            _ => self.entrance(),
         };
         let cargo = Cargo::Call { id, call: Box::new(call) };
         self.send(Duration::ZERO, Packet { from: self.clients_endpoint(), to, cargo });
@@ -688,7 +728,8 @@ impl Simulation {
 
     /// Makes a fault happen when its time has come, and plans the next.
     fn strike(&mut self) -> Result<(), Wrong> {
-        let Some((fault, next)) = self.faults.next(self.shape.machines) else { return Ok(()) };
+        let coordinator = if self.hosting.is_on() { self.coordinator_node() } else { self.home() };
+        let Some((fault, next)) = self.faults.next(self.shape.machines, coordinator) else { return Ok(()) };
         self.plan(next, Happening::Fault);
         self.inflict(fault)
     }

@@ -17,6 +17,8 @@ const LONGEST_DISTRUST: Duration = Duration::from_secs(3600);
 /// How long they must stay asleep: in the profile `idle`, and in the others.
 const LONG_SLEEP: Duration = Duration::from_secs(600);
 const SHORT_SLEEP: Duration = Duration::from_secs(3);
+/// Longer than each sync of a sound disk.
+const LONG_WRITE: Duration = Duration::from_millis(10);
 /// Election timeouts in which all regions must have replaced the leaders of a lost store. Enough for one split vote.
 const TAKE_OVER_TIMEOUTS: u32 = 8;
 
@@ -75,7 +77,10 @@ impl Simulation {
             self.step()?;
             // A store that stands still, or hangs in its disk, is not asleep. The coordinator writes for each walk (T19).
             let hangs = |node: &Node| {
-                let writes = node.running().is_some_and(|running| running.writer.is_planned);
+                // A voter of the system region may write for it at any time, so only a long write counts there.
+                let is_long =
+                    |running: &Running| !running.has_system_peer() || running.written_at > self.now + LONG_WRITE;
+                let writes = node.running().is_some_and(|running| running.writer.is_planned && is_long(running));
                 node.is_paused(self.now) || writes && (node.part == Part::Store || !self.is_transactional())
             };
             if self.stirs != stirs || self.nodes.iter().any(hangs) {
@@ -116,7 +121,7 @@ impl Simulation {
                 .all(|view| view.role == Role::Leader || others.iter().any(|running| running.leads(view.descriptor.id)))
         })?;
         self.await_others(Some(node), BOUND, &format!("regions stay awake after {fault:?}"), |others| {
-            others.iter().all(|running| running.metrics.awake_regions.get() == 0)
+            others.iter().all(|running| running.awake_regions() == 0)
         })?;
         self.nodes[node].is_away = false;
         Ok(())

@@ -70,7 +70,12 @@ impl Simulation {
 
     fn begin(&mut self, at: usize) -> Result<(), Wrong> {
         match (self.nodes[at].part, self.nodes[at].loss) {
-            (Part::Store, None) => self.begin_join(at),
+            (Part::Store, None) => {
+                if self.hosting.is_on() {
+                    self.start_hosted(at)?;
+                }
+                self.begin_join(at)
+            }
             // The operator has emptied the disk, and bootstraps it again without the coordinator.
             (Part::Store, Some(_)) => {
                 let regions = self.nodes[at].birth_regions.clone();
@@ -158,6 +163,7 @@ impl Simulation {
             self.ended(at);
             return Ok(());
         }
+        node.tasks = None;
         let damaged = node.loss == Some(Loss::Damaged);
         let troubled = node.cell.has_faults() && is_disk_trouble(error);
         let expected = damaged || troubled;
@@ -218,7 +224,7 @@ impl Simulation {
         self.move_out(at);
         let node = &mut self.nodes[at];
         node.cell.end_life();
-        node.process = Process::Down;
+        (node.tasks, node.process) = (None, Process::Down);
         node.calls.clear();
         let after = node.dice.millis(5, 3000);
         self.plan_start(after, at);
@@ -237,9 +243,9 @@ impl Simulation {
         let node = &mut self.nodes[at];
         node.show(now);
         node.cell.begin_event(Duration::ZERO, true);
-        drop((running.server, running.agent));
+        drop((running.server, running.agent, running.hosted, node.tasks.take()));
         let stopped = running.stepper.stop();
-        drop(running.coordinator);
+        drop(running.single);
         let (store, crashed) = (node.store, node.cell.take_crash().is_some());
         if crashed {
             self.ended(at);
@@ -306,7 +312,8 @@ impl Simulation {
             running.writer.is_planned = took;
         })?;
         if took {
-            let wait = self.nodes[at].cell.draw_sync();
+            let (wait, now) = (self.nodes[at].cell.draw_sync(), self.now);
+            self.nodes[at].running_mut().into_iter().for_each(|running| running.written_at = now + wait);
             self.plan_due(wait, at, life, Due::WriteRounds);
         }
         Ok(())

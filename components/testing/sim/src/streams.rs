@@ -204,7 +204,9 @@ impl Simulation {
             offer = Some((outbound.to, Piece { stream: (life, outbound.stream), number: 1, word }));
         })?;
         if let Some((to, piece)) = offer {
-            self.send_piece(at, to, piece);
+            if self.resolves(at, to) {
+                self.send_piece(at, to, piece);
+            }
             self.plan_by_own_clock(SILENCE, at, life, Due::StreamSilence { shipment });
         }
         Ok(())

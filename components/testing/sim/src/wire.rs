@@ -11,6 +11,7 @@ use crate::call::{Call, CallId, Reply};
 use crate::chance::Dice;
 use crate::coordinator_node::{FromCoordinator, ToCoordinator};
 use crate::guests::RemoteCall;
+use crate::hosting::Exchange;
 use crate::streams::Piece;
 use crate::txn::Message;
 
@@ -48,9 +49,29 @@ pub(crate) enum Cargo {
     Piece(Box<Piece>),
     /// A call of transactions, a question to the oracle, or an answer.
     Txn(Box<Message>),
+    /// A question of a process with a hosted coordinator, or an answer.
+    Exchange(Box<Exchange>),
+    /// A store passes a message for the coordinator on (C9). The answer goes straight to the origin.
+    Forwarded { origin: Endpoint, cargo: Box<Cargo> },
 }
 
 impl Cargo {
+    /// Whether it asks the coordinator, and is no part of a stream of heartbeats.
+    pub(crate) fn is_for_coordinator(&self) -> bool {
+        match self {
+            Self::Call { call, .. } => !matches!(**call, Call::Region { .. }),
+            Self::Txn(message) => matches!(**message, Message::Question(..)),
+            Self::ToCoordinator { what, .. } => matches!(**what, ToCoordinator::Call { .. } | ToCoordinator::Move(_)),
+            _ => false,
+        }
+    }
+
+    /// A call and its answer share a connection, so neither reaches another store.
+    fn may_stray(&self) -> bool {
+        let is_call = matches!(self, Self::Txn(_) | Self::Exchange(_) | Self::Forwarded { .. });
+        !is_call && !matches!(self, Self::ToCoordinator { .. } | Self::FromCoordinator(_))
+    }
+
     /// What a stream between stores carries may come twice when a connection is opened anew; a call never does.
     fn may_be_doubled(&self) -> bool {
         match self {
@@ -214,7 +235,7 @@ impl Network {
     /// Delivers to the wrong store, now and then, what is meant for another.
     fn lead_astray(&mut self, packet: Packet) -> Packet {
         let stores = self.endpoints - 2;
-        let between_stores = packet.from.0 < stores && packet.to.0 < stores && !matches!(packet.cargo, Cargo::Txn(_));
+        let between_stores = packet.from.0 < stores && packet.to.0 < stores && packet.cargo.may_stray();
         if between_stores && self.dice.chance(self.weather.strays) {
             return Packet { to: Endpoint(self.dice.place(stores)), ..packet };
         }

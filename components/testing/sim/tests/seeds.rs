@@ -1,7 +1,7 @@
-//! A few seeds of every profile.
+//! A few seeds of every profile, with each way in.
 
 use placement::Scheduler;
-use sim::{Api, Profile, Report, Settings, Topic, run};
+use sim::{Api, Profile, Report, Settings, Topic, WayIn, run};
 
 /// Most seeds that are tried until something has happened.
 const MOST_SEEDS: u64 = 60;
@@ -10,12 +10,16 @@ fn passes(seed: u64, profile: Profile) -> Report {
     passes_with(Api::Raw, seed, profile)
 }
 
+/// The seeds take the ways in by turns.
 fn passes_with(api: Api, seed: u64, profile: Profile) -> Report {
-    run(&Settings { api, regions: 6, steps: 10_000, ..Settings::new(seed, profile) }).unwrap_or_else(|failure| {
-        let tail: Vec<&str> = failure.trace.lines().rev().take(40).collect();
-        let tail: Vec<&str> = tail.into_iter().rev().collect();
-        panic!("{}\nseed {seed} {profile} {api}: {}", tail.join("\n"), failure.what);
-    })
+    let coordinator = WayIn::ALL[seed as usize % WayIn::ALL.len()];
+    run(&Settings { api, coordinator, regions: 6, steps: 10_000, ..Settings::new(seed, profile) }).unwrap_or_else(
+        |failure| {
+            let tail: Vec<&str> = failure.trace.lines().rev().take(40).collect();
+            let tail: Vec<&str> = tail.into_iter().rev().collect();
+            panic!("{}\nseed {seed} {profile} {api} {coordinator}: {}", tail.join("\n"), failure.what);
+        },
+    )
 }
 
 /// Runs four seeds; under a coordinator more, until its schedulers have moved a leader and a replica during the faults.

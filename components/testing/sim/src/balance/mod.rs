@@ -17,7 +17,10 @@ mod scores;
 mod steady;
 mod swings;
 
+use std::sync::Arc;
+
 use node::agent::Call;
+use parking_lot::Mutex;
 pub(crate) use scene::prepare;
 
 use self::model::Model;
@@ -33,7 +36,8 @@ pub(crate) struct Balance {
     model: Option<Model>,
     /// Only in the profile `balance`, until it has begun.
     scene: Option<Scene>,
-    swings: Swings,
+    /// Shared with the processes of hosted coordinators, which tick by themselves.
+    swings: Arc<Mutex<Swings>>,
 }
 
 impl Simulation {
@@ -47,7 +51,7 @@ impl Simulation {
                     let views = running.stepper.handle().regions();
                     model.write_store(stats, model.bytes(views.iter().map(|view| &*view.descriptor)));
                 }
-                swings.hear(stats);
+                swings.lock().hear(stats);
             }
             _ => {}
         }

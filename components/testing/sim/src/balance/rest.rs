@@ -42,7 +42,7 @@ impl Simulation {
             config.merge_schedule_limit = 0;
         }
         placement.set_config(config);
-        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.clone());
+        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.lock().clone());
         catch_up(&mut forecast)?;
         stay_at_rest(&mut forecast)
     }

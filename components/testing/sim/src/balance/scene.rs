@@ -90,7 +90,7 @@ impl Simulation {
     /// Runs on a settled cluster, and leaves the cluster settled. Only the profile `balance` has a scene.
     pub(crate) fn play_scene(&mut self) -> Result<(), Wrong> {
         let Some(scene) = self.balance.scene.take() else { return Ok(()) };
-        let (before, copies) = (self.await_balance()?, self.balance.swings.copies);
+        let (before, copies) = (self.await_balance()?, self.balance.swings.lock().copies);
         self.recorder.tell(0, "scene", format!("{scene:?}"));
         let settings = [("schedule.low-space-ratio", scene.low_space_ratio()), ("schedule.max-store-down-time", "30m")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
@@ -110,7 +110,7 @@ impl Simulation {
         self.start_again()?;
 
         let moved = self.await_balance()?.replicas().difference(&before.replicas()).count() as u64;
-        check_copies(self.balance.swings.copies - copies, moved)?;
+        check_copies(self.balance.swings.lock().copies - copies, moved)?;
         self.check_rest()?;
         self.settle()
     }
@@ -139,14 +139,16 @@ impl Simulation {
 
     /// Steps until the cluster is settled, and no allowed move passes a wide band.
     fn await_balance(&mut self) -> Result<Steady, Wrong> {
-        let (deadline, mut busy_at, mut judged) = (self.now + SETTLE_BOUND, self.now, self.balance.swings.judged);
+        let (deadline, mut busy_at, mut judged) =
+            (self.now + SETTLE_BOUND, self.now, self.balance.swings.lock().judged);
         loop {
             let config = self.ask_coordinator(|view| view.placement().config().clone());
             let open = match (self.what_is_open()?, config) {
                 (None, Some(config)) => {
                     let cluster = self.steady()?;
                     let Some(step) = cluster.open_move(&config) else { return Ok(cluster) };
-                    if std::mem::replace(&mut judged, self.balance.swings.judged) != judged {
+                    let newest = self.balance.swings.lock().judged;
+                    if std::mem::replace(&mut judged, newest) != newest {
                         busy_at = self.now;
                     }
                     format!("{step} is allowed, and passes the wide band")

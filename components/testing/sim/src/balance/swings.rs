@@ -3,13 +3,16 @@
 //! Under faults the reports are late. So a move is judged by the reports that the coordinator had at the move's tick.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use coordinator::View;
 use placement::{Operator, OperatorId, Origin, Placement, Step, StoreState};
 use proto::pdpb::StoreStats;
 use types::{Instant, RegionId, StoreId, Term};
 
+use super::Balance;
 use super::scores::{Band, Measure, Move, Region, Scores, Standing};
-use crate::simulation::{Simulation, Wrong};
+use crate::simulation::Wrong;
 
 /// What the checker remembers.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +29,8 @@ pub(super) struct Swings {
     most_used: BTreeMap<StoreId, f64>,
     /// How many replicas all operators were to copy.
     pub(super) copies: u64,
+    /// The first objection to a move.
+    wrong: Option<Wrong>,
 }
 
 impl Swings {
@@ -147,19 +152,23 @@ fn successor(operator: &Operator) -> Option<StoreId> {
     heirs.last().map(|peer| peer.store_id)
 }
 
-impl Simulation {
-    /// Runs right after each tick of the coordinator.
-    pub(crate) fn check_swings(&mut self) -> Result<(), Wrong> {
-        let mut swings = self.balance.swings.clone();
-        let looked = self.ask_coordinator(move |view| {
+impl Balance {
+    /// The look that follows each tick of a coordinator at once.
+    pub(crate) fn judge(&self) -> impl Fn(View<'_>) + Send + Sync + use<> {
+        let swings = Arc::clone(&self.swings);
+        move |view| {
+            let mut swings = swings.lock();
             if swings.term != view.term() {
                 (swings.term, swings.judged) = (view.term(), OperatorId::default());
             }
-            swings.look(view.placement()).map(|()| swings)
-        });
-        if let Some(swings) = looked {
-            self.balance.swings = swings?;
+            if swings.wrong.is_none() {
+                swings.wrong = swings.look(view.placement()).err();
+            }
         }
-        Ok(())
+    }
+
+    /// The first wrong move that those looks have found.
+    pub(crate) fn verdict(&self) -> Result<(), Wrong> {
+        self.swings.lock().wrong.take().map_or(Ok(()), Err)
     }
 }

@@ -15,6 +15,7 @@ pub mod leftovers;
 pub mod linearizability;
 pub mod merges;
 pub mod opening;
+pub mod oracle;
 pub mod peers;
 pub mod promises;
 pub mod promotion;
@@ -29,6 +30,7 @@ pub mod scans;
 pub mod silence;
 pub mod splits;
 pub mod supports;
+pub mod system;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 pub(crate) mod testing;
@@ -93,6 +95,8 @@ pub struct Config {
 pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(opening::Opening),
+        Box::new(system::System::default()),
+        Box::new(oracle::Oracle::default()),
         Box::new(promises::Promises::default()),
         Box::new(restart::Restart::new(config.store.region.election_ticks)),
         Box::new(election::Election::default()),

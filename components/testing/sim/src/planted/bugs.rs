@@ -116,16 +116,16 @@ bugs! {
         &[("ledger", "was never written")];
     a_coordinator_that_loads_early: "coordinator-loads-early", "D16", Everything,
         "A coordinator loads its state without a claim, before the first entry of its term is applied.",
-        &[("timestamps", "went back"), ("ids", "gave Some")];
+        &[WENT_BACK, ("timestamps", "went back"), ("ids", "gave Some")];
     ids_that_are_given_again: "ids-given-again", "D16", Crash,
         "A new leadership gives ids again that its predecessor had reserved, and may have given.",
-        &[("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")];
+        &[WENT_BACK, ("ids", ""), ("timestamps", "went back"), ("ledger", "is born again")];
     ids_without_a_swap: "ids-without-swap", "D16", Static,
         "A member of a static cluster uses a block of ids although its swap has found another value in the counter.",
         &[("ids", "takes peer"), ("ledger", "is born again")];
     timestamps_from_the_clock: "timestamps-from-clock", "D16", Everything,
         "A new leadership takes its timestamps from the clock, and does not go on above the durable bound.",
-        &[("timestamps", "went back")];
+        &[WENT_BACK, ("timestamps", "went back")];
     a_store_that_is_buried_by_old_reports: "buried-by-old-reports", "C11", Calm about Burial,
         "A store that leaves is buried when no report names it, whatever its own heartbeat says and however old the reports are.",
         &[("burial", "is buried with voter")];
@@ -253,6 +253,61 @@ bugs! {
         "Stores count as slow although all of them say so, and nothing is balanced any more.",
         &[("rest", "passes the wide band")];
 
+    // The hosted coordinator.
+    timestamps_without_a_confirmation: "timestamps-unconfirmed", "C5", Calm in a_deposed_coordinator_is_asked,
+        "A hosted coordinator gives timestamps without a lease or a quorum.",
+        &[("answers", "timestamps go back")];
+    queries_without_a_confirmation: "queries-unconfirmed", "C5", Calm in a_deposed_coordinator_is_asked,
+        "A hosted coordinator confirms its leadership only for timestamps.",
+        &[("answers", "safe points go back")];
+    a_lease_of_a_later_term: "lease-of-any-term", "C5", Calm in a_coordinator_misses_a_term,
+        "A lease confirms a coordinator that has loaded its records in an earlier term.",
+        &[("answers", "timestamps go back")];
+    a_leader_that_believes_its_clock: "own-clock-believed", "C13", Calm in a_wrong_clock_is_elected,
+        "A leader takes its own time of day, although the other voters have another one.",
+        &[("answers", "the true time is")];
+    a_stalled_coordinator_that_stays: "stalled-leader-stays", "C6", Calm in apply_stalls_under_the_coordinator,
+        "A coordinator keeps the leadership while its write waits.",
+        &[("scene", "must give timestamps")];
+    records_that_count_as_growth: "records-count-as-growth", "C1", Calm in a_store_joins_full_disks,
+        "Full disks refuse the coordinator's records, so no store can join.",
+        &[("scene", "all stores run")];
+    a_system_region_among_the_keys: "system-region-indexed", "C1", Calm in a_key_lies_behind_the_system_region,
+        "A store's table knows the system region by its key, which hides a region of users.",
+        &[("scene", "")];
+    a_coordinator_that_moves_its_own_peer: "moves-own-peer", "C4", Calm in the_coordinator_gets_its_own_stores,
+        "Each coordinator picks its own peer as the voter to move, so it hands over, and no voter moves.",
+        &[("scene", "all voters have moved")];
+    a_burial_with_a_system_voter: "system-peer-overlooked", "C11", Calm in a_silent_voter_is_removed,
+        "A store that leaves counts as empty although it has a voter of the system region.",
+        &[("burial", "is buried with voter")];
+    addresses_that_only_a_leader_tells: "addresses-from-leader-only", "C7", Calm in all_stores_move,
+        "Stores take new addresses only from a leader, which they cannot elect without them.",
+        &[("settling", "")];
+    a_search_that_ends_at_a_stranger: "other-cluster-ends-search", "C7", Calm in all_stores_move,
+        "A store stops looking for its cluster when another cluster answers.",
+        &[("settling", "")];
+    a_leader_that_meets_no_store: "leader-meets-nobody", "C7", Calm in the_leader_vanishes,
+        "A new leader waits until the stores come to it.",
+        &[("scene", "must know the successor"), ("settling", "")];
+    an_address_that_buries_its_holder: "address-buries-holder", "C8", Calm in a_volume_returns,
+        "A new disk at the address of a store buries that store.",
+        &[("burial", "is buried with voter")];
+    a_founder_that_asks_before_it_marks: "asks-before-marking", "one init founds a cluster", Calm in two_inits_meet,
+        "A founder meets its seeds before it marks itself as founding.",
+        SECOND_CLUSTER;
+    a_met_seed_that_counts_as_empty: "met-seed-is-empty", "one init founds a cluster", Calm in an_empty_seed_gets_an_init,
+        "A seed without a disk counts as empty although a member of a cluster has met it.",
+        SECOND_CLUSTER;
+    routes_before_the_copies: "routes-before-copies", "no write rests on one disk", Calm in a_client_comes_during_init,
+        "A new cluster lets routes out while its regions have one voter.",
+        &[("scene", "may rest on one disk")];
+    a_sealed_coordinator_that_serves: "serves-while-sealed", "a cluster has one coordinator", Calm in a_sealed_coordinator_restarts,
+        "A single coordinator serves again after a restart, although it has moved in.",
+        &[("answers", "timestamps go back")];
+    a_first_voter_that_is_created_again: "created-again", "C2", Calm in a_removed_voter_gets_the_decision,
+        "A store creates a first voter from a repeated decision, although the voter was removed.",
+        &[("peers", "the lifecycle goes from")];
     // Transactions.
     a_reader_that_skips_the_latch: "reader-skips-latch", "T4", Calm in reads_meet_a_write,
         "A reader does not wait for the writers that hold its rows.",
@@ -331,7 +386,7 @@ bugs! {
         &[("scene", "is still locked")];
     a_safe_point_that_is_not_confirmed: "safe-point-unconfirmed", "T17", Calm in the_coordinator_restarts,
         "A coordinator tells safe points before it serves.",
-        &[("versions", "the oracle tells")];
+        &[WENT_BACK, ("versions", "the oracle tells")];
     a_prewrite_that_is_written_twice: "late-prewrite-written-twice", "TiDB 26359", Calm in a_prewrite_comes_after_its_commit,
         "A blind prewrite does not look for its own commit.",
         LOCKED_AGAIN;

@@ -150,6 +150,9 @@ const UNSETTLED: &[(&str, &str)] = &[
     ("births", "its record is of"),
 ];
 
+/// What is said of an answer of a coordinator that is older than an earlier one, and of two foundings.
+const WENT_BACK: (&str, &str) = ("answers", "go back");
+const SECOND_CLUSTER: &[(&str, &str)] = &[("system", "a second system region")];
 /// What the checkers of transactions say of the harm that several bugs do.
 const UNSEEN_COMMIT: &[(&str, &str)] = &[("versions", "was read without this version")];
 const WRONG_READ: &[(&str, &str)] = &[("versions", "and the history has")];

@@ -1,17 +1,21 @@
-//! Scenes: short scripts that drive a whole cluster into one interleaving of transactions.
+//! Scenes: short scripts that drive a whole cluster into one interleaving.
 //!
 //! Random runs meet some interleavings only once in thousands of seeds. A scene meets its own in a few milliseconds, with the real
 //! stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and the network. Each scene
 //! passes as it is, and fails with each of its [planted bugs](crate::planted).
 //!
-//! Every scene has three stores and two regions: keys below `m` are led by the first store, and the others by the second.
+//! Every scene has three stores and two regions. In scenes of transactions, keys below `m` are led by the first store, and the
+//! others by the second.
 //!
-//! Reading order: `stage` with `faults`, `requests`, `actors`; then the scenes, in the order of [`SCENES`].
+//! Reading order: `stage` with `faults`, `requests`, `actors`, `hosts`; then the scenes, in the order of [`SCENES`].
 
 mod actors;
 mod clients;
 mod collection;
 mod faults;
+mod hosted;
+mod hosts;
+mod meetings;
 mod oracle;
 mod reads;
 mod repeats;
@@ -26,6 +30,7 @@ use txn::GcConfig;
 use types::ClusterKind;
 
 use self::stage::{Played, Stage};
+use crate::hosting::WayIn;
 use crate::run::{Failure, Report, Settings, caught};
 use crate::txn::prepare_scene;
 
@@ -35,6 +40,7 @@ pub struct Scene {
     /// Its name, as hunts and the command line have it.
     pub name: &'static str,
     kind: ClusterKind,
+    way: WayIn,
     /// With a life time the stores walk. Without one, only the script moves the safe points.
     life_time: Option<Duration>,
     script: fn(&mut Stage<'_>) -> Played,
@@ -42,7 +48,16 @@ pub struct Scene {
 
 macro_rules! scene {
     ($module:ident::$script:ident) => {
-        Scene { name: stringify!($script), kind: ClusterKind::TXN, life_time: None, script: $module::$script }
+        Scene {
+            name: stringify!($script),
+            kind: ClusterKind::TXN,
+            way: WayIn::Single,
+            life_time: None,
+            script: $module::$script,
+        }
+    };
+    ($module:ident::$script:ident by $way:ident) => {
+        Scene { way: WayIn::$way, ..scene!($module::$script) }
     };
     ($module:ident::$script:ident, $life_time:expr) => {
         Scene { life_time: Some($life_time), ..scene!($module::$script) }
@@ -99,6 +114,22 @@ pub const SCENES: &[Scene] = &[
     scene!(clients::a_commit_is_swept_in_doubt),
     scene!(clients::two_scans_miss_each_other),
     scene!(clients::a_read_key_is_deleted_and_swept),
+    scene!(hosted::a_deposed_coordinator_is_asked by Init),
+    scene!(hosted::a_coordinator_misses_a_term by Init),
+    scene!(hosted::a_wrong_clock_is_elected by Init),
+    scene!(hosted::apply_stalls_under_the_coordinator by Init),
+    scene!(hosted::a_store_joins_full_disks by Init),
+    scene!(hosted::a_key_lies_behind_the_system_region by Init),
+    scene!(hosted::the_coordinator_gets_its_own_stores by Init),
+    scene!(hosted::a_silent_voter_is_removed by Init),
+    scene!(meetings::all_stores_move by Init),
+    scene!(meetings::the_leader_vanishes by Init),
+    scene!(meetings::a_volume_returns by Init),
+    scene!(meetings::two_inits_meet by Init),
+    scene!(meetings::an_empty_seed_gets_an_init by Init),
+    scene!(meetings::a_client_comes_during_init by Init),
+    scene!(meetings::a_sealed_coordinator_restarts by MoveIn),
+    scene!(meetings::a_removed_voter_gets_the_decision by MoveIn),
 ];
 
 impl Scene {
@@ -111,7 +142,9 @@ impl Scene {
     pub(crate) fn play(&self, settings: &Settings) -> Result<Report, Box<Failure>> {
         let manual = GcConfig { walks: false, ..GcConfig::default() };
         let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true });
-        let simulation = prepare_scene(settings.seed, &["m"], self.kind, gc, settings.verbose);
+        let spares = if self.way == WayIn::Single { 0 } else { hosts::SPARES };
+        let mut simulation = prepare_scene(settings.seed, spares, self.kind, gc, settings.verbose);
+        simulation.choose_way(self.way, settings.seed);
         caught(settings, simulation, |simulation| {
             let mut stage = Stage::new(simulation);
             (self.script)(&mut stage)?;

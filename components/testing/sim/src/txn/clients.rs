@@ -10,11 +10,11 @@ use runtime::clock::Clock;
 use txn::Oracle;
 use types::{Instant, RequestHeader, StoreId};
 
-use super::executor::Runner;
 use super::port::Port;
 use super::shared::Shared;
 use super::user::User;
 use crate::chance::Dice;
+use crate::executor::Runner;
 
 /// What a program needs to make a `txn::Client`.
 pub(crate) struct Parts {

@@ -13,7 +13,7 @@
 mod attempt;
 mod bodies;
 mod clients;
-mod executor;
+
 mod foreign;
 mod jobs;
 mod message;
@@ -167,11 +167,11 @@ impl Simulation {
     }
 }
 
-/// Three stores with these plain borders, and without clients, faults, moves or schedulers. Nothing runs yet.
-pub(crate) fn prepare_scene(seed: u64, borders: &[&str], kind: ClusterKind, gc: GcConfig, verbose: bool) -> Simulation {
-    let borders = borders.iter().map(|key| bytes::Bytes::copy_from_slice(key.as_bytes())).collect();
+/// Three stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing runs yet.
+pub(crate) fn prepare_scene(seed: u64, spares: usize, kind: ClusterKind, gc: GcConfig, verbose: bool) -> Simulation {
+    let borders = vec![bytes::Bytes::from_static(b"m")];
     let mut shape = Shape::with_split_keys(3, borders, false, &mut Dice::fork(seed, "shape", 0)).with_kind(kind);
-    (shape.balances, shape.old_store) = (false, None);
+    (shape.machines, shape.balances, shape.old_store) = (shape.stores + spares, false, None);
     let faults = Faults::new(Profile::Calm, Dice::fork(seed, "faults", 0));
     let mut simulation = Simulation::new(seed, shape, faults, None, Box::new(NoGuests), verbose);
     simulation.add_mix(Mix::none(gc), Dice::fork(seed, "transactions", 0));

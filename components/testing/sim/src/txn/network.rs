@@ -18,7 +18,7 @@ impl Simulation {
         let to = match to {
             Address::Store(store) => Endpoint(store.0 as usize - 1),
             Address::Oracle if self.static_cluster.is_some() => self.clients_endpoint(),
-            Address::Oracle => Endpoint(self.home()),
+            Address::Oracle => self.entrance(),
             Address::Caller(endpoint) => endpoint,
         };
         let packet = Packet { from, to, cargo: Cargo::Txn(Box::new(message)) };
@@ -108,12 +108,13 @@ impl Simulation {
 /// Hands a message to a store or to the coordinator.
 fn serve(running: &Running, from: Endpoint, message: Message) {
     let back = |number| WayBack { life: running.life.clone(), to: from, number };
-    match (message, &running.server, &running.coordinator) {
+    match (message, &running.server, running.coordinator()) {
         (Message::Call(number, call), Some(server), _) => server.call(call, back(number)),
         (Message::RawPut(number, header, key), Some(server), _) => server.put_raw(header, key, back(number)),
         (Message::Question(number, question), _, Some(coordinator)) => {
-            oracle::ask_coordinator(coordinator, question, back(number));
+            oracle::ask_coordinator(&coordinator, question, back(number));
         }
+        (Message::Question(number, _), _, None) => back(number).answer(Err(NO_COORDINATOR)),
         (message, ..) => unreachable!("store {} does not serve {message:?}", running.ident.store),
     }
 }

@@ -1,5 +1,7 @@
 //! The answers to questions for routes, timestamps and safe points: the coordinator's, and the simulator's own in a static cluster.
 
+use crate::check::oracle::Given;
+use crate::coordinator_node::route;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -23,9 +25,21 @@ pub(super) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
             back.answer(view.ok().and_then(|view| locate(view, &key, is_end)).ok_or(NO_REGION));
         }),
         Question::Timestamps(count) => {
-            coordinator.request(Request::Timestamps { count, reply: reply(back, Told::Timestamp) });
+            let witness = back.life.witness();
+            let told = move |last| {
+                witness(Given::Timestamps { last, count });
+                Told::Timestamp(last)
+            };
+            coordinator.request(Request::Timestamps { count, reply: reply(back, told) });
         }
-        Question::SafePoints => coordinator.request(Request::SafePoints { reply: reply(back, Told::SafePoints) }),
+        Question::SafePoints => {
+            let witness = back.life.witness();
+            let told = move |points| {
+                witness(Given::SafePoints(points));
+                Told::SafePoints(points)
+            };
+            coordinator.request(Request::SafePoints { reply: reply(back, told) });
+        }
         Question::Advance(SafePoints { gc: Timestamp::ZERO, txn: target }) => {
             coordinator.request(Change::AdvanceTxnSafePoint { target, reply: reply(back, |_| Told::Done) });
         }
@@ -40,11 +54,14 @@ pub(super) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
 
 fn locate(view: View<'_>, key: &Bytes, is_end: bool) -> Option<Told> {
     let fits = |info: &&coordinator::RegionInfo| seek(key, is_end).fits(&info.descriptor().range);
-    let info = if is_end { view.regions().find(fits) } else { view.region_at(key) }?;
+    if !is_end {
+        return route(view, key).map(|route| Told::Located(route.region, route.leader));
+    }
+    let info = view.regions().find(fits).filter(|_| !view.is_hosted() || view.is_ready())?;
     Some(Told::Located(info.descriptor().clone(), info.leader()))
 }
 
-fn reply<T: Send + 'static>(back: WayBack, told: fn(T) -> Told) -> Reply<T> {
+fn reply<T: Send + 'static>(back: WayBack, told: impl FnOnce(T) -> Told + Send + 'static) -> Reply<T> {
     Reply::new(move |result: Result<T, CoordinatorError>| back.answer(result.map(told).or(Err(NO_COORDINATOR))))
 }
 

@@ -13,7 +13,6 @@ use store::{LayerHandle, StoreHandle, WeakStoreHandle};
 use txn::{Refusal, Tasks};
 use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Responder};
 
-use super::executor::Runner;
 use super::message::{LayerCall, Told, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
@@ -22,6 +21,7 @@ use super::spy::Spy;
 use crate::cell::Life;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
+use crate::executor::Runner;
 use crate::observation::Event;
 use crate::trace::Kind;
 

@@ -17,13 +17,13 @@ use crate::clock::NodeClock;
 const MOST_POLLS: u64 = 200_000;
 
 /// Owns the tasks of a process. They run only within [`run`](Self::run), and end when the runner is dropped.
-pub(super) struct Runner {
-    pub(super) executor: Arc<SimulatedExecutor>,
+pub(crate) struct Runner {
+    pub(crate) executor: Arc<SimulatedExecutor>,
     tasks: BTreeMap<u64, (BoxFuture<'static, ()>, Waker)>,
 }
 
 /// The side of a [`Runner`] that tasks hold.
-pub(super) struct SimulatedExecutor {
+pub(crate) struct SimulatedExecutor {
     clock: NodeClock,
     queues: Arc<Mutex<Queues>>,
 }
@@ -38,14 +38,14 @@ struct Queues {
 }
 
 impl Runner {
-    pub(super) fn new(clock: NodeClock, dice: Dice) -> Self {
+    pub(crate) fn new(clock: NodeClock, dice: Dice) -> Self {
         let (spawned, ready, timers) = Default::default();
         let queues = Arc::new(Mutex::new(Queues { last_number: 0, spawned, ready, timers, dice }));
         Self { executor: Arc::new(SimulatedExecutor { clock, queues }), tasks: BTreeMap::new() }
     }
 
     /// Polls tasks until all of them wait. Returns the moment of the next timer.
-    pub(super) fn run(&mut self) -> Option<Instant> {
+    pub(crate) fn run(&mut self) -> Option<Instant> {
         for _ in 0..MOST_POLLS {
             let (now, mut queues) = (self.executor.now(), self.executor.queues.lock());
             for (number, task) in queues.spawned.drain(..) {

@@ -1,0 +1,112 @@
+//! Scenes of the system region and its coordinator (C1, C4 to C6, C11, C13).
+
+use std::time::Duration;
+
+use engine::Reserve;
+use types::StoreId;
+
+use super::hosts::SILENCE;
+use super::stage::{MOMENT, Played, Stage, require};
+use crate::directives::Directive;
+use crate::simulation::Simulation;
+
+/// A coordinator leads for so long before it hands over by itself (C6).
+const FIRST_LEAD: Duration = Duration::from_secs(10);
+
+/// The leader hands over, and hears nothing more. Clients ask its successor, and then the old leader.
+pub(super) fn a_deposed_coordinator_is_asked(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.advance_at(0)?;
+    let term = |simulation: &Simulation| {
+        simulation.nodes[1].running().and_then(|running| running.stepper.handle().system_region()).map(|view| view.term)
+    };
+    let before = term(stage.simulation);
+    stage.simulation.transfer_coordinator(1)?;
+    stage.until("the successor campaigns", |simulation| term(simulation) > before)?;
+    stage.isolate(Duration::from_secs(5))?;
+    stage.advance_at(1)?;
+    // Both questions must arrive before the old leader misses its quorum.
+    stage.simulation.hosting.entrance = Some(0);
+    let _points = stage.spawn(stage.parts.oracle.safe_points())?;
+    stage.timestamp_at(0).map(drop)
+}
+
+/// A store loses the leadership and gets it back, while the tasks of its coordinator have no turn.
+pub(super) fn a_coordinator_misses_a_term(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.advance_at(0)?;
+    stage.simulation.rest_tasks(0, Duration::from_secs(3));
+    stage.host_at(1)?;
+    stage.advance_at(1)?;
+    stage.simulation.transfer_coordinator(0)?;
+    stage.until("the first store has a lease again", |simulation| {
+        let store = simulation.nodes[0].running().map(|running| running.stepper.handle());
+        store.zip(simulation.hosting.region).is_some_and(|(store, region)| store.lease(region).is_some())
+    })?;
+    stage.timestamp_at(0).map(drop)
+}
+
+/// A store whose clock is a year ahead becomes the leader.
+pub(super) fn a_wrong_clock_is_elected(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.simulation.set_clock_off(1, true);
+    stage.host_at(1)?;
+    stage.timestamp().map(drop)
+}
+
+/// The leader's store applies nothing, so its coordinator cannot raise the bound of timestamps.
+pub(super) fn apply_stalls_under_the_coordinator(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.pass(FIRST_LEAD)?;
+    stage.simulation.rest_apply(0, FIRST_LEAD);
+    _ = stage.timestamp_at(0)?;
+    // Less than the store needs to call itself slow (B7).
+    stage.pass(Duration::from_secs(2))?;
+    let timestamp = stage.timestamp_at(1)?;
+    require(timestamp.is_ok(), "another store must give timestamps", timestamp)
+}
+
+/// All disks are full, and a new store comes to help.
+pub(super) fn a_store_joins_full_disks(stage: &mut Stage<'_>) -> Played {
+    const KEPT_BACK: u64 = 256 << 10;
+    stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    stage.open_hosted()?;
+
+    stage.leave_free(KEPT_BACK * 3 / 4)?;
+    stage.simulation.nodes[3].disk.set_capacity(u64::MAX);
+    stage.join()
+}
+
+/// A voter's store looks for the region of a key right above the range of the system region.
+pub(super) fn a_key_lies_behind_the_system_region(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    let found = stage.simulation.nodes[0].running().and_then(|running| running.stepper.handle().region_at(&[2]));
+    let range = found.map(|view| view.descriptor.range.clone());
+    require(range.as_ref().is_some_and(|range| range.contains(&[2])), "the store must find the key's region", range)
+}
+
+/// Three stores for the coordinator alone join, so every voter must move.
+pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.simulation.hosting.exclusive.extend([4, 5, 6].map(StoreId));
+    (0..3).try_for_each(|_| stage.join())?;
+    stage.until("all voters have moved", |simulation| {
+        simulation.system_region().is_some_and(|system| system.peers.iter().all(|peer| peer.store_id.0 > 3))
+    })
+}
+
+/// A store with no peer but a voter of the system region dies, and is told to leave while the coordinator moves nothing.
+pub(super) fn a_silent_voter_is_removed(stage: &mut Stage<'_>) -> Played {
+    let store = StoreId(4);
+    stage.open_hosted()?;
+    stage.simulation.hosting.exclusive.insert(store);
+    stage.join()?;
+    stage.until("the new store has a voter", |simulation| {
+        simulation.system_region().is_some_and(|system| system.peers.len() == 3 && system.peer_on(store).is_some())
+    })?;
+    stage.simulation.configure(&[("schedule.halt-scheduling", "true")])?;
+    stage.pass(MOMENT)?;
+    stage.turn_off(3);
+    stage.simulation.directives.order(Directive::RemoveStore(store));
+    stage.pass(SILENCE + Duration::from_secs(5))
+}

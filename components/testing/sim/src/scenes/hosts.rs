@@ -1,0 +1,80 @@
+//! What a script does to a cluster with a hosted coordinator. The first three stores have the voters, and three more are spare.
+
+use std::time::Duration;
+
+use types::{RequestError, SafePoints, Timestamp};
+
+use super::stage::{MOMENT, Played, Stage};
+
+/// How many spare stores there are.
+pub(super) const SPARES: usize = 3;
+/// After so long without a heartbeat a store counts as disconnected.
+pub(super) const SILENCE: Duration = Duration::from_secs(21);
+
+impl Stage<'_> {
+    /// Starts the cluster, and waits until the first store leads a system region of three voters.
+    pub(super) fn open_hosted(&mut self) -> Played {
+        self.simulation.found()?;
+        self.settle()?;
+        self.host_at(0)
+    }
+
+    /// Waits until the system region has its voters, and the coordinator and all stores know each other.
+    pub(super) fn settle(&mut self) -> Played {
+        for _ in 0..400 {
+            if self.simulation.open_hosting().is_none() {
+                return Ok(());
+            }
+            self.pass(MOMENT)?;
+        }
+        self.simulation.open_hosting().map_or(Ok(()), |open| Err(format!("settling: {open}")))
+    }
+
+    /// Makes a node the leader of the system region, and waits until its coordinator serves.
+    pub(super) fn host_at(&mut self, node: usize) -> Played {
+        for _ in 0..100 {
+            if self.simulation.coordinator_node() != node {
+                self.simulation.transfer_coordinator(node)?;
+            } else if self.simulation.ask_coordinator(|_| ()).is_some() {
+                return Ok(());
+            }
+            self.pass(MOMENT)?;
+        }
+        Err(format!("scene: the coordinator does not serve at node {node}"))
+    }
+
+    /// Turns the next spare store on, and waits until it has joined.
+    pub(super) fn join(&mut self) -> Played {
+        self.simulation.buy(Duration::ZERO);
+        self.await_stores()
+    }
+
+    pub(super) fn await_stores(&mut self) -> Played {
+        self.until("all stores run", |simulation| {
+            simulation.nodes.iter().all(|node| !node.is_expected() || node.is_away || node.running().is_some())
+        })
+    }
+
+    /// A machine goes off, and stays off.
+    pub(super) fn turn_off(&mut self, node: usize) {
+        self.simulation.kill(node, true);
+        self.simulation.nodes[node].is_away = true;
+    }
+
+    /// Asks one node once for a timestamp.
+    pub(super) fn timestamp_at(&mut self, node: usize) -> Played<Result<Timestamp, RequestError>> {
+        self.simulation.hosting.entrance = Some(node);
+        let pending = self.spawn(self.parts.oracle.timestamps(1))?;
+        self.simulation.hosting.entrance = None;
+        self.wait(pending)
+    }
+
+    /// Takes a timestamp at one node, and moves the transaction safe point there.
+    pub(super) fn advance_at(&mut self, node: usize) -> Played {
+        self.simulation.hosting.entrance = Some(node);
+        let txn = Timestamp(self.timestamp()?);
+        self.run("an advance", self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO }))?;
+        self.simulation.hosting.entrance = None;
+        Ok(())
+    }
+}

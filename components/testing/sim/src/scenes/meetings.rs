@@ -1,0 +1,122 @@
+//! Scenes of stores that look for each other, and of the ways in (C2, C7, C8).
+
+use std::time::Duration;
+
+use coordinator::{Reply, Request};
+use placement::AdminRequest;
+use routes::Seek;
+use types::StoreId;
+
+use super::hosts::SILENCE;
+use super::stage::{MOMENT, Played, Stage, require};
+use crate::hosting::HostingFault;
+
+/// Members meet their seeds within this time.
+const MEETING: Duration = Duration::from_secs(13);
+
+/// All stores start again at new addresses. The old ones belong to another cluster now.
+pub(super) fn all_stores_move(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.simulation.carry_out_hosting(HostingFault::NewAddresses {
+        nodes: u64::MAX,
+        swaps: false,
+        to_strangers: true,
+    })?;
+    stage.await_stores()?;
+    stage.settle()?;
+    stage.write_now("a")
+}
+
+/// The leader's machine vanishes. It was the only seed of a store without a voter.
+pub(super) fn the_leader_vanishes(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.simulation.hosting.seeds.truncate(1);
+    stage.join()?;
+    stage.settle()?;
+    stage.turn_off(0);
+    stage.until("another store leads", |simulation| simulation.coordinator_node() != 0)?;
+    stage.pass(Duration::from_secs(2))?;
+    let known = stage.simulation.nodes[3].hosted().and_then(|hosted| hosted.leader());
+    require(
+        known.as_ref().is_some_and(|leader| leader.store != StoreId(1)),
+        "each store must know the successor",
+        known,
+    )
+}
+
+/// A store starts without its volume, and is a new store at the old address. Then the volume returns.
+pub(super) fn a_volume_returns(stage: &mut Stage<'_>) -> Played {
+    stage.open_hosted()?;
+    stage.turn_off(2);
+    let address = std::mem::replace(&mut stage.simulation.nodes[2].address, "elsewhere:20160".to_owned());
+    stage.simulation.buy_at(address);
+    stage.pass(SILENCE)?;
+    stage.await_stores()?;
+    stage.simulation.nodes[2].is_away = false;
+    stage.simulation.start(2)?;
+    stage.settle()
+}
+
+/// Two seeds get an init at the same moment.
+pub(super) fn two_inits_meet(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.start_seeds()?;
+    let inits = [stage.simulation.init(0)?, stage.simulation.init(1)?];
+    stage.simulation.await_inits(&inits).map(drop)
+}
+
+/// The only seed loses its disk, and a second voter is off. The third one meets the empty seed, which then gets an init.
+pub(super) fn an_empty_seed_gets_an_init(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.hosting.seeds.truncate(1);
+    stage.open_hosted()?;
+    stage.turn_off(0);
+    stage.turn_off(1);
+    // The new store would join a leader that the third store still believes in.
+    stage.pass(Duration::from_secs(3))?;
+    stage.simulation.replace_disk(0);
+    stage.pass(MEETING)?;
+    let init = stage.simulation.init(3)?;
+    stage.simulation.await_inits(&[init]).map(drop)
+}
+
+/// A client asks for a route while the founder has the only copy of each region.
+pub(super) fn a_client_comes_during_init(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.start_seeds()?;
+    let init = stage.simulation.init(0)?;
+    stage.simulation.await_inits(&[init])?;
+    stage.turn_off(1);
+    stage.turn_off(2);
+    stage.until("the coordinator has reports", |simulation| {
+        simulation.ask_coordinator(|view| view.regions().count()) == Some(2)
+    })?;
+    let pending = stage.spawn(stage.parts.links.locate(Seek::At(&mvcc::key::encode(b"a"))))?;
+    let route = stage.wait(pending)?;
+    require(route.is_err(), "no write may rest on one disk", route)
+}
+
+/// The single coordinator starts again after its records have left, and clients ask both coordinators in turn.
+pub(super) fn a_sealed_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.hosting.keeps_home = true;
+    stage.open_hosted()?;
+    let home = stage.simulation.home();
+    stage.restart(home)?;
+    stage.pass(MOMENT * 4)?;
+    [0, home, 0, home].into_iter().try_for_each(|node| stage.timestamp_at(node).map(drop))
+}
+
+/// A first voter is moved away. Then the sealed coordinator starts again, and sends its decision once more.
+pub(super) fn a_removed_voter_gets_the_decision(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.hosting.keeps_home = true;
+    stage.open_hosted()?;
+    stage.join()?;
+    stage.settle()?;
+    let region = stage.simulation.hosting.region.expect("the cluster is settled");
+    let admin_request = Box::new(AdminRequest::MovePeer { from: StoreId(3), to: StoreId(4) });
+    let request = Request::Admin { region, admin_request, reply: Reply::new(drop) };
+    stage.simulation.tell_operator(|coordinator| coordinator.request(request))?;
+    stage.until("the third store has removed its voter", |simulation| {
+        let log = simulation.stores_watch.ledger().log(StoreId(3), region);
+        log.and_then(|log| log.lifecycle).is_none_or(|lifecycle| lifecycle.peer.is_none())
+    })?;
+    stage.restart(stage.simulation.home())?;
+    stage.pass(Duration::from_secs(2))
+}
