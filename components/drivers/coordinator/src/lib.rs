@@ -34,7 +34,7 @@
 //!
 //! Reading order: [`request`], [`machine`], `leader`, `meta_update`, then [`timestamp`], [`layout`] with [`kind`], [`routing`],
 //! `scheduling` with [`pause`] and [`notice`], [`record`], [`recovery`], [`first_records`], and last [`journal`],
-//! [`host`] and [`leadership`]. [`hosted`] stands on all of them.
+//! [`host`] and [`leadership`]. [`hosted`] stands on all of them, and [`remote`] puts an embedded member on top.
 
 pub mod config;
 pub mod convert;
@@ -50,12 +50,14 @@ pub mod layout;
 mod leader;
 pub mod leadership;
 pub mod machine;
+mod member_requests;
 mod meta;
 mod meta_update;
 pub mod notice;
 pub mod pause;
 pub mod record;
 pub mod recovery;
+pub mod remote;
 pub mod request;
 pub mod routing;
 pub mod safe_point;

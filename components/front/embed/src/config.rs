@@ -18,11 +18,12 @@ use types::{ClusterId, StoreId};
 
 use crate::settings::Settings;
 
-/// The configuration of one member of a static cluster. All members must be created with the same cluster id, layer, members and
+/// The configuration of one member. The first members must be created with the same cluster id, layer, members and
 /// split keys; otherwise they refuse each other with [`Error::Disagreement`](crate::Error::Disagreement).
 #[derive(Clone)]
 pub struct Config {
     pub(crate) member: MemberConfig,
+    pub(crate) replicas: Option<usize>,
     pub(crate) timeout: Duration,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) store_config: StoreConfig,
@@ -51,6 +52,7 @@ impl Config {
                 joins: false,
                 layer: None,
             },
+            replicas: None,
             timeout: Duration::from_secs(10),
             network,
             store_config: StoreConfig::default(),
@@ -86,6 +88,18 @@ impl Config {
         self
     }
 
+    /// Keeps each region on so many members, 1 to 7, and lets the cluster grow, shrink and balance itself. Without this, each member
+    /// holds every region.
+    ///
+    /// When all members of a new or static cluster run with `replicas`, they begin to host a coordinator. That cannot be undone, and
+    /// earlier releases cannot open the data afterwards. The number counts only at that moment, the largest if the members differ;
+    /// [`Cluster::set`](crate::Cluster::set) changes `replication.max-replicas` later.
+    #[must_use]
+    pub fn replicas(mut self, replicas: usize) -> Self {
+        self.replicas = Some(replicas);
+        self
+    }
+
     /// Has a [layer](crate::layer) serve all requests, for the life of the cluster. The store then refuses raw operations such as
     /// [`put`](crate::Store::put) and [`get`](crate::Store::get), and each [split key](Self::split_keys) must be a row. Each store
     /// that is opened with this configuration gets a clone of the layer.
@@ -107,10 +121,11 @@ impl Config {
     }
 
     /// Whether the member joins a cluster that has begun: an empty data directory is given a store without regions then, under an id that
-    /// the cluster has never had. [`Store::replace`](crate::Store::replace) has regions come to it.
+    /// the cluster has never had. Later starts may say it again.
     ///
-    /// The [members](Self::members) are those that there shall be, this one among them. All of them must run while it joins. Later
-    /// starts may say it again.
+    /// With [`replicas`](Self::replicas), the other [members](Self::members) are *seeds*: one of them must run, and the coordinator
+    /// sends regions here. In a static cluster, the members are those that there shall be, and all of them must run. The new member
+    /// then stays empty until [`Store::replace`](crate::Store::replace).
     #[must_use]
     pub fn joins(mut self, joins: bool) -> Self {
         self.member.joins = joins;
@@ -134,6 +149,8 @@ impl Config {
 
     /// How long nothing must have happened in two small neighbouring regions before they become one. An hour by default; with `None`
     /// regions stay as they were split. Members should agree: each looks at the regions that it leads.
+    ///
+    /// With [`replicas`](Self::replicas) the coordinator merges, and this is the default of `schedule.split-merge-interval`.
     #[must_use]
     pub fn merge_after(mut self, quiet: impl Into<Option<Duration>>) -> Self {
         self.merge_after = quiet.into();

@@ -1,8 +1,11 @@
-//! A replicated multi-region store as a library, with no coordinator.
+//! A replicated multi-region store as a library, without any other process.
 //!
 //! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a [`Store`] with
 //! the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts requests and forwards
 //! them to the leader of their region.
+//!
+//! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members, members join and
+//! leave, and the cluster balances itself.
 //!
 //! Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking callers.
 //!
@@ -18,13 +21,14 @@
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Static mode itself is in the crate [`node`]. This crate adds RocksDB, the real clock and threads.
+//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::remote`]. This crate adds RocksDB, the real clock and threads.
 //!
 //! Reading order: [`config`] with [`settings`], [`store`], [`network`], [`layer`](mod@crate::layer).
 
 pub mod config;
 #[doc(hidden)]
 pub mod engines;
+mod job_thread;
 pub mod layer;
 pub mod network;
 pub mod parts;
@@ -42,6 +46,7 @@ pub mod request {
 }
 
 pub use config::Config;
+pub use coordinator::remote::{Cluster, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
 pub use node::route::{Operation, Reader, Snapshot, Timers, operation, snapshot};

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordinator::remote::{Cluster, Replicas, open_member};
+use crossbeam_channel::never;
 use layer::{Host, Layer};
 use node::members::{Network, OnFailure};
 use node::route::{Operation, Reader, Snapshot, Timers};
@@ -11,7 +13,7 @@ pub use node::route::{ScanOptions, Swap, WriteBatch};
 use node::serve::request::Pair;
 use node::{Environment, Error, StaticNode, StoreFailure};
 use observe::{Registry, StoreMetrics};
-use runtime::clock::{Clock, MonotonicClock, entropy_seed};
+use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use slog::warn;
 use store::{RegionView, RunningStore, StopProgress, StoreHandle, StoreState};
@@ -20,10 +22,15 @@ use types::{ColumnFamily, KeyRange, RegionId, StoreId};
 
 use crate::config::Config;
 use crate::engines;
+use crate::job_thread::JobThread;
 use crate::task_thread::TaskThread;
 use crate::timer_thread::TimerThread;
 
-/// One member of a static cluster. Cheap to share behind an `Arc`; dropping it stops the member as a crash would, which
+/// How long a member that joins with replicas waits for its admission when it is opened, and how often it looks.
+const ADMISSION_WAIT: Duration = Duration::from_secs(4);
+const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
+
+/// One member of a cluster. Cheap to share behind an `Arc`; dropping it stops the member as a crash would, which
 /// loses nothing that was acknowledged.
 ///
 /// ```
@@ -55,8 +62,10 @@ use crate::timer_thread::TimerThread;
 pub struct Store {
     /// First, so that the layer's tasks end before their store and their timers do.
     tasks: Option<TaskThread>,
+    jobs: Option<JobThread>,
     running: Option<RunningStore>,
     node: StaticNode,
+    cluster: Cluster,
     metrics: Registry,
     /// Ends the waits of operations that are still under way when the store is gone.
     _timer: Option<TimerThread>,
@@ -89,6 +98,9 @@ impl Store {
         // Before the engines are opened: a wrong configuration creates no directory.
         config.member.first_regions()?;
         config.settings.check().map_err(Error::Config)?;
+        if let Some(count) = config.replicas {
+            Replicas::check(count, &config.member, &*config.network)?;
+        }
         let Config { member, log_engine, state_engine, mut store_config, logger, metrics, .. } = config;
         let engines =
             engines::open_for(member.kind()?, &member.data_dir, &log_engine, &state_engine, &config.engine_logger)?;
@@ -103,6 +115,15 @@ impl Store {
         }
         let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
         let timer = TimerThread::start(&ThreadSpawner, member.store, Arc::clone(&clock))?;
+        let jobs = config.replicas.map(|_| JobThread::start(&ThreadSpawner, member.store)).transpose()?;
+        let replicas = config.replicas.zip(jobs.as_ref()).map(|(count, jobs)| {
+            let mut replicas = Replicas::new(count, Arc::new(SystemWallClock), jobs.jobs(), metrics.clone());
+            match config.merge_after.filter(|quiet| !quiet.is_zero()) {
+                Some(quiet) => replicas.placement.split_merge_interval = quiet,
+                None => replicas.placement.merge_schedule_limit = 0,
+            }
+            replicas
+        });
         let environment = Environment {
             engines,
             instance: entropy_seed().into(),
@@ -113,15 +134,31 @@ impl Store {
             metrics: Arc::new(StoreMetrics::new(&metrics, member.store)),
             logger: logger.clone(),
             observer: None,
-            on_failure: config.on_failure.map(on_own_thread),
+            on_failure: None,
         };
-        let (mut node, running) =
-            StaticNode::open(&member, store_config, environment, |store| store.start(&ThreadSpawner))?;
+        let (mut node, cluster, running) =
+            open_member(&member, replicas, store_config, environment, |store| store.start(&ThreadSpawner))?;
         let tasks = node.take_tasks();
         // Before the next step that can fail: a dropped `Store` leaves the network.
-        let mut store = Self { tasks: None, running: Some(running), node, metrics, _timer: Some(timer) };
+        let mut store = Self { tasks: None, jobs, running: Some(running), node, cluster, metrics, _timer: Some(timer) };
         store.tasks = tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
+        if member.joins && config.replicas.is_some() {
+            store.await_admission();
+        }
+        // Last, so that an earlier refusal is the result of this call.
+        store.node.watch(config.on_failure.map(on_own_thread))?;
         Ok(store)
+    }
+
+    /// Waits a while until the coordinator has admitted or refused a new member.
+    fn await_admission(&self) {
+        let handle = self.handle();
+        let deadline = handle.now() + ADMISSION_WAIT;
+        while handle.instance_of(handle.ident().store).is_none() && self.failure().is_none() && handle.now() < deadline
+        {
+            // Nothing is ever sent: a pause.
+            let _ = never::<()>().recv_timeout(ADMISSION_PAUSE);
+        }
     }
 
     /// The facade over a store that has another driver, such as a simulator: the same operations, routing and retries,
@@ -134,7 +171,18 @@ impl Store {
     /// The same for a node whose driver also runs the tasks of its layer.
     #[doc(hidden)]
     pub fn of_node(node: StaticNode, metrics: Registry) -> Self {
-        Self { tasks: None, running: None, node, metrics, _timer: None }
+        Self::of_member(node, Cluster::default(), metrics)
+    }
+
+    /// The same for the results of [`open_member`].
+    #[doc(hidden)]
+    pub fn of_member(node: StaticNode, cluster: Cluster, metrics: Registry) -> Self {
+        Self { tasks: None, jobs: None, running: None, node, cluster, metrics, _timer: None }
+    }
+
+    /// The members, regions and settings of a cluster with [`replicas`](Config::replicas).
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
     }
 
     /// The host of the store's [layer](Config::layer): it takes calls to the leaders of their regions, and runs tasks on a thread
@@ -150,6 +198,8 @@ impl Store {
     ///
     /// They are linearizable like all other reads. A follower asks the leader only how far to apply, so the data do not
     /// travel, and a snapshot works in any process. A `get` or `scan` that the replica cannot serve goes to the leader.
+    ///
+    /// With [`replicas`](Config::replicas), a member may lack the region. The leader serves then, and a `snapshot` is refused.
     pub fn replica(&self) -> &Reader {
         self.node.replica()
     }
@@ -218,10 +268,15 @@ impl Store {
     /// Data are copied meanwhile: each region has the whole [timeout](Config::timeout) of an operation. May be repeated when it fails:
     /// what was done stays done.
     ///
+    /// Once the cluster has a coordinator, this is [`Cluster::remove`] of `from`, and the coordinator chooses the new places.
+    ///
     /// # Errors
     /// `TimedOut` or `Undetermined` when a region took longer, or too few of its members run.
     pub fn replace(&self, from: StoreId, to: StoreId) -> Operation<()> {
-        self.node.writer().replace(from, to)
+        match self.cluster.hosted().and_then(|hosted| hosted.roster()) {
+            Some(_) => self.cluster.remove(from),
+            None => self.node.writer().replace(from, to),
+        }
     }
 
     /// A linearizable snapshot of the region that holds a key.
@@ -234,7 +289,7 @@ impl Store {
         self.node.writer().transfer_leader(region, to)
     }
 
-    /// Every region, ordered by start key, as this member sees it.
+    /// The regions that this member holds, ordered by start key: in a static cluster, all. [`Cluster::routes`] lists all others too.
     pub fn regions(&self) -> Vec<RegionView> {
         self.node.store().regions()
     }
@@ -267,6 +322,7 @@ impl Store {
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn close(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), Error> {
         self.tasks = None;
+        self.jobs = None;
         let result = self.running.take().map_or(Ok(()), |running| running.stop(progress));
         self.node.leave();
         Ok(result?)

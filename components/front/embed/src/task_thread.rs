@@ -1,4 +1,4 @@
-//! The thread that runs the tasks of a store's layer.
+//! The thread that runs the tasks of a store's layer and of its `replicas`.
 
 use std::thread::{self, ThreadId};
 
@@ -30,7 +30,7 @@ impl TaskThread {
         let tasks = tasks.run(move |panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let cause = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("unknown");
-            error!(logger, "a task of the layer has panicked; the other tasks go on"; "cause" => cause);
+            error!(logger, "a task of the store has panicked; the other tasks go on"; "cause" => cause);
         });
         let work = move || {
             // The owner may be gone already.

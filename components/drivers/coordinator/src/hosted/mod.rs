@@ -32,6 +32,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use engine::StoreIdent;
+use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::{BoxFuture, Reply};
 use proto::cluster::refusal::Code;
@@ -48,7 +49,7 @@ pub use self::roster::{Entry, Roster};
 pub use self::shared::{Jobs, Surroundings};
 use self::shared::{Shared, State};
 pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal};
-use crate::Coordinator;
+use crate::{Coordinator, member_requests};
 
 /// A store's part of the hosted coordinator. Clones are the same. No function blocks, except [`new`](Self::new).
 #[derive(Clone)]
@@ -101,6 +102,9 @@ impl Hosted {
                 }
                 Err(error) => refusal(Code::Invalid, error),
             },
+            Some(question::Kind::Request(request)) => {
+                return Box::pin(member_requests::answer(self.coordinator(), request).map(Ok));
+            }
             None => refusal(Code::Invalid, "this release does not know the question: upgrade the store"),
         };
         Box::pin(ready(Ok(answer)))

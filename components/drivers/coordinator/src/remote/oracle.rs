@@ -1,0 +1,79 @@
+//! A member's coordinator as the oracle of its transactions.
+
+use std::future::ready;
+use std::sync::Weak;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use layer::Reply;
+use node::agent::CallErrorKind;
+use proto::remote;
+use proto::remote::request::Kind as Asked;
+use proto::remote::response::Kind as Told;
+use txn::Oracle;
+use types::{RequestError, SafePoints, Timestamp};
+
+use super::link::Link;
+
+const SENSELESS: RequestError = RequestError::ServerIsBusy { reason: "the coordinator's answer makes no sense" };
+
+#[derive(Clone)]
+pub(super) struct MemberOracle(pub(super) Weak<Link>);
+
+impl MemberOracle {
+    fn call(&self, asked: Asked) -> Reply<Told> {
+        let Some(link) = self.0.upgrade() else {
+            return Box::pin(ready(Err(RequestError::Invalid { reason: "the store is closed".to_owned() })));
+        };
+        let reason = match link.hosted.roster() {
+            Some(_) => "the coordinator does not serve: check that most of its voters run",
+            None => "the cluster has no coordinator yet: all first members must run, and ask for replicas",
+        };
+        Box::pin(link.call(asked).map(move |told| {
+            told.map_err(|error| match error.kind {
+                CallErrorKind::Refused(_) => RequestError::Invalid { reason: error.to_string() },
+                _ => RequestError::ServerIsBusy { reason },
+            })
+        }))
+    }
+}
+
+impl Oracle for MemberOracle {
+    fn timestamps(&self, count: u32) -> Reply<Timestamp> {
+        Box::pin(self.call(Asked::Timestamps(count)).map(|told| match told? {
+            Told::Timestamp(last) => Ok(Timestamp(last)),
+            _ => Err(SENSELESS),
+        }))
+    }
+
+    fn safe_points(&self) -> Reply<SafePoints> {
+        Box::pin(self.call(Asked::SafePoints(remote::Nothing {})).map(|told| match told? {
+            Told::SafePoints(remote::SafePoints { gc, txn }) => {
+                Ok(SafePoints { gc: Timestamp(gc), txn: Timestamp(txn) })
+            }
+            _ => Err(SENSELESS),
+        }))
+    }
+
+    fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
+        let oracle = self.clone();
+        Box::pin(async move {
+            if to.txn > to.gc {
+                oracle.call(Asked::AdvanceTxn(to.txn.0)).await?;
+            }
+            // The txn safe point comes along.
+            if to.gc > Timestamp::ZERO {
+                oracle.call(Asked::AdvanceGc(to.gc.0)).await?;
+            }
+            oracle.safe_points().await
+        })
+    }
+
+    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        Box::pin(
+            self.call(Asked::Barrier(remote::Barrier { name, timestamp: at.0, ttl_ms })).map(|told| told.map(drop)),
+        )
+    }
+}
