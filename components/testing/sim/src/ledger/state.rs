@@ -309,9 +309,11 @@ impl StateLedger {
     /// Reads a changed region's apply state.
     fn follow_records(&mut self, change: StateChange) -> Result<StateChange, String> {
         let record = self.pairs.get(&(Family::Meta, meta::apply_state_key(change.region)));
+        let was_system = change.before.as_ref().is_some_and(|before| before.descriptor.is_system());
+        let is_left = was_system && self.within(Family::Meta, &meta::record_keys(change.region)).next().is_some();
         match (self.regions.get_mut(&change.region), record) {
             (Some(account), Some(held)) => account.apply_state = ApplyState::decode(&held.value).map_err(unreadable)?,
-            (None, None) if self.within(Family::Meta, &meta::record_keys(change.region)).next().is_some() => {
+            (None, None) if is_left => {
                 return Err(format!("the system region {} is gone, and its records are left (C1)", change.region));
             }
             (None, None) => {}
