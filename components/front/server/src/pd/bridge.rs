@@ -3,36 +3,80 @@
 //! The coordinator answers by callbacks on the thread that steps it; each call waits for its own through a channel
 //! of one, so no thread of the runtime ever blocks. A client that went away drops its end, and the answer with it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use coordinator::{Coordinator, CoordinatorError, Reply, Request, Surroundings, View};
+use coordinator::{Coordinator, CoordinatorError, ROUTE_PATIENCE, Reply, Request, Surroundings, View};
 use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
 use slog::Logger;
 use tokio::sync::{oneshot, watch};
 use types::{ClusterId, ClusterKind, Instant, SafePoints};
 
-use super::member::Member;
+use super::commands::CommandStreams;
+use super::member::{Member, Members};
+use super::relay::Relay;
 
 /// What all services share; cheap to clone.
 #[derive(Clone)]
 pub(super) struct Bridge(Arc<Shared>);
 
+/// The process that serves.
+pub(super) enum Home {
+    Single(Coordinator, Member),
+    Store(Relay),
+}
+
 struct Shared {
-    coordinator: Coordinator,
-    member: Member,
+    home: Home,
+    /// A store gets its coordinator with its roster.
+    coordinator: OnceLock<Coordinator>,
+    commands: CommandStreams,
     around: Surroundings,
     /// Becomes true when the streams must end.
     closing: watch::Sender<bool>,
 }
 
 impl Bridge {
-    pub(super) fn new(coordinator: Coordinator, member: Member, around: Surroundings) -> Self {
-        Self(Arc::new(Shared { coordinator, member, around, closing: watch::Sender::new(false) }))
+    pub(super) fn new(home: Home, around: Surroundings) -> Self {
+        let (coordinator, commands) = Default::default();
+        let bridge = Self(Arc::new(Shared { home, coordinator, commands, around, closing: watch::Sender::new(false) }));
+        // The single coordinator gives commands before the first call.
+        drop(bridge.coordinator());
+        bridge
     }
 
-    pub(super) fn member(&self) -> &Member {
-        &self.0.member
+    /// The way to the leader, at a store.
+    pub(super) fn relay(&self) -> Option<&Relay> {
+        match &self.0.home {
+            Home::Single(..) => None,
+            Home::Store(relay) => Some(relay),
+        }
+    }
+
+    pub(super) fn commands(&self) -> &CommandStreams {
+        &self.0.commands
+    }
+
+    /// The members of the coordinator, with this process as their leader.
+    pub(super) fn members(&self) -> Result<Members, CoordinatorError> {
+        match &self.0.home {
+            Home::Single(_, member) => Ok(Members::alone(member.clone())),
+            Home::Store(relay) => Members::of_store(relay).ok_or(CoordinatorError::NotLeader),
+        }
+    }
+
+    fn coordinator(&self) -> Result<&Coordinator, CoordinatorError> {
+        if let Some(coordinator) = self.0.coordinator.get() {
+            return Ok(coordinator);
+        }
+        let coordinator = match &self.0.home {
+            Home::Single(coordinator, _) => coordinator.clone(),
+            Home::Store(relay) => relay.hosted.coordinator().ok_or(CoordinatorError::NotLeader)?,
+        };
+        Ok(self.0.coordinator.get_or_init(|| {
+            coordinator.send_commands_by(Arc::new(self.0.commands.clone()));
+            coordinator
+        }))
     }
 
     fn metrics(&self) -> &CoordinatorMetrics {
@@ -61,7 +105,7 @@ impl Bridge {
         let (tell, told) = oneshot::channel();
         // The receiver is gone when the client went away.
         let reply = Reply::new(move |outcome| drop(tell.send(outcome)));
-        self.0.coordinator.request(make(reply));
+        self.coordinator()?.request(make(reply));
         told.await.unwrap_or(Err(CoordinatorError::Undetermined))
     }
 
@@ -72,9 +116,27 @@ impl Bridge {
         query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
     ) -> Result<T, CoordinatorError> {
         let (tell, told) = oneshot::channel();
-        self.0.coordinator.query(move |view| drop(tell.send(view.and_then(query))));
+        self.coordinator()?.query(move |view| drop(tell.send(view.and_then(query))));
         // A coordinator that is lost drops the question.
         told.await.unwrap_or(Err(CoordinatorError::NotLeader))
+    }
+
+    /// Waits a short time for a report: a new leader of a hosted coordinator knows no region yet (C9).
+    pub(super) async fn wait_for(
+        &self,
+        is_known: impl Fn(View<'_>) -> bool + Send + 'static,
+    ) -> Result<(), CoordinatorError> {
+        if self.relay().is_none() {
+            return Ok(());
+        }
+        let (tell, told) = oneshot::channel();
+        self.coordinator()?.query_when(ROUTE_PATIENCE, is_known, move |view| drop(tell.send(view.map(drop))));
+        told.await.unwrap_or(Err(CoordinatorError::NotLeader))
+    }
+
+    /// Whether the coordinator of this process leads and serves.
+    pub(super) async fn serves(&self) -> bool {
+        self.cluster().await.is_ok()
     }
 
     /// The cluster, which only a coordinator that leads knows for sure.

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::bridge::Bridge;
 use super::call::check_cluster_id;
+use super::member::Member;
 use super::refusal::{Refusal, status};
 
 /// The one keyspace that there is, and its id.
@@ -81,7 +82,7 @@ impl EtcdService {
     fn header(&self, view: &View<'_>) -> etcdserverpb::ResponseHeader {
         etcdserverpb::ResponseHeader {
             cluster_id: view.cluster_id().0,
-            member_id: self.0.member().id(),
+            member_id: self.0.members().map_or(0, |members| members.leader.id()),
             revision: REVISION,
             raft_term: view.term().0,
         }
@@ -132,7 +133,8 @@ impl Cluster for EtcdService {
         let service = Self(self.0.clone());
         let looked = self.0.query(move |view| Ok(service.header(&view))).await.inspect_err(|_| measure.failed());
         let header = looked.map_err(|error| status(&error))?;
-        Ok(Response::new(MemberListResponse { header: Some(header), members: vec![self.0.member().to_etcd()] }))
+        let members = self.0.members().map_err(|error| status(&error))?.all().map(Member::to_etcd).collect();
+        Ok(Response::new(MemberListResponse { header: Some(header), members }))
     }
 }
 

@@ -1,8 +1,14 @@
-//! Who this member of the coordinator is.
+//! The members of the coordinator, as clients know them.
 
 use std::num::NonZeroU64;
 
 use proto::{etcdserverpb, pdpb};
+use types::StoreId;
+
+use super::relay::Relay;
+
+/// A member of a hosted coordinator has this name, followed by the id of its store.
+pub(super) const NAME_PREFIX: &str = "store-";
 
 /// What is wrong with the description of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,6 +75,46 @@ impl Member {
             client_ur_ls: vec![self.client_url.clone()],
             is_learner: false,
         }
+    }
+}
+
+/// All members of the coordinator.
+pub(super) struct Members {
+    pub(super) leader: Member,
+    followers: Vec<Member>,
+    /// The URLs of the seeds.
+    seeds: Vec<String>,
+}
+
+impl Members {
+    pub(super) fn alone(leader: Member) -> Self {
+        Self { leader, followers: Vec::new(), seeds: Vec::new() }
+    }
+
+    /// The voters of the system region, with this store as their leader.
+    pub(super) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
+        let url = |address: &str| format!("{}://{address}", if security.is_encrypted() { "https" } else { "http" });
+        let member = |store: StoreId| {
+            Member::new(NonZeroU64::new(store.0)?, &format!("{NAME_PREFIX}{store}"), &url(&hosted.address_of(store)?))
+                .ok()
+        };
+        let (own, roster) = (hosted.ident()?.store, hosted.roster()?);
+        let followers = roster.voters().filter(|voter| *voter != own).filter_map(member).collect();
+        Some(Self { leader: member(own)?, followers, seeds: seeds.iter().map(|seed| url(seed)).collect() })
+    }
+
+    /// The leader first.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Member> {
+        std::iter::once(&self.leader).chain(&self.followers)
+    }
+
+    /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have all
+    /// changed (C9).
+    pub(super) fn to_pd(&self) -> Vec<pdpb::Member> {
+        let mut members: Vec<_> = self.all().map(Member::to_pd).collect();
+        let others = self.seeds.iter().filter(|seed| self.all().all(|member| member.client_url != **seed));
+        members[0].client_urls.extend(others.cloned());
+        members
     }
 }
 

@@ -9,7 +9,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::bridge::Bridge;
-use super::commands::CommandStreams;
+use super::forward::Conversation;
 use super::heartbeat::HeartbeatExchange;
 use super::refusal::status;
 use super::regions::QueryExchange;
@@ -19,43 +19,43 @@ use super::{operators, regions, safe_points, stores, timestamps};
 /// The coordinator's service.
 pub(super) struct PdService {
     bridge: Bridge,
-    commands: CommandStreams,
     keepalive_interval: Duration,
 }
 
 impl PdService {
-    pub(super) fn new(bridge: Bridge, commands: CommandStreams, keepalive_interval: Duration) -> Self {
-        Self { bridge, commands, keepalive_interval }
-    }
-
-    /// The cluster, for a stream that begins: its requests are compared with it.
-    async fn cluster(&self) -> Result<types::ClusterId, Status> {
-        self.bridge.cluster().await.map_err(|error| status(&error))
+    pub(super) fn new(bridge: Bridge, keepalive_interval: Duration) -> Self {
+        Self { bridge, keepalive_interval }
     }
 }
 
 #[tonic::async_trait]
 impl Pd for PdService {
     async fn tso(&self, requests: Request<Streaming<TsoRequest>>) -> Result<Response<BoxStream<TsoResponse>>, Status> {
-        let (bridge, cluster) = (self.bridge.clone(), self.cluster().await?);
-        Ok(self.bridge.hold(TimestampExchange { bridge, cluster, requests: requests.into_inner() }))
+        let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
+        Ok(self.bridge.hold(TimestampExchange { conversation, requests: requests.into_inner() }))
     }
 
     async fn query_region(
         &self,
         requests: Request<Streaming<QueryRegionRequest>>,
     ) -> Result<Response<BoxStream<QueryRegionResponse>>, Status> {
-        let (bridge, cluster) = (self.bridge.clone(), self.cluster().await?);
-        Ok(self.bridge.hold(QueryExchange { bridge, cluster, requests: requests.into_inner() }))
+        let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
+        Ok(self.bridge.hold(QueryExchange { conversation, requests: requests.into_inner() }))
     }
 
     async fn region_heartbeat(
         &self,
         reports: Request<Streaming<RegionHeartbeatRequest>>,
     ) -> Result<Response<BoxStream<RegionHeartbeatResponse>>, Status> {
-        let (bridge, cluster) = (self.bridge.clone(), self.cluster().await?);
+        let (bridge, cluster) = (self.bridge.clone(), self.bridge.cluster().await.map_err(|error| status(&error))?);
         let reports = reports.into_inner();
-        Ok(self.bridge.hold(HeartbeatExchange::new(bridge, cluster, reports, &self.commands, self.keepalive_interval)))
+        Ok(self.bridge.hold(HeartbeatExchange::new(
+            bridge,
+            cluster,
+            reports,
+            self.bridge.commands(),
+            self.keepalive_interval,
+        )))
     }
 
     async fn report_buckets(

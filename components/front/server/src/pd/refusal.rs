@@ -3,13 +3,17 @@
 //! An error in the header is final for the request: clients hand it to their callers. A failed call makes them look for
 //! another member and try again. So what may succeed elsewhere or later fails the call, and the rest is in the header.
 
+use axum::Json;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use coordinator::CoordinatorError;
 use coordinator::convert::header_type;
 use placement::PlacementError;
 use proto::convert::ConvertError;
 use proto::pdpb;
 use proto::pdpb::ErrorType;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Why a call has no proper answer.
 #[derive(Clone, Debug)]
@@ -43,6 +47,25 @@ impl From<CoordinatorError> for Refusal {
 impl From<ConvertError> for Refusal {
     fn from(error: ConvertError) -> Self {
         Self::invalid(error)
+    }
+}
+
+/// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
+pub(super) fn failure(request: &HeaderMap, status: &Status) -> Response {
+    if request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return status.clone().into_http();
+    }
+    (http_status(status), Json(status.message())).into_response()
+}
+
+pub(super) fn http_status(status: &Status) -> StatusCode {
+    match status.code() {
+        Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::OutOfRange => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::FailedPrecondition => StatusCode::CONFLICT,
+        Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

@@ -3,17 +3,23 @@
 use bytes::Bytes;
 use coordinator::routing::MAX_SCAN_REGIONS;
 use coordinator::{CoordinatorError, RegionInfo, View};
+use futures::FutureExt;
 use observe::metrics::coordinator::CoordinatorRequest;
+use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use tonic::{Status, Streaming};
-use types::{ClusterId, KeyRange, RegionId};
+use types::{KeyRange, RegionId};
 
 use super::bridge::Bridge;
 use super::call::{answer, check_cluster};
 use super::exchange::Exchange;
+use super::forward::Conversation;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
 use coordinator::convert;
+
+/// A look-up waits for the routes of so many keys. The coordinator checks them again and again.
+const MAX_AWAITED_KEYS: usize = 16;
 
 async fn find(
     bridge: &Bridge,
@@ -28,11 +34,23 @@ async fn find(
     Ok(found.map(|info| convert::region_answer(&info)).unwrap_or_default())
 }
 
+/// Waits until these keys, and the keys before those, have routes.
+async fn wait_for_routes(bridge: &Bridge, keys: Vec<Bytes>, next_keys: Vec<Bytes>) -> Result<(), CoordinatorError> {
+    let are_known = move |view: View<'_>| {
+        // No key lies before the empty key.
+        let is_known = |key: &Bytes| key.is_empty() || view.route_before(key).is_some();
+        keys.iter().all(|key| view.route_at(key).is_some()) && next_keys.iter().all(is_known)
+    };
+    bridge.wait_for(are_known).await
+}
+
 pub(super) async fn by_key(bridge: Bridge, request: GetRegionRequest) -> Result<GetRegionResponse, Refusal> {
+    wait_for_routes(&bridge, vec![request.region_key.clone()], Vec::new()).await?;
     find(&bridge, move |view| view.route_at(&request.region_key)).await
 }
 
 pub(super) async fn by_next_key(bridge: Bridge, request: GetRegionRequest) -> Result<GetRegionResponse, Refusal> {
+    wait_for_routes(&bridge, Vec::new(), vec![request.region_key.clone()]).await?;
     find(&bridge, move |view| view.route_before(&request.region_key)).await
 }
 
@@ -82,6 +100,7 @@ fn behind(ranges: &[KeyRange], end: &Bytes) -> Vec<KeyRange> {
 pub(super) async fn scan_routes(bridge: Bridge, request: ScanRegionsRequest) -> Result<ScanRegionsResponse, Refusal> {
     let range = KeyRange { start: request.start_key, end: request.end_key };
     check_bootstrapped(&bridge).await?;
+    wait_for_routes(&bridge, vec![range.start.clone()], Vec::new()).await?;
     let limit = limit(request.limit);
     let scan = scan_all(&bridge, vec![range], limit, |view, ranges, limit| Ok(view.scan_routes(&ranges[0], limit)));
     let found = scan.await?;
@@ -102,6 +121,7 @@ pub(super) async fn batch_scan(
     let range = |range: proto::pdpb::KeyRange| KeyRange { start: range.start_key, end: range.end_key };
     let ranges: Vec<KeyRange> = request.ranges.into_iter().map(range).collect();
     check_bootstrapped(&bridge).await?;
+    wait_for_routes(&bridge, ranges.iter().take(1).map(|range| range.start.clone()).collect(), Vec::new()).await?;
     let contain_all = request.contain_all_key_range;
     let scan = scan_all(&bridge, ranges, limit(request.limit), move |view, ranges, limit| {
         view.batch_scan_routes(ranges, limit, contain_all)
@@ -112,8 +132,7 @@ pub(super) async fn batch_scan(
 
 /// A client's stream of look-ups.
 pub(super) struct QueryExchange {
-    pub(super) bridge: Bridge,
-    pub(super) cluster: ClusterId,
+    pub(super) conversation: Conversation,
     pub(super) requests: Streaming<QueryRegionRequest>,
 }
 
@@ -122,15 +141,25 @@ impl Exchange for QueryExchange {
 
     async fn next(&mut self) -> Result<Option<QueryRegionResponse>, Status> {
         let Some(request) = self.requests.message().await? else { return Ok(None) };
-        let measure = self.bridge.measure(CoordinatorRequest::Region);
-        check_cluster(&request, self.cluster).inspect_err(|_| measure.failed())?;
-        let outcome = query(&self.bridge, request).await.inspect_err(|_| measure.failed());
-        answer(self.cluster, outcome).map(Some)
+        let conversation @ Conversation { bridge, cluster, .. } = &self.conversation;
+        let measure = bridge.measure(CoordinatorRequest::Region);
+        let here = || async {
+            check_cluster(&request, *cluster)?;
+            answer(*cluster, query(bridge, request.clone()).await)
+        };
+        let there = |mut pd: PdClient<_>, one| async move { pd.query_region(one).await }.boxed();
+        let outcome = conversation.answer(&request, here, there).await;
+        if !outcome.as_ref().is_ok_and(|found| found.header.as_ref().is_some_and(|header| header.error.is_none())) {
+            measure.failed();
+        }
+        outcome.map(Some)
     }
 }
 
 async fn query(bridge: &Bridge, request: QueryRegionRequest) -> Result<QueryRegionResponse, Refusal> {
     let QueryRegionRequest { ids, keys, prev_keys, .. } = request;
+    let first = |keys: &[Bytes]| keys.iter().take(MAX_AWAITED_KEYS).cloned().collect();
+    wait_for_routes(bridge, first(&keys), first(&prev_keys)).await?;
     let ids: Vec<RegionId> = ids.into_iter().map(RegionId).collect();
     let query = move |view: View<'_>| {
         view.check_bootstrapped()?;

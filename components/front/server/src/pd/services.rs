@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::from_fn_with_state;
+use coordinator::hosted::Hosted;
 use coordinator::{Coordinator, CoordinatorError, Surroundings};
 use futures::FutureExt;
+use net::Security;
 use proto::coordinator::coordinator_server::CoordinatorServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -17,14 +20,16 @@ use crate::health::HealthService;
 use crate::http::Guard;
 use crate::status::StatusSource;
 
-use super::bridge::Bridge;
+use super::bridge::{Bridge, Home};
 use super::commands::CommandStreams;
 use super::compat::{EtcdService, KeyspaceService, MetaStorageService};
+use super::forward;
 use super::heartbeat::KEEPALIVE_INTERVAL;
 use super::http;
 use super::layout::LayoutService;
 use super::member::Member;
 use super::pd_service::PdService;
+use super::relay::Relay;
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
@@ -32,7 +37,6 @@ pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 /// The services of the coordinator's port.
 pub struct PdServices {
     bridge: Bridge,
-    commands: CommandStreams,
     keepalive_interval: Duration,
     metrics: Option<Arc<dyn StatusSource>>,
     guard: Guard,
@@ -44,10 +48,18 @@ impl PdServices {
     /// # Panics
     /// When there are services over it already.
     pub fn new(coordinator: Coordinator, member: Member, around: Surroundings) -> Self {
-        let commands = CommandStreams::default();
-        coordinator.send_commands_by(Arc::new(commands.clone()));
-        let bridge = Bridge::new(coordinator, member, around);
-        Self { bridge, commands, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
+        Self::at(Home::Single(coordinator, member), around)
+    }
+
+    /// The services for the port of a store, which has its own health service. They forward requests to the leader of the hosted
+    /// coordinator (C9). `seeds` are the addresses of `--join`.
+    pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, around: Surroundings) -> Self {
+        Self::at(Home::Store(Relay::new(hosted, seeds, security)), around)
+    }
+
+    fn at(home: Home, around: Surroundings) -> Self {
+        let bridge = Bridge::new(home, around);
+        Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
     }
 
     /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a coordinator's.
@@ -76,16 +88,19 @@ impl PdServices {
     /// accepts HTTP/1.
     pub fn routes(&self) -> Routes {
         let bridge = || self.bridge.clone();
-        let pd = PdService::new(bridge(), self.commands.clone(), self.keepalive_interval);
+        let pd = PdService::new(bridge(), self.keepalive_interval);
         let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(CoordinatorServer::new(LayoutService(bridge())))
             .add_service(KeyspaceServer::new(KeyspaceService(bridge())))
             .add_service(MetaStorageServer::new(MetaStorageService(bridge())))
             .add_service(KvServer::new(EtcdService(bridge())))
-            .add_service(ClusterServer::new(EtcdService(bridge())))
-            .add_service(self.health().into_server());
+            .add_service(ClusterServer::new(EtcdService(bridge())));
+        let routes = match self.bridge.relay() {
+            Some(_) => routes.into_axum_router().route_layer(from_fn_with_state(bridge(), forward::request)),
+            None => routes.add_service(self.health().into_server()).into_axum_router(),
+        };
         let paths = http::router(bridge(), self.metrics.clone(), self.guard.clone());
-        routes.into_axum_router().merge(paths).fallback(http::unknown).into()
+        routes.merge(paths).fallback(http::unknown).into()
     }
 
     /// Healthy is a coordinator that leads.
@@ -93,13 +108,13 @@ impl PdServices {
         let bridge = self.bridge.clone();
         HealthService::asking(&["pdpb.PD"], move || {
             let bridge = bridge.clone();
-            async move { bridge.cluster().await.is_ok() }.boxed()
+            async move { bridge.serves().await }.boxed()
         })
     }
 
     /// The way to give commands to stores.
     pub fn commands(&self) -> &CommandStreams {
-        &self.commands
+        self.bridge.commands()
     }
 
     /// Ends all streams, now and in future: a server that stops gently waits for them. Other calls are still answered.

@@ -11,11 +11,11 @@ use super::refusal::Refusal;
 use coordinator::convert;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
-    let member = bridge.member().to_pd();
+    let members = bridge.members()?;
     Ok(GetMembersResponse {
-        members: vec![member.clone()],
-        leader: Some(member.clone()),
-        etcd_leader: Some(member),
+        members: members.to_pd(),
+        leader: Some(members.leader.to_pd()),
+        etcd_leader: Some(members.leader.to_pd()),
         ..Default::default()
     })
 }

@@ -4,11 +4,11 @@ use coordinator::{CoordinatorError, Request, Timestamp};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb;
 use tonic::{Status, Streaming};
-use types::ClusterId;
 
 use super::bridge::Bridge;
 use super::call::{check_cluster, header};
 use super::exchange::Exchange;
+use super::forward::Conversation;
 use super::refusal::{Refusal, status};
 use coordinator::convert;
 
@@ -19,21 +19,18 @@ async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError
 /// A client's stream of timestamps. A stream cannot say an error in its answers' headers: clients that asked for
 /// timestamps take any answer for one. So every error ends it.
 pub(super) struct TimestampExchange {
-    pub(super) bridge: Bridge,
-    pub(super) cluster: ClusterId,
+    pub(super) conversation: Conversation,
     pub(super) requests: Streaming<pdpb::TsoRequest>,
 }
 
-impl TimestampExchange {
-    async fn answer(&self, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
-        check_cluster(request, self.cluster)?;
-        let newest = take(&self.bridge, request.count).await.map_err(|error| status(&error))?;
-        Ok(pdpb::TsoResponse {
-            header: Some(header(self.cluster, None)),
-            count: request.count,
-            timestamp: Some(convert::timestamp(newest)),
-        })
-    }
+async fn answer(conversation: &Conversation, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
+    check_cluster(request, conversation.cluster)?;
+    let newest = take(&conversation.bridge, request.count).await.map_err(|error| status(&error))?;
+    Ok(pdpb::TsoResponse {
+        header: Some(header(conversation.cluster, None)),
+        count: request.count,
+        timestamp: Some(convert::timestamp(newest)),
+    })
 }
 
 impl Exchange for TimestampExchange {
@@ -41,8 +38,11 @@ impl Exchange for TimestampExchange {
 
     async fn next(&mut self) -> Result<Option<pdpb::TsoResponse>, Status> {
         let Some(request) = self.requests.message().await? else { return Ok(None) };
-        let measure = self.bridge.measure(CoordinatorRequest::Timestamp);
-        self.answer(&request).await.inspect_err(|_| measure.failed()).map(Some)
+        let conversation = &self.conversation;
+        let measure = conversation.bridge.measure(CoordinatorRequest::Timestamp);
+        let here = || answer(conversation, &request);
+        let answer = conversation.answer(&request, here, |mut pd, one| Box::pin(async move { pd.tso(one).await }));
+        answer.await.inspect_err(|_| measure.failed()).map(Some)
     }
 }
 

@@ -2,13 +2,16 @@
 
 use axum::Json;
 use axum::extract::State;
+use coordinator::{StoreHealth, View};
 use serde_json::{Value, json};
+use types::StoreId;
 
 use super::Answer;
 use crate::pd::bridge::Bridge;
+use crate::pd::member::Member;
 
-fn shown(bridge: &Bridge) -> Value {
-    let member = bridge.member().to_pd();
+fn shown(member: &Member) -> Value {
+    let member = member.to_pd();
     json!({
         "name": member.name,
         "member_id": member.member_id,
@@ -29,26 +32,33 @@ pub(super) async fn status(State(bridge): State<Bridge>) -> Answer {
 }
 
 pub(super) async fn members(State(bridge): State<Bridge>) -> Answer {
-    let (cluster, member) = (bridge.cluster().await?, shown(&bridge));
+    let (cluster, members) = (bridge.cluster().await?, bridge.members()?);
     Ok(Json(json!({
         "header": { "cluster_id": cluster.0 },
-        "members": [member],
-        "leader": member,
-        "etcd_leader": member,
+        "members": members.all().map(shown).collect::<Vec<_>>(),
+        "leader": shown(&members.leader),
+        "etcd_leader": shown(&members.leader),
     })))
 }
 
 pub(super) async fn leader(State(bridge): State<Bridge>) -> Answer {
     bridge.cluster().await?;
-    Ok(Json(shown(&bridge)))
+    Ok(Json(shown(&bridge.members()?.leader)))
 }
 
 /// A coordinator that does not serve is refused here like everywhere: who asks may look at the status alone.
 pub(super) async fn health(State(bridge): State<Bridge>) -> Answer {
-    bridge.cluster().await?;
-    let mut member = shown(&bridge);
-    member["health"] = true.into();
-    Ok(Json(json!([member])))
+    let members = bridge.members()?;
+    let query = move |view: View<'_>| {
+        let with_health = |member: &Member| {
+            let is_up = || view.store(StoreId(member.id())).is_ok_and(|store| store.health == StoreHealth::Up);
+            let mut shown = shown(member);
+            shown["health"] = (*member == members.leader || is_up()).into();
+            shown
+        };
+        Ok(members.all().map(with_health).collect())
+    };
+    Ok(Json(bridge.query(query).await?))
 }
 
 pub(super) async fn version() -> Json<Value> {

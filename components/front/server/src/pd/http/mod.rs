@@ -3,6 +3,7 @@
 //! | path under `/pd/api/v1` | method | it does |
 //! |---|---|---|
 //! | `/cluster`, `/cluster/status`, `/members`, `/leader` | GET | tells of the cluster, and who the coordinator is |
+//! | `/leader/resign`, `/leader/transfer/{name}` | POST | gives the leadership of a hosted coordinator to another voter |
 //! | `/health`, `/ping`, `/version`, `/status` | GET | tells whether the coordinator serves, and which build it is |
 //! | `/stores` | GET | lists stores; `?state=up`, `offline` or `tombstone` chooses, once or more, else all but the last |
 //! | `/store/{id}` | GET | one of them |
@@ -27,7 +28,7 @@
 //!
 //! PD's other schedulers, its own rules and its store weights answer 501.
 //!
-//! Outside of that prefix are `/health`, `/ping`, `/version`, the process's `/status` and Prometheus' `/metrics`.
+//! Outside of that prefix are `/health`, `/ping`, `/version`, `/raftyard/coordinator`, the process's `/status` and Prometheus' `/metrics`.
 //!
 //! A cluster for transactions takes plain keys too, and answers with [encoded borders](coordinator::kind::border).
 //!
@@ -36,6 +37,7 @@
 mod balance;
 mod cluster;
 mod config;
+mod hosting;
 mod hot;
 mod operators;
 mod regions;
@@ -48,18 +50,17 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::{any, delete, get, post};
 use axum::{Json, Router};
 use coordinator::CoordinatorError;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::bridge::Bridge;
-use super::refusal::status;
+use super::forward;
+use super::refusal::{failure, http_status, status};
 use crate::http::Guard;
 use crate::http::guard::keep_out;
 use crate::http::refused::{self, Shape, from_hex, refuse};
@@ -75,6 +76,8 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/cluster/status", get(cluster::status))
         .route("/members", get(cluster::members))
         .route("/leader", get(cluster::leader))
+        .route("/leader/resign", post(hosting::resign))
+        .route("/leader/transfer/{name}", post(hosting::transfer))
         .route("/health", get(cluster::health))
         .route("/ping", get(async || ()))
         .route("/version", get(cluster::version))
@@ -109,8 +112,11 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/health", get(cluster::health))
         .route("/ping", get(async || ()))
         .route("/version", get(cluster::version))
-        .with_state(bridge)
-        .nest("/pd/api/v1", paths);
+        .route("/raftyard/coordinator/transfer/{store}", post(hosting::transfer))
+        .with_state(bridge.clone())
+        .nest("/pd/api/v1", paths)
+        .route_layer(from_fn_with_state(bridge.clone(), forward::request))
+        .route("/raftyard/coordinator", get(hosting::show).with_state(bridge));
     let around = match metrics {
         Some(source) => around
             .route("/metrics", get(crate::status::metrics).with_state(Arc::clone(&source)))
@@ -166,11 +172,7 @@ fn left_to_pd_server() -> Router<Bridge> {
 
 /// Where there is no path: gRPC's clients look for a status of their own.
 pub(super) async fn unknown(request: Request) -> Response {
-    let kind = request.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
-    if kind.starts_with(b"application/grpc") {
-        return tonic::Status::unimplemented("").into_http();
-    }
-    no_path().into_response()
+    failure(request.headers(), &tonic::Status::unimplemented("no such path"))
 }
 
 fn no_path() -> Refused {
@@ -206,13 +208,6 @@ fn done(message: &str) -> Json<Value> {
 
 impl From<CoordinatorError> for Refused {
     fn from(error: CoordinatorError) -> Self {
-        let code = match status(&error).code() {
-            Code::NotFound => StatusCode::NOT_FOUND,
-            Code::InvalidArgument => StatusCode::BAD_REQUEST,
-            Code::FailedPrecondition => StatusCode::CONFLICT,
-            Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        refuse(code, error)
+        refuse(http_status(&status(&error)), error)
     }
 }
