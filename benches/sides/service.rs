@@ -21,14 +21,16 @@ use crate::harness::wait;
 /// Longest that the stores may take to lead every region.
 const START: Duration = Duration::from_secs(60);
 
-/// Three stores and a coordinator, each a process.
+/// Three stores and a coordinator, each a process; or three stores that host the coordinator.
 pub struct Service {
-    /// The coordinator, then the stores.
+    /// The single coordinator, then the stores.
     processes: Vec<Process>,
     program: PathBuf,
     directory: PathBuf,
     /// The gRPC and status addresses of the stores, then those of the coordinator.
     addresses: Vec<(String, String)>,
+    /// Where clients and stores look for the coordinator.
+    endpoints: Vec<String>,
     /// `None` for a raw cluster. Otherwise the stores' settings, as environment variables without their prefix.
     transactional: Option<Vec<(&'static str, String)>>,
 }
@@ -65,16 +67,50 @@ impl Service {
         Ok(service)
     }
 
+    /// A transactional cluster of one region, whose stores host the coordinator.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn hosted(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
+        let settings = vec![("STORAGE__API", "txn".to_owned())];
+        let mut service = Self::plan(Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, Some(settings))?;
+        service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
+        service.start_stores()?;
+        let (security, body) = (Security::plain(), Bytes::from("{}"));
+        service.await_service(|service| {
+            let init = http::request(
+                &service.endpoints[0],
+                Method::Post,
+                "/raftyard/init",
+                Some(body.clone()),
+                START,
+                &security,
+            );
+            runtime.block_on(init).is_ok_and(|answer| answer.status == 200)
+        })?;
+        service.await_transactions(runtime)?;
+        Ok(service)
+    }
+
+    fn plan(
+        program: &Path,
+        directory: &Path,
+        transactional: Option<Vec<(&'static str, String)>>,
+    ) -> Result<Self, String> {
+        let addresses = free_addresses(2 * (REPLICAS + 1))?;
+        let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+        let endpoints = vec![addresses[REPLICAS].0.clone()];
+        let (program, directory) = (program.to_owned(), directory.to_owned());
+        Ok(Self { processes: Vec::new(), program, directory, addresses, endpoints, transactional })
+    }
+
     fn launch(
         program: &Path,
         directory: &Path,
         regions: usize,
         transactional: Option<Vec<(&'static str, String)>>,
     ) -> Result<Self, String> {
-        let addresses = free_addresses(2 * (REPLICAS + 1))?;
-        let addresses = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
-        let (program, directory) = (program.to_owned(), directory.to_owned());
-        let mut service = Self { processes: Vec::new(), program, directory, addresses, transactional };
+        let mut service = Self::plan(program, directory, transactional)?;
         let split_keys: Vec<String> =
             (1..regions).map(|region| String::from_utf8_lossy(&first_key(region)).into()).collect();
         let mut coordinator = service.command("coordinator", "coordinator", REPLICAS);
@@ -98,7 +134,7 @@ impl Service {
         for at in 0..REPLICAS {
             let name = format!("store-{at}");
             let mut store = self.command("server", &name, at);
-            store.args(["--pd-endpoints", &self.addresses[REPLICAS].0]);
+            store.args(["--pd-endpoints", &self.endpoints.join(",")]);
             store.envs(self.transactional.iter().flatten().map(|(name, value)| (format!("RAFTYARD__{name}"), value)));
             self.processes.push(Process::start(name, &mut store, &self.directory)?);
         }
@@ -167,8 +203,12 @@ impl Service {
         sum.ok_or_else(|| format!("no store has the metric {name}"))
     }
 
-    fn pd(&self, runtime: &Runtime) -> Result<PdClient, String> {
-        let endpoint = PdConfig::new([self.addresses[REPLICAS].0.clone()]);
+    /// A client of the coordinator.
+    ///
+    /// # Errors
+    /// When the coordinator does not answer.
+    pub fn pd(&self, runtime: &Runtime) -> Result<PdClient, String> {
+        let endpoint = PdConfig::new(self.endpoints.clone());
         runtime.block_on(PdClient::connect(endpoint, observe::discard_logger())).map_err(|error| error.to_string())
     }
 

@@ -12,6 +12,7 @@ mod regions;
 mod restart;
 mod snapshots;
 mod storm;
+mod timestamps;
 mod transactions;
 mod turns;
 mod unavailability;
@@ -55,6 +56,11 @@ pub const ALL: &[Target] = &[
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "TXN", what: "transactions against raw requests, and against etcd", measure: transactions::measure },
+    Target {
+        id: "TSO",
+        what: "timestamps of a hosted coordinator against the single one",
+        measure: timestamps::measure,
+    },
     Target { id: "SWEEPS", what: "updates with sweeps against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a walk wakes", measure: walks::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
