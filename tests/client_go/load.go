@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync/atomic"
+	"time"
 
 	"github.com/tikv/client-go/v2/rawkv"
 	"golang.org/x/sync/errgroup"
@@ -52,6 +54,10 @@ type load struct {
 // newLoad makes a load. Others may take part in its course: as many as said, beside its own workers.
 func newLoad(client *rawkv.Client, others int) *load {
 	load := &load{client: client, course: newCourse(writers + tallies*(workersPerTally+1) + keepers + others)}
+	// Without a pause the quick workers take most of two cores, and the test takes twice as long. `make chaos` has that time.
+	if os.Getenv("CHAOS_SEED") == "" {
+		load.course.pause = 200 * time.Millisecond
+	}
 	for number := 0; number < writers; number++ {
 		load.writers = append(load.writers, newWriter(number))
 	}

@@ -20,6 +20,8 @@ const (
 	keysPerSplit = 4
 	// Successful operators of each kind, in each round.
 	operatorsPerKind = 2
+	// What every worker does at least after the moves of a round.
+	stepsPerRound = 20
 	// How many copies of a region there are.
 	replicas = 3
 )
@@ -39,10 +41,6 @@ func checkMoves(ctx context.Context, endpoints []string) error {
 	}
 	defer mover.close()
 	load := newLoad(client, watchers)
-	// Without a pause the load takes most of two cores, and the moves take twice as long. `make chaos` has that time.
-	if os.Getenv("CHAOS_SEED") == "" {
-		load.course.pause = 200 * time.Millisecond
-	}
 	mover.cuts = load.cuts(mover.rng)
 	return load.run(ctx, endpoints, func(ctx context.Context, work *errgroup.Group) error {
 		for number := int64(0); number < watchers; number++ {
@@ -138,7 +136,7 @@ func (m *mover) round(ctx context.Context, load *load, when string) error {
 			}
 		}
 	}
-	if err := load.course.await(ctx, stepsPerMilestone); err != nil {
+	if err := load.course.await(ctx, stepsPerRound); err != nil {
 		return fmt.Errorf("the workers, %s: %w", when, err)
 	}
 	regions, err := m.regions(ctx)

@@ -10,6 +10,8 @@ use crate::support::foreign::{reason_not_here, skip};
 const CLIENT: &str = "client-java";
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/client_java");
+/// A program that runs for seconds gains less from the optimising compiler than that compiler costs.
+const SHORT_LIFE: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 /// Puts what the program is made of into a directory.
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
@@ -52,6 +54,7 @@ impl Program {
         let sources = fs::read_dir(SOURCES).unwrap().map(|entry| entry.unwrap().path());
         let sources = sources.filter(|path| path.extension().is_some_and(|extension| extension == "java"));
         let mut compile = Command::new("javac");
+        compile.args(SHORT_LIFE.map(|flag| format!("-J{flag}")));
         compile.arg("-d").arg(program.classes()).arg("-cp").arg(program.libraries().join("*")).args(sources);
         let compiled = run(&mut compile).unwrap();
         assert!(compiled.status.success(), "the program is wrong:\n{}", String::from_utf8_lossy(&compiled.stderr));
@@ -62,7 +65,7 @@ impl Program {
     pub fn command(&self, endpoints: &[String], mode: &str) -> Command {
         let path = std::env::join_paths([self.classes(), self.libraries().join("*")]).unwrap();
         let mut command = Command::new("java");
-        command.arg("-cp").arg(path).args(["Main", &endpoints.join(","), mode]);
+        command.args(SHORT_LIFE).arg("-cp").arg(path).args(["Main", &endpoints.join(","), mode]);
         command
     }
 
