@@ -174,7 +174,7 @@ fn a_write_that_waits_behind_a_refused_split_has_lost_its_tenure() {
     let Input::Request(Request::Write(mut bound)) = cluster.proposal(header, "bound") else { unreachable!() };
     bound.tenure = Some(tenure.expect("the member leads"));
     // Apply knows a later change of members, and so refuses the split.
-    let mut later = cluster.region_of(1);
+    let mut later = (*cluster.region_of(1)).clone();
     later.epoch.conf_ver += 1;
     let member = cluster.member(1);
     member.applier = RegionApplier::new(Arc::new(later), PeerId(1), member.apply_state());
