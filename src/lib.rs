@@ -1,7 +1,7 @@
 //! Raftyard: a multi-raft sharded storage engine.
 //!
-//! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a static cluster, with
-//! no coordinator; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`] between
+//! A program that embeds a replicated store stands on this crate: [`Store`] opens one member of a cluster that needs no other
+//! process; [`Network`] says how members reach each other: [`LocalNetwork`] within a process, [`TcpNetwork`] between
 //! several. `docs/embedding.md` is the guide.
 //!
 //! ```
@@ -27,7 +27,8 @@
 //! # }
 //! ```
 //!
-//! A [layer](mod@layer) of your own can serve requests at the leaders, in place of the raw operations.
+//! With [`Config::replicas`] members join and leave, and the cluster balances itself. [`Config::transactions`] adds serializable
+//! transactions over all keys: see [`Store::transact`]. A [layer](mod@layer) of your own can serve requests at the leaders, in place of the raw operations.
 //!
 //! Later versions may add variants to enums and fields to structs of options: match with `_ =>`, and fill the rest from
 //! `..Default::default()`. Data that a released version wrote opens in every later one.

@@ -1,6 +1,7 @@
 //! What is measured, id by id.
 
 mod bytes_written;
+mod embedded;
 mod garbage;
 mod idle;
 mod latency;
@@ -61,6 +62,7 @@ pub const ALL: &[Target] = &[
         what: "timestamps of a hosted coordinator against the single one",
         measure: timestamps::measure,
     },
+    Target { id: "EMBEDDED", what: "transactions of embedded stores against raw puts", measure: embedded::measure },
     Target { id: "SWEEPS", what: "updates with sweeps against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a walk wakes", measure: walks::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },

@@ -24,6 +24,8 @@ use crate::settings::Settings;
 pub struct Config {
     pub(crate) member: MemberConfig,
     pub(crate) replicas: Option<usize>,
+    pub(crate) transactions: bool,
+    pub(crate) life_time: Duration,
     pub(crate) timeout: Duration,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) store_config: StoreConfig,
@@ -53,6 +55,8 @@ impl Config {
                 layer: None,
             },
             replicas: None,
+            transactions: false,
+            life_time: txn::GcConfig::default().life_time,
             timeout: Duration::from_secs(10),
             network,
             store_config: StoreConfig::default(),
@@ -93,7 +97,7 @@ impl Config {
     ///
     /// When all members of a new or static cluster run with `replicas`, they begin to host a coordinator. That cannot be undone, and
     /// earlier releases cannot open the data afterwards. The number counts only at that moment, the largest if the members differ;
-    /// [`Cluster::set`](crate::Cluster::set) changes `replication.max-replicas` later.
+    /// [`set`](crate::ClusterHandle::set) changes `replication.max-replicas` later.
     #[must_use]
     pub fn replicas(mut self, replicas: usize) -> Self {
         self.replicas = Some(replicas);

@@ -5,7 +5,8 @@
 //! them to the leader of their region.
 //!
 //! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members, members join and
-//! leave, and the cluster balances itself.
+//! leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves [`Store::transact`] in place of the
+//! raw operations.
 //!
 //! Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking callers.
 //!
@@ -37,6 +38,9 @@ mod snapshot_sender;
 pub mod store;
 mod task_thread;
 mod timer_thread;
+mod transact;
+#[doc(hidden)]
+pub mod transactions;
 
 /// Requests to one region as values, so that a [`Network`] can carry them to the store that leads the region.
 pub mod request {
@@ -46,10 +50,13 @@ pub mod request {
 }
 
 pub use config::Config;
-pub use coordinator::remote::{Cluster, MemberInfo, MemberState, RouteInfo};
+// Under another name, because programs import this crate and `raftyard::testing` with `*`.
+pub use coordinator::remote::{Cluster as ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
 pub use node::route::{Operation, Reader, Snapshot, Timers, operation, snapshot};
 pub use node::{Error, StoreFailure, error, failure};
 pub use settings::Settings;
 pub use store::{Attached, ScanOptions, Store, Swap, WriteBatch};
+pub use txn::{Error as TxnError, GcStatus, Isolation, Pending, Transaction, TxnOperation, TxnOptions};
+pub use types::{SafePoints, Timestamp};

@@ -6,5 +6,5 @@
 
 pub use {
     apply, bytes, coordinator, engine, engine_rocks, layer, lease, node, observe, proto, region, routes, runtime, slog,
-    snapshot, store, types,
+    snapshot, store, txn, types,
 };

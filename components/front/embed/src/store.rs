@@ -25,6 +25,7 @@ use crate::engines;
 use crate::job_thread::JobThread;
 use crate::task_thread::TaskThread;
 use crate::timer_thread::TimerThread;
+use crate::transactions::{Transactions, Unstarted, border};
 
 /// How long a member that joins with replicas waits for its admission when it is opened, and how often it looks.
 const ADMISSION_WAIT: Duration = Duration::from_secs(4);
@@ -64,8 +65,10 @@ pub struct Store {
     tasks: Option<TaskThread>,
     jobs: Option<JobThread>,
     running: Option<RunningStore>,
-    node: StaticNode,
+    /// The simulator has a share in it.
+    node: Arc<StaticNode>,
     cluster: Cluster,
+    pub(crate) transactions: Option<Transactions>,
     metrics: Registry,
     /// Ends the waits of operations that are still under way when the store is gone.
     _timer: Option<TimerThread>,
@@ -94,7 +97,8 @@ impl Store {
     /// # Errors
     /// See [`Error`]: a wrong configuration, a directory that belongs to another member or is in use, damaged data, a disk
     /// that is not the one which the other members know, a member that was created with other settings.
-    pub fn open(config: Config) -> Result<Self, Error> {
+    pub fn open(mut config: Config) -> Result<Self, Error> {
+        let unstarted = Unstarted::configure(&mut config)?;
         // Before the engines are opened: a wrong configuration creates no directory.
         config.member.first_regions()?;
         config.settings.check().map_err(Error::Config)?;
@@ -138,9 +142,10 @@ impl Store {
         };
         let (mut node, cluster, running) =
             open_member(&member, replicas, store_config, environment, |store| store.start(&ThreadSpawner))?;
-        let tasks = node.take_tasks();
+        let (tasks, node, running) = (node.take_tasks(), Arc::new(node), Some(running));
+        let transactions = unstarted.map(|unstarted| unstarted.start(&node, &cluster, config.timeout, &logger));
         // Before the next step that can fail: a dropped `Store` leaves the network.
-        let mut store = Self { tasks: None, jobs, running: Some(running), node, cluster, metrics, _timer: Some(timer) };
+        let mut store = Self { tasks: None, jobs, running, node, cluster, transactions, metrics, _timer: Some(timer) };
         store.tasks = tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
         if member.joins && config.replicas.is_some() {
             store.await_admission();
@@ -171,13 +176,18 @@ impl Store {
     /// The same for a node whose driver also runs the tasks of its layer.
     #[doc(hidden)]
     pub fn of_node(node: StaticNode, metrics: Registry) -> Self {
-        Self::of_member(node, Cluster::default(), metrics)
+        Self::of_member(Arc::new(node), Cluster::default(), None, metrics)
     }
 
     /// The same for the results of [`open_member`].
     #[doc(hidden)]
-    pub fn of_member(node: StaticNode, cluster: Cluster, metrics: Registry) -> Self {
-        Self { tasks: None, jobs: None, running: None, node, cluster, metrics, _timer: None }
+    pub fn of_member(
+        node: Arc<StaticNode>,
+        cluster: Cluster,
+        transactions: Option<Transactions>,
+        metrics: Registry,
+    ) -> Self {
+        Self { tasks: None, jobs: None, running: None, node, cluster, transactions, metrics, _timer: None }
     }
 
     /// The members, regions and settings of a cluster with [`replicas`](Config::replicas).
@@ -259,7 +269,8 @@ impl Store {
     /// `Undetermined` when the time
     /// was over before the answer came.
     pub fn split<K: Into<Bytes>>(&self, keys: impl IntoIterator<Item = K>) -> Operation<()> {
-        self.node.writer().split(keys)
+        let stored = |key: K| if self.transactions.is_some() { border(key.into()) } else { key.into() };
+        self.node.writer().split(keys.into_iter().map(stored))
     }
 
     /// Has all regions live on store `to` instead of store `from`, whose disk is lost or which leaves. The new member was opened with
