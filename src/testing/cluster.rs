@@ -9,16 +9,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use embed::layer::Layer;
+use embed::parts::coordinator::config::MAX_REPLICAS;
 use embed::parts::node::layers::AnyLayer;
+use embed::transactions::border;
 use sim::run::Settings;
-use sim::{Profile, Report};
+use sim::{Guests, Members, Profile, Report};
 use types::{Instant, StoreId};
 
 use super::node::Node;
-use super::residents::Residents;
+use super::residents::{Residents, Service};
 
 /// How long [`Cluster::on`] waits for a program, by the simulation's clock.
 const PROGRAM_BOUND: Duration = Duration::from_secs(300);
+
+/// The simulator names the machines of a fault by the bits of one number.
+const MOST_MACHINES: usize = 58;
+
+/// Short, so that a scenario collects old versions.
+const LIFE_TIME: Duration = Duration::from_secs(30);
 
 /// What a cluster looks like, and its seed.
 #[derive(Clone, Debug)]
@@ -27,14 +35,17 @@ pub struct Scenario {
     settings: Settings,
     split_keys: Vec<Bytes>,
     timeout: Duration,
-    layer: Option<AnyLayer>,
+    service: Service,
+    replicas: Option<usize>,
+    spares: usize,
 }
 
 impl Scenario {
     /// Three stores and one region, from a seed.
     pub fn new(seed: u64) -> Self {
         let settings = Settings { stores: 3, regions: 1, ..Settings::new(seed, Profile::Calm) };
-        Self { settings, split_keys: Vec::new(), timeout: Duration::from_secs(10), layer: None }
+        let timeout = Duration::from_secs(10);
+        Self { settings, split_keys: Vec::new(), timeout, service: Service::Raw, replicas: None, spares: 0 }
     }
 
     /// How many stores the cluster has, 1 to 9.
@@ -59,8 +70,43 @@ impl Scenario {
     /// Gives the stores a [layer](mod@crate::layer), like [`Config::layer`](crate::Config::layer). `make` is called for each process,
     /// so a crash loses the state of the layer. Programs get the host from [`Store::host`](crate::Store::host).
     pub fn layer<L: Layer>(mut self, make: impl Fn() -> L + Send + Sync + 'static) -> Self {
-        self.layer = Some(AnyLayer::new(make));
+        self.service = Service::Layer(AnyLayer::new(make));
         self
+    }
+
+    /// Gives the stores transactions in place of a layer, like [`Config::transactions`](crate::Config::transactions). That implies
+    /// [`replicas`](Self::replicas). Old versions stay for 30 simulated seconds.
+    pub fn transactions(mut self) -> Self {
+        self.service = Service::Transactions(LIFE_TIME);
+        self
+    }
+
+    /// Gives the stores a coordinator of their own, like [`Config::replicas`](crate::Config::replicas). Members can then
+    /// [join](Cluster::join) and [leave](Cluster::remove). A member that loses its disk is removed, and a new one joins in its place.
+    pub fn replicas(mut self, replicas: usize) -> Self {
+        self.replicas = Some(replicas);
+        self
+    }
+
+    /// How many members can [join](Cluster::join); none by default. Faults strike the unused machines too, so ask for few more than
+    /// you need.
+    pub fn spares(mut self, spares: usize) -> Self {
+        self.spares = spares;
+        self
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let stores = self.settings.stores;
+        match (&self.service, self.replicas) {
+            (_, Some(replicas)) if !(1..=stores.min(MAX_REPLICAS)).contains(&replicas) => {
+                Err(format!("Scenario::replicas is {replicas}: give 1 to {}", stores.min(MAX_REPLICAS)))
+            }
+            _ if stores.saturating_add(self.spares) > MOST_MACHINES => {
+                Err(format!("a scenario has at most {MOST_MACHINES} stores and spares: give fewer"))
+            }
+            (Service::Layer(layer), _) => layer.check(&self.split_keys).map_err(|error| error.to_string()),
+            _ => Ok(()),
+        }
     }
 
     /// Plays a scenario. Behind it everything is healed, and the simulator's own checkers judge the stores.
@@ -68,18 +114,32 @@ impl Scenario {
     /// # Errors
     /// What `play` says, what it panicked with, or what was wrong with the stores.
     pub fn run(&self, play: impl FnOnce(&mut Cluster<'_, '_>) -> Result<(), String>) -> Result<Report, Box<Failure>> {
-        if let Some(layer) = &self.layer
-            && let Err(error) = layer.check(&self.split_keys)
-        {
-            let (seed, what) = (self.settings.seed, error.to_string());
-            return Err(Box::new(Failure { seed, what, at: Instant::ORIGIN, trace: String::new() }));
+        let Self { settings, timeout, spares, .. } = *self;
+        if let Err(what) = self.check() {
+            return Err(Box::new(Failure { seed: settings.seed, what, at: Instant::ORIGIN, trace: String::new() }));
         }
-        let residents = Residents::new(self.settings.seed, self.timeout, self.layer.clone());
-        let guests = Box::new(residents.clone());
-        sim::scenario(&self.settings, self.split_keys.clone(), guests, |cluster| {
-            play(&mut Cluster { cluster, residents })
-        })
-        .map_err(|failure| {
+        let residents = Residents::new(settings.seed, timeout, self.service.clone());
+        let (mut split_keys, mut replicas) = (self.split_keys.clone(), self.replicas);
+        if let Service::Transactions(_) = self.service {
+            split_keys = split_keys.into_iter().map(border).collect();
+            replicas.get_or_insert(settings.stores.min(MAX_REPLICAS));
+        }
+        let played = match replicas {
+            None => sim::scenario(&settings, split_keys, Box::new(residents.clone()), |cluster| {
+                play(&mut Cluster { cluster, residents })
+            }),
+            Some(replicas) => {
+                let (kind, programs) = (residents.kind(), Rc::new(residents.clone()));
+                let members = Members { replicas, spares, kind, timeout, programs };
+                sim::scenario_of_members(&settings, split_keys, members, |cluster| {
+                    play(&mut Cluster { cluster, residents: residents.clone() })?;
+                    // The cluster must come to rest, and programs end only with their processes.
+                    residents.forget_programs();
+                    cluster.stores().into_iter().try_for_each(|store| cluster.kill(store, false))
+                })
+            }
+        };
+        played.map_err(|failure| {
             let sim::Failure { what, at, trace, .. } = *failure;
             Box::new(Failure { seed: self.settings.seed, what, at, trace })
         })
@@ -134,7 +194,25 @@ pub struct Cluster<'a, 'b> {
 }
 
 impl Cluster<'_, '_> {
-    /// The ids of its stores.
+    /// Turns a [spare](Scenario::spares) machine on, and returns the id of its member. The member joins while time passes, and then
+    /// gets its share of the regions.
+    ///
+    /// # Errors
+    /// When the scenario has no [`replicas`](Scenario::replicas), or no spare machine is left.
+    pub fn join(&mut self) -> Result<StoreId, String> {
+        self.cluster.join()
+    }
+
+    /// Begins to remove a member. Its regions move away while time passes, and then its process ends for good.
+    /// [`serve`](Self::serve) waits for that.
+    ///
+    /// # Errors
+    /// When the scenario has no [`replicas`](Scenario::replicas), the member has not joined yet, or too few members would stay.
+    pub fn remove(&mut self, store: StoreId) -> Result<(), String> {
+        self.cluster.remove(store)
+    }
+
+    /// The ids of its stores, without those that leave.
     pub fn stores(&self) -> Vec<StoreId> {
         self.cluster.stores()
     }
@@ -205,7 +283,8 @@ impl Cluster<'_, '_> {
     }
 
     /// From now on regions split, change their members, and come and go whenever the cluster is
-    /// [disturbed](Self::disturb), as often as the seed says.
+    /// [disturbed](Self::disturb), as often as the seed says. With [`replicas`](Scenario::replicas) this does nothing: the
+    /// coordinator moves regions in any case.
     pub fn let_regions_move(&mut self) {
         self.cluster.let_regions_move();
     }

@@ -22,7 +22,8 @@
 //! ```
 //!
 //! Beside what the scenario says, the simulator's own checkers watch the stores. `docs/testing.md` tells what is
-//! simulated and what is not, and `examples/counter.rs` finds a bug in a small service.
+//! simulated and what is not, and `examples/counter.rs` finds a bug in a small service. `examples/bank.rs` does so with
+//! [transactions](Scenario::transactions), and with members that [join](Cluster::join) and [leave](Cluster::remove).
 //!
 //! What a program must not do, because the same seed would not do the same again: look at a real clock, take random numbers from
 //! elsewhere than [`Node::random`], start threads, iterate over unordered maps, block.

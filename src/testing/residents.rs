@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use embed::parts::node::StaticNode;
 use embed::parts::node::layers::AnyLayer;
+use embed::transactions::Unstarted;
 use embed::{Store, Timers};
 use futures::executor::LocalPool;
 use futures::future::LocalBoxFuture;
 use observe::Registry;
-use sim::{Guests, Host};
+use sim::{Guests, Host, OpenMember, Programs};
 use types::seed::{Rng, Seed};
 use types::{ClusterKind, Instant, StoreId};
 
@@ -30,24 +31,36 @@ pub(super) struct Residents(Rc<RefCell<Inner>>);
 struct Inner {
     seed: Seed,
     timeout: Duration,
-    layer: Option<AnyLayer>,
+    service: Service,
+    /// The transactions of the member that is being opened.
+    opening: Option<Unstarted>,
     /// Counts processes, for their streams of random numbers.
     processes: u64,
     programs: Vec<Program>,
+    nodes: BTreeMap<StoreId, Node>,
     homes: BTreeMap<StoreId, Home>,
 }
 
+/// What the stores serve.
+#[derive(Clone, Debug)]
+pub(super) enum Service {
+    Raw,
+    Layer(AnyLayer),
+    /// With the life time of old versions.
+    Transactions(Duration),
+}
+
+/// Runs the programs beside a store without `replicas`. A member with `replicas` runs them among its own tasks.
 struct Home {
-    node: Node,
     pool: LocalPool,
     timers: Timers,
     network: WireNetwork,
 }
 
 impl Residents {
-    pub(super) fn new(seed: u64, timeout: Duration, layer: Option<AnyLayer>) -> Self {
-        let inner =
-            Inner { seed: Seed(seed), timeout, layer, processes: 0, programs: Vec::new(), homes: BTreeMap::new() };
+    pub(super) fn new(seed: u64, timeout: Duration, service: Service) -> Self {
+        let (programs, nodes, homes) = Default::default();
+        let inner = Inner { seed: Seed(seed), timeout, service, opening: None, processes: 0, programs, nodes, homes };
         Self(Rc::new(RefCell::new(inner)))
     }
 
@@ -58,15 +71,20 @@ impl Residents {
     {
         let program: Program = Box::new(move |node| Box::pin(program(node)));
         let mut inner = self.0.borrow_mut();
-        for home in inner.homes.values() {
-            home.start(&program);
+        for node in inner.nodes.values() {
+            node.spawn(program(node.clone()));
         }
         inner.programs.push(program);
     }
 
+    /// Starts no program in later processes.
+    pub(super) fn forget_programs(&self) {
+        let _programs = std::mem::take(&mut self.0.borrow_mut().programs);
+    }
+
     /// The process of a store, if it runs.
     pub(super) fn node(&self, store: StoreId) -> Option<Node> {
-        self.0.borrow().homes.get(&store).map(|home| home.node.clone())
+        self.0.borrow().nodes.get(&store).cloned()
     }
 
     fn remove(&self, store: StoreId) -> Option<Home> {
@@ -74,28 +92,64 @@ impl Residents {
     }
 }
 
-impl Home {
-    fn start(&self, program: &Program) {
-        self.node.spawn(program(self.node.clone()));
+impl Inner {
+    /// The random numbers of a new process.
+    fn chance(&mut self, store: StoreId) -> Rng {
+        self.processes += 1;
+        Rng::new(self.seed.hash(&[store.0, self.processes]))
+    }
+
+    fn start_programs(&mut self, node: Node) {
+        for program in &self.programs {
+            node.spawn(program(node.clone()));
+        }
+        self.nodes.insert(node.id(), node);
+    }
+}
+
+impl Programs for Residents {
+    fn layer(&self, store: StoreId) -> Option<AnyLayer> {
+        let inner = &mut *self.0.borrow_mut();
+        match &inner.service {
+            Service::Raw => None,
+            Service::Layer(layer) => Some(layer.clone()),
+            Service::Transactions(life_time) => {
+                Some(inner.opening.insert(Unstarted::new(store, *life_time, &Registry::new())).layer())
+            }
+        }
+    }
+
+    fn started(&self, OpenMember { node, cluster, timers, clock, spawner }: OpenMember) {
+        let (id, mut inner) = (node.store().ident().store, self.0.borrow_mut());
+        let logger = observe::discard_logger();
+        let transactions = inner.opening.take().map(|opening| opening.start(&node, &cluster, inner.timeout, &logger));
+        let (store, chance) = (Store::of_member(node, cluster, transactions, Registry::new()), inner.chance(id));
+        inner.start_programs(Node::new(id, store, timers, clock, spawner, chance));
+    }
+
+    fn ended(&self, store: StoreId) {
+        let _node = self.0.borrow_mut().nodes.remove(&store);
     }
 }
 
 impl Guests for Residents {
     fn kind(&self) -> ClusterKind {
-        let layer = &self.0.borrow().layer;
-        layer.as_ref().map_or(ClusterKind::Raw, |layer| layer.kind().expect("the scenario has checked the name"))
+        match &self.0.borrow().service {
+            Service::Raw => ClusterKind::Raw,
+            Service::Layer(layer) => layer.kind().expect("the scenario has checked the name"),
+            Service::Transactions(_) => ClusterKind::TXN,
+        }
     }
 
     fn moved_in(&mut self, host: Host) {
         // Gone again in the same breath: there is nothing to live in.
         let Some(store) = host.store().upgrade() else { return };
         let mut inner = self.0.borrow_mut();
-        inner.processes += 1;
-        let mut chance = Rng::new(inner.seed.hash(&[host.id().0, inner.processes]));
+        let mut chance = inner.chance(host.id());
         let (pool, timers) = (LocalPool::new(), Timers::new(host.clock()));
         let network = WireNetwork::new(host.clone());
         let mut member = StaticNode::attach(store, Arc::new(network.clone()), timers.clone(), inner.timeout);
-        if let Some(layer) = &inner.layer {
+        if let Service::Layer(layer) = &inner.service {
             member.attach_layer(layer, chance.next_u64());
         }
         let tasks = member.take_tasks();
@@ -105,11 +159,8 @@ impl Guests for Residents {
             // A panic of a task fails the scenario.
             node.spawn(tasks.run(|panic| std::panic::resume_unwind(panic)));
         }
-        let home = Home { node, pool, timers, network };
-        for program in &inner.programs {
-            home.start(program);
-        }
-        inner.homes.insert(host.id(), home);
+        inner.start_programs(node);
+        inner.homes.insert(host.id(), Home { pool, timers, network });
     }
 
     fn moved_out(&mut self, store: StoreId) {
@@ -118,6 +169,7 @@ impl Guests for Residents {
         if let Some(home) = &home {
             home.network.close();
         }
+        self.ended(store);
         drop(home);
     }
 

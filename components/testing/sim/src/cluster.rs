@@ -3,16 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{Instant, StoreId};
+use types::{ClusterKind, Instant, StoreId};
 
 use crate::chance::Dice;
 use crate::faults::{Fault, Faults};
-use crate::guests::Guests;
+use crate::guests::{Guests, NoGuests};
 use crate::moves::Moves;
 use crate::profile::Profile;
-use crate::run::{Failure, Report, Settings, caught};
+use crate::run::{Failure, LIVENESS_BOUND, Report, Settings, caught};
 use crate::shape::Shape;
 use crate::simulation::Simulation;
+use crate::static_mode::{Growth, Members};
+
+const FIXED: &str = "the stores of this cluster are fixed: give the scenario `replicas`";
 
 /// Runs a scenario on a cluster with guests. When it is over everything is healed, and the store's own checkers judge the
 /// whole run.
@@ -29,30 +32,55 @@ pub fn scenario(
     scenario: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
 ) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
-    let mut shape =
-        Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
-    // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
-    shape.store.reads.max_inline_keys = 0;
+    let mut shape = shape(settings, split_keys, guests.kind());
     shape.balances = false;
-    shape.kind = guests.kind();
-    let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
-    let simulation = Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose);
-    caught(settings, simulation, |simulation| {
+    caught(settings, prepare(settings, shape, guests), |simulation| {
         simulation.admit_guests();
         simulation.found()?;
         let mut cluster = Cluster { simulation, regions_move: false };
         scenario(&mut cluster)?;
-        let settles = cluster.settles();
         cluster.simulation.dismiss_guests();
-        cluster.heal();
-        cluster.serve()?;
-        if settles {
-            simulation.come_to_rest_settled()?;
-        } else {
-            simulation.come_to_rest()?;
-        }
-        simulation.finish()
+        cluster.finish()
     })
+}
+
+/// The same on embedded members with `replicas`. The scenario begins when they have their coordinator, and must end its programs.
+///
+/// # Errors
+/// The same.
+pub fn scenario_of_members(
+    settings: &Settings,
+    split_keys: Vec<Bytes>,
+    members: Members,
+    scenario: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
+) -> Result<Report, Box<Failure>> {
+    let _guard = runtime::clock::simulate();
+    let mut shape = shape(settings, split_keys, members.kind);
+    shape.allow_growth(members.replicas, members.spares);
+    let mut simulation = prepare(settings, shape, Box::new(NoGuests));
+    let growth = Growth::by_hand(settings.stores);
+    simulation.make_static(Dice::fork(settings.seed, "static", 1), Some(growth), Some(members));
+    caught(settings, simulation, |simulation| {
+        simulation.found_static();
+        simulation.await_coordinator(LIVENESS_BOUND)?;
+        let mut cluster = Cluster { simulation, regions_move: false };
+        scenario(&mut cluster)?;
+        cluster.finish()
+    })
+}
+
+fn shape(settings: &Settings, split_keys: Vec<Bytes>, kind: ClusterKind) -> Shape {
+    let mut shape =
+        Shape::with_split_keys(settings.stores, split_keys, false, &mut Dice::fork(settings.seed, "shape", 0));
+    // A guest's read must take simulated time. Otherwise a guest that reads in a loop would stop the clock.
+    shape.store.reads.max_inline_keys = 0;
+    shape.kind = kind;
+    shape
+}
+
+fn prepare(settings: &Settings, shape: Shape, guests: Box<dyn Guests>) -> Simulation {
+    let faults = Faults::new(Profile::Calm, Dice::fork(settings.seed, "faults", 0));
+    Simulation::new(settings.seed, shape, faults, None, guests, settings.verbose)
 }
 
 /// A running cluster. Time passes in it only while one of these functions runs.
@@ -63,15 +91,50 @@ pub struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
-    /// The ids of its stores.
+    /// Heals everything, and lets the checkers judge.
+    fn finish(mut self) -> Result<(), String> {
+        let settles = self.settles();
+        self.heal();
+        self.serve()?;
+        if settles {
+            self.simulation.come_to_rest_settled()?;
+        } else {
+            self.simulation.come_to_rest()?;
+        }
+        self.simulation.finish()
+    }
+
+    fn has_members(&self) -> bool {
+        self.simulation.static_cluster.is_some()
+    }
+
+    /// Turns a spare machine on. It joins while time passes.
+    ///
+    /// # Errors
+    /// When the members have no `replicas`, or no spare machine is left.
+    pub fn join(&mut self) -> Result<StoreId, String> {
+        if self.has_members() { self.simulation.join_member() } else { Err(FIXED.to_owned()) }
+    }
+
+    /// Has a member removed while time passes. Then its machine is turned off.
+    ///
+    /// # Errors
+    /// When the members have no `replicas`, the store is none of them, or too few would stay.
+    pub fn remove(&mut self, store: StoreId) -> Result<(), String> {
+        if self.has_members() { self.simulation.remove_member(store) } else { Err(FIXED.to_owned()) }
+    }
+
+    /// The ids of its stores, without those that leave.
     pub fn stores(&self) -> Vec<StoreId> {
+        if self.has_members() {
+            return self.simulation.staying_members();
+        }
         (1..=self.simulation.shape.stores as u64).map(StoreId).collect()
     }
 
     /// The stores that have not lost their disks for good. Faults take a minority of them at most.
     pub fn living(&self) -> Vec<StoreId> {
-        let nodes = self.simulation.nodes.iter().take(self.simulation.shape.stores);
-        nodes.filter(|node| node.loss.is_none()).map(|node| node.store).collect()
+        self.stores().into_iter().filter(|store| self.simulation.nodes[self.node(*store)].loss.is_none()).collect()
     }
 
     /// The simulation's own time, which no store sees.
@@ -102,7 +165,8 @@ impl Cluster<'_> {
     /// From now on regions split, change their members and come and go whenever the cluster is [disturbed](Self::disturb), as
     /// often as the seed says. The coordinator's schedulers move leaders and replicas too, also between disturbances.
     pub fn let_regions_move(&mut self) {
-        self.regions_move = true;
+        // The coordinator of members moves their regions in any case.
+        self.regions_move = !self.has_members();
         self.simulation.shape.balances = true;
     }
 
@@ -142,7 +206,7 @@ impl Cluster<'_> {
 
     /// Whether regions have moved, and come to an end of it in peace. Where a disk was lost nobody takes its place.
     fn settles(&self) -> bool {
-        self.regions_move && self.living().len() == self.simulation.shape.stores
+        self.has_members() || self.regions_move && self.living().len() == self.simulation.shape.stores
     }
 
     /// Ends a store's process without warning; with its machine, what was not synced may be lost. It is started again
@@ -178,7 +242,7 @@ impl Cluster<'_> {
     /// # Panics
     /// When there is no such store.
     fn node(&self, store: StoreId) -> usize {
-        assert!((1..=self.simulation.shape.stores as u64).contains(&store.0), "there is no store {store}");
+        assert!((1..=self.simulation.shape.machines as u64).contains(&store.0), "there is no store {store}");
         store.0 as usize - 1
     }
 }

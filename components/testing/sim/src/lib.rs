@@ -76,10 +76,11 @@ mod wire;
 pub mod workload;
 
 pub use self::txn::Api;
-pub use cluster::{Cluster, scenario};
+pub use cluster::{Cluster, scenario, scenario_of_members};
 pub use guests::{Guests, Host};
 pub use hosting::WayIn;
 pub use observation::{DiskContent, Event, Observation};
 pub use profile::Profile;
 pub use races::Topic;
 pub use run::{Failure, Report, Settings, run};
+pub use static_mode::{Members, OpenMember, Programs};

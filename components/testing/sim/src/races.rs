@@ -64,11 +64,15 @@ pub enum Topic {
     Burial,
     /// The disk of one store is slow for many seconds.
     SlowDisk,
+    /// In the profile `static`: the members ask for `replicas`, and one loses its disk before it has registered.
+    Replicas,
+    /// In the profile `static`: the cluster grows to 30 members and shrinks again, while the faults go on.
+    Growth,
 }
 
 impl Topic {
     /// Every topic.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::SplitBehindSnapshot,
         Self::RemoveFallen,
         Self::LeaveBehind,
@@ -79,6 +83,8 @@ impl Topic {
         Self::LongAbsence,
         Self::Burial,
         Self::SlowDisk,
+        Self::Replicas,
+        Self::Growth,
     ];
 
     /// The name, as it is written on the command line.
@@ -94,13 +100,15 @@ impl Topic {
             Self::LongAbsence => "long-absence",
             Self::Burial => "burial",
             Self::SlowDisk => "slow-disk",
+            Self::Replicas => "replicas",
+            Self::Growth => "growth",
         }
     }
 
     /// The number of the move that brings it.
     pub(crate) fn number(self) -> Option<usize> {
         match self {
-            Self::SmallDisks | Self::Burial | Self::SlowDisk => None,
+            Self::SmallDisks | Self::Burial | Self::SlowDisk | Self::Replicas | Self::Growth => None,
             Self::LongAbsence => Some(Self::LeaveBehind as usize),
             others => Some(others as usize),
         }

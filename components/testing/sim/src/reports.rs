@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 impl Simulation {
     /// Runs on a settled cluster without clients. A static cluster has no reports.
     pub(crate) fn check_reports(&mut self) -> Result<(), Wrong> {
-        if self.static_cluster.is_some() {
+        if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
             return Ok(());
         }
         let deadline = self.now + BOUND;

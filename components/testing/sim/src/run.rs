@@ -24,6 +24,7 @@ use crate::scenes::Scene;
 use crate::settle::SETTLE_BOUND;
 use crate::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
+use crate::static_mode::Growth;
 use crate::txn::{Api, Transactions};
 use crate::workload::Workload;
 
@@ -183,15 +184,16 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
         (clients.clients, clients.registers_per_region, clients.rest) = (4, 2, Duration::from_millis(300));
     }
     let workload = Workload::new(clients, dice.number());
-    let shape = if is_static {
+    let mut shape = if is_static {
         shape.with_static_members(&mut Dice::fork(seed, "static", 0))
     } else {
         shape.with_spares().with_schedulers(settings.topic, &mut Dice::fork(seed, "schedulers", 0))
     };
+    let growth = is_static.then(|| Growth::draw(&mut shape, settings.topic, &mut Dice::fork(seed, "growth", 0)));
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
     if is_static {
-        simulation.make_static(Dice::fork(seed, "static", 1));
+        simulation.make_static(Dice::fork(seed, "static", 1), growth.flatten(), None);
     } else if settings.topic.is_none() {
         simulation.directives = Directives::new(Dice::fork(seed, "directives", 0));
     }
@@ -250,6 +252,9 @@ impl Simulation {
             self.plan_slow_disk();
         }
         self.disturb(settings.steps)?;
+        if settings.topic == Some(Topic::Growth) && self.static_cluster.is_some() {
+            self.await_growth()?;
+        }
         self.moves.are_over = true;
         self.heal();
         // First, because raw clients may still win the race for an open cluster.

@@ -728,7 +728,7 @@ impl Simulation {
 
     /// Makes a fault happen when its time has come, and plans the next.
     fn strike(&mut self) -> Result<(), Wrong> {
-        let coordinator = if self.hosting.is_on() { self.coordinator_node() } else { self.home() };
+        let coordinator = self.coordinator_node();
         let Some((fault, next)) = self.faults.next(self.shape.machines, coordinator) else { return Ok(()) };
         self.plan(next, Happening::Fault);
         self.inflict(fault)

@@ -28,7 +28,7 @@ const JITTER_PERCENT: u64 = 25;
 impl Simulation {
     /// Runs on a settled cluster, and changes nothing in it. A static cluster has no placement.
     pub(crate) fn check_rest(&self) -> Result<(), Wrong> {
-        if self.static_cluster.is_some() {
+        if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
             return Ok(());
         }
         let copy = self.ask_coordinator(|view| (view.placement().clone(), view.now()));

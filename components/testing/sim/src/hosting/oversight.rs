@@ -41,7 +41,7 @@ impl Simulation {
 
     /// What is not as it should be with a hosted coordinator, in words.
     pub(crate) fn open_hosting(&self) -> Option<String> {
-        if !self.hosting.is_on() {
+        if !self.hosting.is_on() && self.hosting.region.is_none() {
             return None;
         }
         let Some(system) = self.system_region() else { return Some("there is no system region".to_owned()) };
@@ -52,8 +52,9 @@ impl Simulation {
             return Some(format!("the system region has members {:?}", system.peers));
         }
 
+        // Embedded members have no addresses here.
         let leader = self.nodes[self.coordinator_node()].store;
-        homes.into_iter().find_map(|store| {
+        homes.into_iter().filter(|_| self.hosting.is_on()).find_map(|store| {
             let node = &self.nodes[store.0 as usize - 1];
             let known = node.hosted().and_then(|hosted| hosted.leader()).map(|leader| leader.store);
             if known != Some(leader) {

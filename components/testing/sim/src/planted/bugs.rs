@@ -498,4 +498,12 @@ bugs! {
     an_unknown_outcome_as_a_region_error: "unknown-as-region-error", "T13", Calm with Txn,
         "An old client-go gets an answer for a write of unknown outcome, and so reports a failure.",
         &[("isolation", "is misinformed"), ("versions", "has two ends")];
+
+    // Embedded members with replicas.
+    a_counter_that_stays_open: "counter-left-open", "C3", Static about Replicas,
+        "A member founds the system region without the swap that closes the counter of ids.",
+        &[("system", "a second system region"), ("ids", "takes peer")];
+    first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
+        "A member that has lost its disk before it registered joins again under its old id.",
+        &[("members", "takes part with an emptied disk")];
 }

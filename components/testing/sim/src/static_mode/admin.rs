@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use node::StaticNode;
 use node::route::Operation;
 use types::StoreId;
 
+use super::process::MemberProcess;
 use crate::node::Loss;
 use crate::shape::border;
 use crate::simulation::{Happening, Simulation, Wrong};
@@ -36,7 +36,10 @@ impl Simulation {
     pub(crate) fn administer(&mut self) -> Result<(), Wrong> {
         self.plan(INTERVAL, Happening::Administer);
         self.check_members()?;
-        if self.cluster().replacement.is_none() {
+        if self.cluster().growth.is_some() {
+            self.administer_growth()?;
+        }
+        if self.cluster().replacement.is_none() && self.cluster().is_static() {
             self.begin_replacement();
         }
         self.continue_replacement()?;
@@ -50,8 +53,12 @@ impl Simulation {
         for node in &self.nodes {
             let Some(process) = cluster.processes.get(node.store) else { continue };
             let has_begun = process.network.member().is_some_and(|member| member.has_begun());
+            // A member stops when it hears that it is removed.
+            let stays = cluster.growth.as_ref().is_none_or(|growth| !growth.is_leaving(node.store));
             match (node.loss, process.node.failure()) {
-                (None, Some(failure)) => return Err(format!("members: store {} has stopped: {failure}", node.store)),
+                (None, Some(failure)) if stays => {
+                    return Err(format!("members: store {} has stopped: {failure}", node.store));
+                }
                 (Some(Loss::Wiped), _) if has_begun => {
                     return Err(format!("members: store {} takes part with an emptied disk", node.store));
                 }
@@ -64,18 +71,26 @@ impl Simulation {
     /// Whether a static cluster can replace the member `at`: all members have begun, and no other member is being lost or replaced.
     pub(crate) fn can_replace(&self, at: usize) -> bool {
         let Some(cluster) = &self.static_cluster else { return true };
-        let is_sound = |store: &StoreId| {
-            let node = &self.nodes[store.0 as usize - 1];
-            cluster.begun.contains(store)
-                && node.loss.is_none()
-                && (!node.is_away || node.store == self.nodes[at].store)
-        };
-        cluster.replacement.is_none() && cluster.members.len() > 1 && cluster.members.iter().all(is_sound)
+        // While only some members ask for `replicas`, a new member could join in neither way.
+        (cluster.is_static() || cluster.is_hosted()) && cluster.members.len() > 1 && self.are_members_sound(Some(at))
     }
 
-    /// The replacement that has not ended yet, in words.
+    /// Whether all members have begun, and none is being lost or replaced. The member `away` may be away.
+    pub(super) fn are_members_sound(&self, away: Option<usize>) -> bool {
+        let Some(cluster) = &self.static_cluster else { return true };
+        let is_sound = |store: &StoreId| {
+            let at = store.0 as usize - 1;
+            cluster.begun.contains(store)
+                && self.nodes[at].loss.is_none()
+                && (!self.nodes[at].is_away || away == Some(at))
+        };
+        cluster.replacement.is_none() && cluster.members.iter().all(is_sound)
+    }
+
+    /// The change of members that has not ended yet, in words.
     pub(crate) fn open_replacement(&self) -> Option<String> {
-        let Replacement { from, to, .. } = self.static_cluster.as_ref()?.replacement.as_ref()?;
+        let cluster = self.static_cluster.as_ref()?;
+        let Some(Replacement { from, to, .. }) = &cluster.replacement else { return cluster.growth.as_ref()?.open() };
         Some(format!("store {from} is not replaced by store {to}"))
     }
 
@@ -107,19 +122,24 @@ impl Simulation {
             Some(Ok(None)) => {}
             Some(Ok(Some(true))) => {
                 self.recorder.tell(0, "replaced", format!("store {from} by store {to}"));
-                let (at, members) = (from.0 as usize - 1, &mut self.cluster().members);
-                members.remove(&from);
-                members.insert(to);
-                self.kill(at, false);
-                self.nodes[at].loss.get_or_insert(Loss::Scrapped);
+                self.cluster().members.insert(to);
+                self.turn_off(from);
                 return Ok(());
             }
             None | Some(Ok(Some(false)) | Err(_)) => {
-                replacement.outcome = Some(self.at_any_member(Some(from), |node| node.writer().replace(from, to))?);
+                replacement.outcome = Some(self.at_any_member(Some(from), |at| at.node.writer().replace(from, to))?);
             }
         }
         self.cluster().replacement = Some(replacement);
         Ok(())
+    }
+
+    /// Turns the machine of a former member off for good.
+    pub(super) fn turn_off(&mut self, store: StoreId) {
+        let at = store.0 as usize - 1;
+        self.cluster().members.remove(&store);
+        self.kill(at, false);
+        self.nodes[at].loss.get_or_insert(Loss::Scrapped);
     }
 
     /// Stops the clients now and then, and starts them again. Only quiet regions merge.
@@ -149,21 +169,21 @@ impl Simulation {
         let dice = &mut self.cluster().dice;
         let keys: Vec<String> = (0..dice.within(1, 3)).map(|_| format!("key{:04}", dice.below(10_000))).collect();
         let keys: Vec<Bytes> = keys.into_iter().map(|key| border(self.shape.kind, key.into())).collect();
-        self.at_any_member(None, |node| node.writer().split(keys)).map(drop)
+        self.at_any_member(None, |at| at.node.writer().split(keys)).map(drop)
     }
 
     /// Runs an operation at a member other than `but`. The receiver tells whether it has succeeded.
-    fn at_any_member(
+    pub(super) fn at_any_member(
         &mut self,
         but: Option<StoreId>,
-        operate: impl FnOnce(&StaticNode) -> Operation<()>,
+        operate: impl FnOnce(&MemberProcess) -> Operation<()>,
     ) -> Result<oneshot::Receiver<bool>, Wrong> {
         let (cluster, (sender, receiver)) = (self.cluster(), oneshot::channel());
         let members: Vec<StoreId> = cluster.members.iter().copied().filter(|store| Some(*store) != but).collect();
         let store = *cluster.dice.pick(&members);
         let at = store.0 as usize - 1;
         if let Some(process) = cluster.processes.get(store).filter(|_| !self.nodes[at].is_paused(self.now)) {
-            let operation = operate(&process.node);
+            let operation = operate(&process);
             process.network.spawn(async move { _ = sender.send(operation.await.is_ok()) });
             // The process may crash in its turn, and nothing may hold its store then.
             drop(process);

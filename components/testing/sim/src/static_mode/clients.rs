@@ -12,6 +12,7 @@ use node::{Error, StaticNode};
 use store::{Found, Query, ReadAnswer, Scan};
 use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
 
+use super::process::Processes;
 use crate::call::{Call, CallId, Reply, Route};
 use crate::cell::Outgoing;
 use crate::guests::RemoteCall;
@@ -34,13 +35,15 @@ impl Simulation {
         let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
         let (to, cargo) = match call {
             Call::Region { to, request, replica_read, .. } => {
-                let processes = self.cluster().processes.clone();
+                let (processes, may_grow) = (self.cluster().processes.clone(), self.cluster().growth.is_some());
                 let operation = RemoteCall::new(move |host| {
                     let Some(process) = processes.get(host.id()) else { return };
                     let (node, life) = (process.node, process.network.life.clone());
                     life.note(CALLED, &[id.0]);
                     process.network.spawn(async move {
-                        let result = operate(&node, request, replica_read).await.map_err(for_client);
+                        let result = operate(&node, may_grow.then_some(&processes), request, replica_read)
+                            .await
+                            .map_err(for_client);
                         life.give(Outgoing::Reply(id, Reply::Region(result)));
                     });
                 });
@@ -60,7 +63,13 @@ impl Simulation {
     }
 }
 
-async fn operate(node: &StaticNode, request: Request, replica_read: bool) -> Result<Response, Error> {
+/// `others` are all members, if this one may lack regions.
+async fn operate(
+    node: &StaticNode,
+    others: Option<&Processes>,
+    request: Request,
+    replica_read: bool,
+) -> Result<Response, Error> {
     let reader = if replica_read { node.replica() } else { node.reader() };
     match request {
         Request::Write(command) => node.writer().command(command).await.map(Response::Written),
@@ -71,11 +80,16 @@ async fn operate(node: &StaticNode, request: Request, replica_read: bool) -> Res
         Request::Read(Query::Scan(Scan { family, ranges, limit, .. })) => {
             let range = &ranges[0];
             // The client expects the pairs of one moment. A scan gives that if it stays within one region.
-            let find = || node.store().region_at(&range.start).map(|view| view.descriptor);
-            let region = find().ok_or(Error::Refused(TRY_AGAIN))?;
+            let find = |at_leaders| match others {
+                Some(others) => others.region_at(&range.start, at_leaders),
+                None => node.store().region_at(&range.start).map(|view| view.descriptor),
+            };
+            // A merge counts only when the leader has applied it, and a split as soon as any member has.
+            let region = find(true).ok_or(Error::Refused(TRY_AGAIN))?;
             let options = ScanOptions { family, limit, ..ScanOptions::default() };
             let pairs = reader.scan(range.intersect(&region.range), options).await?;
-            let is_same = find().is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
+            let is_same =
+                find(false).is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
             let found = Found::Pairs { exhausted: pairs.len() < limit, pairs };
             if is_same { Ok(Response::Read(ReadAnswer { region, found })) } else { Err(Error::Refused(TRY_AGAIN)) }
         }

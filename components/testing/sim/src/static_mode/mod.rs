@@ -1,17 +1,21 @@
-//! The profile `static`: embedded members without a coordinator.
+//! The profile `static`: embedded members. They begin without a coordinator, and in some runs ask for `replicas`.
 //!
 //! Each process opens a [`node::StaticNode`], as `raftyard::Store::open` does. So production's code decides about first starts
 //! and introductions (D14), takes ids from the counter in the first region, and retries and forwards the clients' requests.
 //!
 //! Reading order: `process` (a member starts and ends), `network` (how members meet and call each other), `clients` (the
-//! workload as programs at the members), `admin` (the person who splits regions and replaces members).
+//! workload as programs at the members), `admin` (the person who splits regions and replaces members), `growth` (his work with
+//! `replicas`), `programs` (users' code in place of the workload).
 
 mod admin;
 mod clients;
+mod growth;
 mod network;
 mod process;
+mod programs;
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use store::SplitConfig;
@@ -22,7 +26,9 @@ use crate::moves::Moves;
 use crate::shape::Shape;
 use crate::simulation::{Happening, Simulation};
 use admin::Replacement;
+pub(crate) use growth::Growth;
 use process::{Executors, Processes};
+pub use programs::{Members, OpenMember, Programs};
 
 /// Machines that may take the place of a member.
 const SPARES: usize = 2;
@@ -40,6 +46,21 @@ pub(crate) struct StaticCluster {
     replacement: Option<Replacement>,
     /// Whether the administrator splits regions too.
     splits_by_hand: bool,
+    /// Only if the members ask for `replicas`, at once or later.
+    growth: Option<Growth>,
+    programs: Option<Rc<dyn Programs>>,
+}
+
+impl StaticCluster {
+    /// Whether no member asks for `replicas` yet.
+    fn is_static(&self) -> bool {
+        self.growth.as_ref().is_none_or(Growth::is_static)
+    }
+
+    /// Whether the members have a coordinator.
+    pub(crate) fn is_hosted(&self) -> bool {
+        self.growth.as_ref().is_some_and(Growth::is_hosted)
+    }
 }
 
 impl Shape {
@@ -60,19 +81,22 @@ impl Shape {
 
 impl Simulation {
     /// Makes the stores members of a static cluster, before anything has happened. The coordinator's machine stays off.
-    pub(crate) fn make_static(&mut self, mut dice: Dice) {
+    pub(crate) fn make_static(&mut self, mut dice: Dice, growth: Option<Growth>, members: Option<Members>) {
         let (home, processes) = (self.home(), Processes::default());
         self.nodes[home].is_in_service = false;
         self.moves = Moves::automatic();
-        self.guests = Box::new(Executors::new(processes.clone()));
+        let (timeout, programs) = members.map(|members| (members.timeout, members.programs)).unzip();
+        self.guests = Box::new(Executors::new(processes.clone(), programs.clone()));
         self.admit_guests();
         self.static_cluster = Some(StaticCluster {
             processes,
-            timeout: dice.millis(300, 1900),
+            timeout: timeout.unwrap_or_else(|| dice.millis(300, 1900)),
             members: self.first_members().collect(),
             begun: BTreeSet::new(),
             replacement: None,
-            splits_by_hand: dice.one_in(2),
+            splits_by_hand: dice.one_in(2) && programs.is_none(),
+            growth,
+            programs,
             dice,
         });
     }
@@ -84,6 +108,9 @@ impl Simulation {
             self.plan_start(after, at);
         }
         self.plan(Duration::ZERO, Happening::Administer);
+        if self.cluster().growth.is_some() {
+            self.plan(Duration::ZERO, Happening::Oversee);
+        }
     }
 
     fn first_members(&self) -> impl Iterator<Item = StoreId> {

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Either, join_all, select};
-use node::members::{Member, Network, Sealed};
+use node::members::{AskResponder, Member, Network, Sealed};
 use node::route::Timers;
 use node::serve::request::{RegionRequest, RegionResponder, execute};
 use parking_lot::Mutex;
@@ -33,6 +34,8 @@ const NOT_REACHABLE: RequestError = RequestError::ServerIsBusy { reason: "the le
 pub(super) struct MemberNetwork {
     pub(super) life: Life,
     pub(super) timers: Timers,
+    /// Whether its questions to the coordinator get lost.
+    pub(super) is_mute: AtomicBool,
     this: Weak<Self>,
     processes: Processes,
     joined: Mutex<Option<Joined>>,
@@ -57,7 +60,8 @@ type Answer<T> = Box<dyn FnOnce(T) + Send>;
 
 impl MemberNetwork {
     pub(super) fn new(life: Life, timers: Timers, processes: Processes) -> Arc<Self> {
-        Arc::new_cyclic(|this| Self { life, timers, this: this.clone(), processes, joined: Mutex::default() })
+        let (is_mute, joined) = Default::default();
+        Arc::new_cyclic(|this| Self { life, timers, is_mute, this: this.clone(), processes, joined })
     }
 
     pub(super) fn member(&self) -> Option<Member> {
@@ -80,7 +84,7 @@ impl MemberNetwork {
     }
 
     /// Has `serve` run at another member, and waits for its answer.
-    async fn ask<T: Send + 'static>(
+    async fn run_at<T: Send + 'static>(
         &self,
         to: StoreId,
         serve: impl FnOnce(Member, Answer<T>) + Send + 'static,
@@ -102,12 +106,28 @@ impl MemberNetwork {
         }
     }
 
+    /// The same for a request, whose answer goes to `responder`.
+    fn forward<T: Send + 'static>(
+        self: Arc<Self>,
+        to: StoreId,
+        serve: impl FnOnce(Member, Answer<Result<T, RequestError>>) + Send + 'static,
+        responder: Responder<Result<T, RequestError>>,
+    ) {
+        Arc::clone(&self).spawn(async move {
+            responder.respond(match self.run_at(to, serve).await {
+                Ok(answer) => answer,
+                Err(CallError::NotSent) => Err(NOT_REACHABLE),
+                Err(CallError::Lost) => Err(RequestError::Undetermined { reason: "the connection broke" }),
+            });
+        });
+    }
+
     /// Exchanges cards with the other members, again and again.
     async fn introduce(self: Arc<Self>, member: Member) {
         while !member.is_refused() {
             let ask = |other| {
                 let own = (member.card(), Some(member.setup().clone()));
-                self.ask(other, move |there, answer| {
+                self.run_at(other, move |there, answer| {
                     there.compare(std::slice::from_ref(&own));
                     answer((there.greet(&own.0), Some(there.setup().clone())));
                 })
@@ -157,13 +177,16 @@ impl Network for MemberNetwork {
                 Some((header, request)) => execute(there.store(), header, request, Responder::new(answer)),
                 None => answer(Err(NOT_REACHABLE)),
             };
-        self.spawn(async move {
-            responder.respond(match network.ask(to, serve).await {
-                Ok(answer) => answer,
-                Err(CallError::NotSent) => Err(NOT_REACHABLE),
-                Err(CallError::Lost) => Err(RequestError::Undetermined { reason: "the connection broke" }),
-            });
-        });
+        network.forward(to, serve, responder);
+    }
+
+    fn ask(&self, to: StoreId, question: Sealed<Bytes>, responder: AskResponder) -> bool {
+        let serve = move |there: Member, answer: Answer<_>| there.answer(question, Responder::new(answer));
+        match self.this.upgrade().filter(|_| !self.is_mute.load(Ordering::Relaxed)) {
+            Some(network) => network.forward(to, serve, responder),
+            None => responder.respond(Err(NOT_REACHABLE)),
+        }
+        true
     }
 }
 
