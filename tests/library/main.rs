@@ -2,6 +2,9 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[expect(dead_code, reason = "only the example's tests run here")]
+#[path = "../../examples/bank.rs"]
+mod bank;
 #[expect(dead_code, reason = "only the example's test runs here")]
 #[path = "../../examples/counter.rs"]
 mod counter;
@@ -10,3 +13,4 @@ mod public_api;
 #[path = "../../examples/queue.rs"]
 mod queue;
 mod testing;
+mod transactions;

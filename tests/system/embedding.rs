@@ -39,8 +39,13 @@ const FEW: u64 = 150;
 /// Longer than an operation is tried.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The command for an example, which `make test` has built.
+pub fn example(name: &str) -> Command {
+    Command::new(Path::new(env!("CARGO_BIN_EXE_raftyard")).with_file_name("examples").join(name))
+}
+
 /// A member's process.
-struct Member {
+pub struct Member {
     child: Child,
     requests: Mutex<ChildStdin>,
     last: AtomicU64,
@@ -50,22 +55,27 @@ struct Member {
 impl Member {
     /// Starts a member in a namespace, and waits until it is open or says why it is not.
     async fn start(place: &Host, how: &str, members: &[u64]) -> Result<Self, String> {
-        let program = Path::new(env!("CARGO_BIN_EXE_raftyard")).parent().unwrap().join("examples/member");
-        let mut command = Command::new(program);
+        let mut command = example("member");
         let (id, data) = (place.id.to_string(), place.dir.join("data"));
         command.arg(format!("tls={}", place.dir.display())).args([&id, how]).arg(data);
         command.args(members.iter().map(|member| format!("{member}={}", address(*member))));
         let namespace = place.namespace.file.as_raw_fd();
-        let into_place = move || {
-            enter_namespace(namespace)?;
-            // SAFETY: a plain system call. The member ends with the test, however that ends.
+        // SAFETY: the closure makes a system call alone, with a file that is open for longer than the command starts.
+        unsafe { command.pre_exec(move || enter_namespace(namespace)) };
+        Self::spawn(command).await
+    }
+
+    /// Starts an example that takes numbered requests, and waits until it is open or says why it is not.
+    pub async fn spawn(mut command: Command) -> Result<Self, String> {
+        let end_with_test = || {
+            // SAFETY: a plain system call.
             unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
             Ok(())
         };
-        // SAFETY: the closure makes system calls alone, with a file that is open for longer than the command starts.
-        unsafe { command.pre_exec(into_place) };
+        // SAFETY: the closure makes a system call alone.
+        unsafe { command.pre_exec(end_with_test) };
         let started = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut child = started.expect("`make test` builds the example `member`");
+        let mut child = started.expect("`make test` builds the examples");
         let (requests, output) = (Mutex::new(child.stdin.take().unwrap()), child.stdout.take().unwrap());
         let answers = Arc::<Mutex<BTreeMap<u64, oneshot::Sender<String>>>>::default();
         let (opened, is_open) = oneshot::channel();
@@ -88,7 +98,13 @@ impl Member {
         Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
-    async fn ask(&self, request: &str) -> Result<String, String> {
+    /// Ends the process now, although a client may hold the member.
+    pub fn kill(&self) {
+        // SAFETY: a plain system call. The child was not waited for, so its id is still its own.
+        unsafe { libc::kill(self.child.id() as libc::pid_t, libc::SIGKILL) };
+    }
+
+    pub async fn ask(&self, request: &str) -> Result<String, String> {
         let (answered, answer) = oneshot::channel();
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         self.answers.lock().unwrap().insert(number, answered);
@@ -157,9 +173,7 @@ impl Cluster {
         };
         drop(members);
         if let Some(before) = before {
-            // A client may hold it; its process ends now.
-            // SAFETY: a plain system call. The child was not waited for, so its id is still its own.
-            unsafe { libc::kill(before.child.id() as libc::pid_t, libc::SIGKILL) };
+            before.kill();
         }
     }
 

@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod balance;
+mod bank;
 mod chaos;
 mod client_go;
 mod client_java;

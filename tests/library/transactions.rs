@@ -1,0 +1,139 @@
+//! Transactions of embedded stores, as a program without a runtime uses them.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use raftyard::testing::Scenario;
+use raftyard::{
+    Bytes, Config, Isolation, KeyRange, LocalNetwork, RequestError, Store, StoreId, Transaction, TxnError, TxnOptions,
+};
+use runtime::spawn::{Spawner, ThreadSpawner};
+use testkit::wait::until;
+
+const MEMBERS: [StoreId; 3] = [StoreId(1), StoreId(2), StoreId(3)];
+const LONG: Duration = Duration::from_secs(60);
+
+fn lone(data: &Path) -> Config {
+    Config::new(StoreId(1), data.join("store"), Arc::new(LocalNetwork::new())).timeout(LONG).first_start(true)
+}
+
+fn members(data: &Path) -> [Store; 3] {
+    let network = Arc::new(LocalNetwork::new());
+    let config = |id: StoreId| Config::new(id, data.join(id.to_string()), network.clone()).members(MEMBERS);
+    MEMBERS.map(|id| Store::open(config(id).transactions().split_keys(["m"]).timeout(LONG).first_start(true)).unwrap())
+}
+
+fn begin(store: &Store) -> Transaction {
+    store.begin(TxnOptions::default()).wait().unwrap()
+}
+
+/// Adds one to a counter in each region.
+async fn count(txn: Transaction) -> Result<(), TxnError> {
+    for key in ["a", "z"] {
+        let before = txn.get(key).await?.map_or(0, |value| value[0]);
+        txn.put(key, vec![before + 1]);
+    }
+    Ok(())
+}
+
+#[test]
+fn threads_count_in_two_regions_and_the_counts_survive_a_restart() {
+    let data = tempfile::tempdir().unwrap();
+    let stores = members(data.path()).map(Arc::new);
+    let threads = stores.clone().map(|store| {
+        let work = move || (0..10).for_each(|_| store.transact(count).wait().unwrap());
+        ThreadSpawner.spawn("counter", Box::new(work)).unwrap()
+    });
+    assert!(threads.into_iter().all(|thread| thread.join()));
+    stores[0].split(["c", "m"]).wait().unwrap();
+    until("three regions", || stores[0].regions().len() == 3);
+    drop(stores);
+
+    let stores = members(data.path());
+    let pairs = begin(&stores[2]).scan(KeyRange::all(), 10).wait().unwrap();
+    assert_eq!(pairs, ["a", "z"].map(|key| (Bytes::from(key), Bytes::from(vec![30]))));
+}
+
+#[test]
+fn write_skew_is_refused_unless_the_program_allows_it() {
+    let data = tempfile::tempdir().unwrap();
+    let store = Store::open(lone(data.path()).transactions().split_keys(["m"])).unwrap();
+    for isolation in [Isolation::Serializable, Isolation::Snapshot] {
+        let [one, other] = [("a", "z"), ("z", "a")].map(|(read, written)| {
+            let txn = store.begin(TxnOptions { isolation, ..Default::default() }).wait().unwrap();
+            txn.get(read).wait().unwrap();
+            txn.put(written, "mine");
+            txn
+        });
+        one.commit().wait().unwrap();
+        let second = other.commit().wait().map(drop);
+        let refused = Err(TxnError::Conflict { key: "z".into() });
+        assert_eq!(second, if isolation == Isolation::Serializable { refused } else { Ok(()) });
+    }
+}
+
+#[test]
+fn an_error_of_the_program_rolls_back() {
+    let data = tempfile::tempdir().unwrap();
+    let store = Store::open(lone(data.path()).transactions()).unwrap();
+    let body = |txn: Transaction| async move {
+        txn.get_for_update("a").await?;
+        txn.put("a", "1");
+        Err::<(), Box<dyn std::error::Error>>("no tea".into())
+    };
+    assert_eq!(store.transact_with(TxnOptions::default(), body).wait().unwrap_err().to_string(), "no tea");
+    assert_eq!(begin(&store).get_for_update("a").wait(), Ok(None));
+}
+
+#[test]
+fn old_versions_are_collected() {
+    let data = tempfile::tempdir().unwrap();
+    let store = Store::open(lone(data.path()).transactions().life_time(Duration::from_secs(1))).unwrap();
+    (0..5).for_each(|_| store.transact(count).wait().unwrap());
+    let forgotten = begin(&store);
+    until("a sweep of four versions of two keys", || {
+        store.metrics().gather_text().lines().any(|line| line == "raftyard_txn_swept_keys_total{store=\"1\"} 8")
+    });
+    until("the safe point passes", || store.gc_status().unwrap().safe_points.gc > forgotten.start_ts().unwrap());
+    assert!(matches!(forgotten.get("a").wait(), Err(TxnError::Aborted { .. })));
+    assert_eq!(begin(&store).get("a").wait(), Ok(Some(vec![5].into())));
+}
+
+#[test]
+fn a_transaction_fails_at_once_when_its_store_is_closed() {
+    let data = tempfile::tempdir().unwrap();
+    let store = Store::open(lone(data.path()).transactions()).unwrap();
+    let (open, unbegun) = (begin(&store), store.transact(count));
+    open.get_for_update("a").wait().unwrap();
+    drop(store);
+    let closed = Instant::now();
+    for result in [open.commit().wait().map(drop), unbegun.wait()] {
+        assert!(matches!(result, Err(TxnError::Request(RequestError::Invalid { .. }))), "{result:?}");
+    }
+    assert!(closed.elapsed() < LONG / 2);
+    // The transactions have not kept the directory locked.
+    Store::open(lone(data.path()).transactions()).unwrap();
+}
+
+#[test]
+fn mistakes_are_named() {
+    let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let refusal = |config: Config| Store::open(config).err().expect("the store is refused").to_string();
+    let transactional = || lone(data.path()).transactions();
+    assert!(refusal(transactional().layer(crate::queue::Queues)).contains("Config::layer"));
+    assert!(refusal(transactional().life_time(Duration::ZERO)).contains("Config::life_time"));
+    assert!(refusal(transactional().split_keys([""])).contains("split key"));
+
+    let raw = Store::open(lone(other.path())).unwrap();
+    assert!(raw.transact(count).wait().unwrap_err().to_string().contains("Config::transactions"));
+    assert_eq!(raw.gc_status(), None);
+    drop(raw);
+    assert!(refusal(lone(other.path()).transactions()).contains("for life"));
+    let store = Store::open(transactional()).unwrap();
+    assert!(store.put("a", "1").wait().unwrap_err().to_string().contains("txn"));
+
+    let failure = |scenario: Scenario| scenario.run(|cluster| cluster.join().map(drop)).unwrap_err().what;
+    assert!(failure(Scenario::new(1)).contains("`replicas`"));
+    assert!(failure(Scenario::new(1).replicas(4)).contains("give 1 to 3"));
+}
