@@ -17,7 +17,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a store.
+    /// Run a server: a store, and its part of the coordinator.
     Server(server::ServerArgs),
     /// Run a coordinator (PD in TiKV): it places regions, and tells clients where they are.
     Coordinator(coordinator::CoordinatorArgs),

@@ -24,9 +24,12 @@ const STORE_FAILED: ErrorCode = ErrorCode("RY-CLI-003");
 pub struct ServerArgs {
     #[command(flatten)]
     process: ProcessArgs,
-    /// The coordinator's addresses, with commas between them.
-    #[arg(long, visible_alias = "pd", value_name = "HOST:PORT,…", value_delimiter = ',')]
+    /// The seeds, with commas between them: the same few servers on every machine. Or the addresses of a coordinator that runs by itself.
+    #[arg(long = "join", visible_aliases = ["pd-endpoints", "pd"], value_name = "HOST:PORT,…", value_delimiter = ',')]
     pd_endpoints: Option<Vec<String>>,
+    /// Be a whole cluster: found one with one replica in an empty data directory, and admit no other server.
+    #[arg(long, conflicts_with = "pd_endpoints")]
+    single: bool,
     /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart.
     #[arg(long, value_name = "KEY=VALUE,…", value_delimiter = ',', value_parser = label)]
     labels: Option<Vec<(String, String)>>,
@@ -53,6 +56,7 @@ impl ServerArgs {
             data_dir: &mut server.data_dir,
         });
         set(&mut server.pd_endpoints, &self.pd_endpoints);
+        server.single = self.single || (server.single && self.pd_endpoints.is_none());
         let labels = self.labels.as_ref().map(|labels| labels.iter().cloned().collect::<BTreeMap<_, _>>());
         set(&mut server.labels, &labels);
         set(&mut config.storage.api, &self.api.map(Into::into));
@@ -140,6 +144,16 @@ mod tests {
         assert_eq!(labels, ["disk=ssd", "zone=z1"], "the flag replaces the file's labels");
         assert_eq!(config.server.data_dir, PathBuf::from("/d"));
         assert!(Flags::try_parse_from(["server", "--labels", "zone"]).is_err());
+    }
+
+    #[test]
+    fn a_server_is_single_or_has_seeds() {
+        let grown = resolve("[server]\nsingle = true", &[], &["--join", "a:1,b:2"]).unwrap().server;
+        assert_eq!((grown.single, grown.pd_endpoints.len()), (false, 2));
+        assert!(resolve("", &[], &["--single"]).unwrap().server.single);
+        let failure = resolve("[server]\njoin = ['a:1']", &[], &["--single"]).unwrap_err();
+        assert!(failure.to_string().contains("shall also join [\"a:1\"]"), "{failure}");
+        assert!(Flags::try_parse_from(["server", "--single", "--join", "a:1"]).is_err());
     }
 
     #[test]

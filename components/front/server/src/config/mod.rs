@@ -24,6 +24,7 @@ use std::path::Path;
 use engine_rocks::{LogEngineConfig, StateEngineConfig};
 use serde::{Deserialize, Serialize};
 use store::StoreConfig;
+use types::ClusterId;
 
 pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
@@ -47,7 +48,7 @@ pub struct Config {
     pub server: ServerConfig,
     /// The log of what happens.
     pub log: LogConfig,
-    /// The coordinator's own settings; a store does not read them.
+    /// The coordinator's own settings. A store reads only those of a fresh cluster.
     pub coordinator: CoordinatorConfig,
     /// What a store holds.
     pub storage: StorageConfig,
@@ -84,6 +85,19 @@ impl Config {
         snapshots.bytes_per_second = server.snap_io_max_bytes_per_sec;
         config.reserve = server.reserve();
         config
+    }
+
+    /// The settings of the coordinator that a store hosts, for a cluster that would get the id `fresh`.
+    pub(crate) fn hosted_coordinator(&self, fresh: ClusterId) -> ::coordinator::CoordinatorConfig {
+        let mut settings = self.coordinator.clone();
+        // A founder must fit its own cluster.
+        if self.storage.api != Api::Auto {
+            settings.api = self.storage.api;
+        }
+        if self.server.single {
+            (settings.replicas, settings.initial_stores) = (1, 1);
+        }
+        settings.coordinator_config(fresh)
     }
 
     /// Checks every value.

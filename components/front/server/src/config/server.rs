@@ -37,8 +37,15 @@ pub struct ServerConfig {
     pub reserve_percent: u64,
     /// Most bytes that are kept back.
     pub max_reserve_bytes: u64,
-    /// The coordinator's addresses: `host:port` each. A scheme before it is ignored: see [`endpoints`](Self::endpoints).
+    /// The seeds, or the addresses of another coordinator: `host:port` each. A scheme before it is ignored: see
+    /// [`endpoints`](Self::endpoints).
     pub pd_endpoints: Vec<String>,
+    /// Whether the server is a whole cluster: it founds one with one replica in an empty directory, and admits no other server.
+    pub single: bool,
+    /// Whether the server founds a cluster in an empty directory, without `init` and without a question to its seeds. For programs
+    /// that know that their cluster is new; no setting.
+    #[serde(skip)]
+    pub founds: bool,
     /// The store's labels, such as `zone = "a"`.
     pub labels: BTreeMap<String, String>,
     /// Threads that serve gRPC.
@@ -67,6 +74,8 @@ impl Default for ServerConfig {
             reserve_percent: Reserve::default().percent,
             max_reserve_bytes: Reserve::default().max_bytes,
             pd_endpoints: vec!["127.0.0.1:2379".to_owned()],
+            single: false,
+            founds: false,
             labels: BTreeMap::new(),
             grpc_threads: 2,
             max_message_bytes: 1 << 30,
@@ -84,11 +93,21 @@ impl ServerConfig {
         ConfigError::all([
             address::check("server", [&self.addr, self.advertised(), &self.status_addr, &status]),
             address::check_endpoints("server.pd-endpoints", &self.endpoints()),
+            self.validate_single(),
             paths::check_required("server.data-dir", &self.data_dir),
             self.validate_messages(),
             self.validate_snapshots(),
             self.validate_reserve(),
         ])
+    }
+
+    /// A server with seeds is part of a larger cluster. After the loss of its disk it must not found a second one.
+    fn validate_single(&self) -> Result<(), ConfigError> {
+        if !self.single || self.pd_endpoints == Self::default().pd_endpoints {
+            return Ok(());
+        }
+        let problem = format!("is true, and the server shall also join {:?}: remove one of the two", self.pd_endpoints);
+        Err(ConfigError::Value { key: "server.single".to_owned(), problem })
     }
 
     fn validate_snapshots(&self) -> Result<(), ConfigError> {

@@ -47,6 +47,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("rocksdb.max-background-jobs", "state-engine.background-jobs"),
     ("server.graceful-shutdown-timeout", "raftstore.stop-timeout-ms"),
     ("server.grpc-concurrency", "server.grpc-threads"),
+    ("server.join", "server.pd-endpoints"),
     ("server.snap-max-write-bytes-per-sec", "server.snap-io-max-bytes-per-sec"),
     ("split.byte-threshold", "raftstore.split-byte-threshold"),
     ("split.detect-times", "raftstore.split-detect-times"),

@@ -17,6 +17,16 @@ pub(crate) trait Shape {
     fn body(message: String) -> Value;
 }
 
+/// An error is its message: the shape of the ports for clients.
+#[derive(Debug)]
+pub(crate) struct Text;
+
+impl Shape for Text {
+    fn body(message: String) -> Value {
+        Value::String(message)
+    }
+}
+
 /// An error, in one of the shapes.
 #[derive(Debug)]
 pub(crate) struct Refused<S> {

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use client::layer::TokioExecutor;
 use coordinator::{Coordinator, Leadership, Recovery, StoreJournal, home_region};
 use engine::StoreIdent;
 use futures::future::BoxFuture;
 use net::{Bounds, Port, Security, grpc};
-use observe::metrics::coordinator::DiskPart;
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
 use region::RegionMessage;
 use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
@@ -17,24 +17,24 @@ use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
 use slog::{Logger, info, o, warn};
 use store::{
-    DiskStatus, Engines, Outbox, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState,
-    Surroundings,
+    Engines, Outbox, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState, Surroundings,
 };
 use tokio::sync::watch;
 use types::{ClusterId, ClusterKind, StoreId};
 
 use super::error::NodeError;
 use super::listen::listen;
+use super::move_in::{MoveIn, voter_addresses};
 use super::recovery::{RecoverFrom, survey_stores};
 use super::role::{NodeRole, claim};
 use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
 use super::ticker::tick_until_panic;
-use super::unix_seconds;
-use super::{check, engines};
+use super::{check, engines, new_cluster_id, unix_seconds};
 use crate::config::Config;
 use crate::http::Guard;
 use crate::pd::{Member, PdServices};
+use crate::status::coordinator::refresh_gauges;
 use crate::status::health::HealthMetrics;
 use crate::status::{Starting, StatusPort, StatusSource, page, process, with_certificate};
 
@@ -206,8 +206,12 @@ async fn start(
         cluster: ident.cluster,
         started,
     });
+    let move_in = MoveIn::new(coordinator.clone(), security.clone(), logger.clone());
+    let move_in_routes = move_in.routes(guard.clone());
+    runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
     let services = PdServices::new(coordinator, member, inside).with_metrics(Arc::clone(&source)).guarded(guard);
-    let router = grpc::server().accept_http1(true).add_routes(services.routes());
+    let routes = services.succeeded_by(move || move_in.successor()).routes().into_axum_router().merge(move_in_routes);
+    let router = grpc::server().accept_http1(true).add_routes(routes.into());
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(main.listener, Bounds::clients(), security, metrics, logger.clone());
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
@@ -223,8 +227,7 @@ fn bring_up(engines: &Engines, logger: &Logger) -> Result<StoreIdent, NodeError>
     if let Some(ident) = store::bootstrapped(engines)? {
         return Ok(ident);
     }
-    // Ids go through clients that know only signed numbers.
-    let cluster = ClusterId((entropy_seed() >> 1).max(1));
+    let cluster = new_cluster_id();
     let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
     store::bootstrap(engines, ident, &[home_region(STORE)])?;
     fail_point!("cluster-made");
@@ -307,22 +310,22 @@ impl StatusSource for CoordinatorStatus {
     }
 
     fn metrics(&self) -> String {
-        self.coordinator.refresh_gauges();
-        let DiskStatus { capacity, available, .. } = self.store.disk();
-        for (part, bytes) in [(DiskPart::Capacity, capacity), (DiskPart::Available, available)] {
-            self.metrics.disk[part].set(i64::try_from(bytes).unwrap_or(i64::MAX));
-        }
+        refresh_gauges(&self.coordinator, &self.store, &self.metrics);
         self.registry.gather_text()
     }
 
     fn status(&self) -> Value {
-        let status = json!({
+        let sealed = self.coordinator.sealed();
+        let mut status = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "cluster_id": self.cluster.0,
-            "leader": self.is_ready(),
+            "leader": self.is_ready() && sealed.is_none(),
             "start_timestamp": self.started,
             "disk_full": self.store.disk().is_full,
         });
+        if let Some(sealed) = sealed {
+            status["moved_to"] = voter_addresses(&sealed).into();
+        }
         // Health asks at the port for clients, where no status port adds the certificate.
         with_certificate(status, &self.security)
     }

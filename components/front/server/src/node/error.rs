@@ -3,6 +3,7 @@
 use std::io;
 
 use client::PdError;
+use coordinator::hosted::HostedError;
 use coordinator::{CoordinatorError, RecoveryError};
 use engine::EngineError;
 use net::SecurityError;
@@ -55,6 +56,9 @@ pub enum NodeError {
     /// The coordinator cannot start.
     #[error(transparent)]
     Coordinator(#[from] CoordinatorError),
+    /// The store cannot take its part in a hosted coordinator.
+    #[error(transparent)]
+    Hosted(#[from] HostedError),
     /// No coordinator can be made of what the stores say.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
@@ -72,6 +76,15 @@ pub enum NodeError {
     CoordinatorExists {
         /// The data directory.
         data_dir: String,
+    },
+    /// A coordinator was to be made anew for a cluster whose stores host the coordinator.
+    #[error(
+        "the store at {address} belongs to a cluster whose stores host the coordinator: start most of the servers that \
+         `raftyard ctl coordinator` names as voters, and no `raftyard coordinator`"
+    )]
+    HostedAlready {
+        /// The store that has said so.
+        address: String,
     },
     /// What was written down at the first start cannot be used.
     #[error(transparent)]
@@ -121,6 +134,7 @@ impl NodeError {
             Self::Store(error) => error.code(),
             Self::Pd(error) => error.code(),
             Self::Coordinator(error) => error.code(),
+            Self::Hosted(error) => error.code(),
             Self::Recovery(error) => error.code(),
             Self::Config(_) => ErrorCode("RY-SERVER-001"),
             Self::Security(_) => ErrorCode("RY-SERVER-010"),
@@ -134,6 +148,7 @@ impl NodeError {
             Self::CoordinatorExists { .. } => ErrorCode("RY-SERVER-009"),
             Self::DataDir { .. } => ErrorCode("RY-SERVER-011"),
             Self::OtherKind { .. } => ErrorCode("RY-SERVER-012"),
+            Self::HostedAlready { .. } => ErrorCode("RY-SERVER-013"),
         }
     }
 }

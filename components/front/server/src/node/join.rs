@@ -3,8 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use client::admin::{Cluster, STATUS_TIMEOUT};
 use client::{PdClient, PdConfig, PdError};
+use coordinator::hosted::Hosted;
 use node::agent::{Answer, Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
+use overview::hosting::Mode;
 use proto::metapb;
 use runtime::clock::entropy_seed;
 use slog::{Logger, warn};
@@ -20,60 +23,104 @@ use crate::status::Starting;
 /// How long a new store waits before it looks for the coordinator again.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's id.
-/// `api` is the kind that the store's setting asks for.
-///
-/// Blocks on the disk, so it must run on the thread that starts the node.
-pub(super) async fn join(
-    data_dir: &Path,
-    engines: &Engines,
-    config: PdConfig,
-    description: metapb::Store,
-    api: Option<ClusterKind>,
-    starting: &Starting,
-    logger: &Logger,
-) -> Result<(PdClient, Membership), NodeError> {
-    let bootstrapped = store::bootstrapped(engines)?;
-    let first_region = if bootstrapped.is_none() { intent::read_first(data_dir)? } else { None };
-    let has_roster = store::stored_roster(engines)?.is_some();
-    let records = JoinRecords { bootstrapped, intent: intent::read(data_dir)?, first_region, has_roster };
-    let pd = match records.member() {
-        Some(ident) => PdClient::of_cluster(config, ident.cluster, logger.clone()),
-        None => connect(config, logger).await?,
-    };
-    let mut join =
-        Join::new(records, pd.cluster_id(), entropy_seed().into(), description, logger.clone()).with_api(api);
-    let mut outcome = Ok(Answer::Done);
-    loop {
-        let output = join.step(outcome).map_err(|error| node_error(data_dir, error))?;
-        if let Some(what) = join.waits_for() {
-            starting.wait_for(what);
+/// What a store without a cluster waits for.
+const LOOKS: &str = "the store looks for the coordinator; a new cluster of servers waits for `raftyard ctl init`";
+
+/// The parts of a starting store that take it into its cluster.
+pub(super) struct Joiner<'a> {
+    pub(super) data_dir: &'a Path,
+    pub(super) engines: &'a Engines,
+    pub(super) hosted: &'a Hosted,
+    pub(super) config: PdConfig,
+    pub(super) starting: &'a Starting,
+    pub(super) logger: &'a Logger,
+}
+
+impl Joiner<'_> {
+    /// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's id.
+    /// `api` is the kind that the store's setting asks for.
+    ///
+    /// Blocks on the disk, so it must run on the thread that starts the node.
+    pub(super) async fn join(
+        self,
+        description: metapb::Store,
+        api: Option<ClusterKind>,
+    ) -> Result<(PdClient, Membership), NodeError> {
+        let Self { data_dir, engines, starting, logger, .. } = self;
+        starting.wait_for(LOOKS);
+        let (records, pd) = loop {
+            let records = self.records()?;
+            if let Some(ident) = records.member() {
+                break (records, PdClient::of_cluster(self.config.clone(), ident.cluster, logger.clone()));
+            }
+            if let Some(pd) = self.find_cluster().await? {
+                break (records, pd);
+            }
+        };
+        let is_patient = records.member().is_none() && may_be_hosted(&pd).await;
+        let join = Join::new(records, pd.cluster_id(), entropy_seed().into(), description, logger.clone());
+        let mut join = if is_patient { join.patiently() } else { join }.with_api(api);
+        let mut outcome = Ok(Answer::Done);
+        loop {
+            let output = join.step(outcome).map_err(|error| node_error(data_dir, error))?;
+            if let Some(what) = join.waits_for() {
+                starting.wait_for(what);
+            }
+            outcome = Ok(Answer::Done);
+            match output {
+                JoinOutput::Call(request) => outcome = call(&pd, request).await,
+                JoinOutput::Write(JoinWrite::Intent(ident)) => intent::write(data_dir, ident)?,
+                JoinOutput::Write(JoinWrite::FirstRegion(region)) => intent::write_first(data_dir, &region)?,
+                JoinOutput::Write(JoinWrite::ForgetFirstRegion) => intent::remove_first(data_dir)?,
+                JoinOutput::Write(JoinWrite::Bootstrap(ident, regions)) => store::bootstrap(engines, ident, &regions)?,
+                JoinOutput::Write(JoinWrite::ForgetIntent) => intent::remove(data_dir)?,
+                JoinOutput::Pause(pause) => sleep(pause).await,
+                JoinOutput::Joined(membership) => return Ok((pd, membership)),
+            }
         }
-        outcome = Ok(Answer::Done);
-        match output {
-            JoinOutput::Call(request) => outcome = call(&pd, request).await,
-            JoinOutput::Write(JoinWrite::Intent(ident)) => intent::write(data_dir, ident)?,
-            JoinOutput::Write(JoinWrite::FirstRegion(region)) => intent::write_first(data_dir, &region)?,
-            JoinOutput::Write(JoinWrite::ForgetFirstRegion) => intent::remove_first(data_dir)?,
-            JoinOutput::Write(JoinWrite::Bootstrap(ident, regions)) => store::bootstrap(engines, ident, &regions)?,
-            JoinOutput::Write(JoinWrite::ForgetIntent) => intent::remove(data_dir)?,
-            JoinOutput::Pause(pause) => sleep(pause).await,
-            JoinOutput::Joined(membership) => return Ok((pd, membership)),
+    }
+
+    fn records(&self) -> Result<JoinRecords, NodeError> {
+        // First: a founder writes its ident and its roster at once, and may do so between two of these reads.
+        let bootstrapped = store::bootstrapped(self.engines)?;
+        let first_region = if bootstrapped.is_none() { intent::read_first(self.data_dir)? } else { None };
+        let has_roster = store::stored_roster(self.engines)?.is_some();
+        Ok(JoinRecords { bootstrapped, intent: intent::read(self.data_dir)?, first_region, has_roster })
+    }
+
+    /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There is no limit of
+    /// time, because a cluster's first stores may be started before its coordinator, or long before `init`.
+    async fn find_cluster(&self) -> Result<Option<PdClient>, PdError> {
+        // A member that has met this seed names its leader, which may be none of this store's seeds.
+        let leader = self.hosted.leader();
+        let mut config = self.config.clone();
+        config.endpoints.splice(..0, leader.iter().map(|leader| leader.address.clone()));
+        let search = async {
+            match PdClient::connect(config, self.logger.clone()).await {
+                Ok(pd) if self.hosted.join(pd.cluster_id()) => return Ok(Some(pd)),
+                // The store founds a cluster just now.
+                Ok(_) => {}
+                Err(error) if error.is_retryable() => {
+                    warn!(self.logger, "waiting for the coordinator, or for `raftyard ctl init`"; "reason" => %error);
+                }
+                Err(error) => return Err(error),
+            }
+            sleep(CONNECT_PAUSE).await;
+            Ok(None)
+        };
+        tokio::select! {
+            _ = self.hosted.founded() => Ok(None),
+            _ = self.hosted.next_leader(leader) => Ok(None),
+            found = search => found,
         }
     }
 }
 
-/// Finds the coordinator, without a limit of time: a cluster's first stores may be started before it.
-async fn connect(config: PdConfig, logger: &Logger) -> Result<PdClient, PdError> {
-    loop {
-        match PdClient::connect(config.clone(), logger.clone()).await {
-            Err(error) if error.is_retryable() => {
-                warn!(logger, "waiting for the coordinator"; "reason" => %error);
-                sleep(CONNECT_PAUSE).await;
-            }
-            connected => return connected,
-        }
-    }
+/// False if the coordinator is known to be a process of its own.
+async fn may_be_hosted(pd: &PdClient) -> bool {
+    let Ok(members) = pd.get_members().await else { return true };
+    let leader = Cluster::new(members.leader.unwrap_or_default().client_urls, STATUS_TIMEOUT);
+    !leader.secured(pd.security().clone()).hosting().await.is_ok_and(|hosting| hosting.mode == Mode::Single)
 }
 
 fn node_error(data_dir: &Path, error: JoinError) -> NodeError {

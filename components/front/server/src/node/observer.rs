@@ -1,4 +1,4 @@
-//! From the store's threads to the agent, the log and the process.
+//! From the store's threads to the agent, the hosted coordinator, the log and the process.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -14,15 +14,20 @@ use types::RegionId;
 /// Passes the events of a store on.
 pub(super) struct NodeObserver {
     inbox: Inbox,
+    hosted: Arc<dyn StoreObserver>,
     failure: watch::Sender<Option<String>>,
     logger: Logger,
 }
 
 impl NodeObserver {
     /// An observer, and the failure of the store that it sees.
-    pub(super) fn new(inbox: Inbox, logger: Logger) -> (Self, watch::Receiver<Option<String>>) {
+    pub(super) fn new(
+        inbox: Inbox,
+        hosted: Arc<dyn StoreObserver>,
+        logger: Logger,
+    ) -> (Self, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
-        (Self { inbox, failure, logger }, failed)
+        (Self { inbox, hosted, failure, logger }, failed)
     }
 
     /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without that work.
@@ -36,10 +41,12 @@ impl NodeObserver {
 
 impl StoreObserver for NodeObserver {
     fn region_changed(&self, view: &RegionView) {
+        self.hosted.region_changed(view);
         self.inbox.region_changed(view);
     }
 
     fn region_gone(&self, region: RegionId) {
+        self.hosted.region_gone(region);
         self.inbox.region_gone(region);
     }
 
@@ -57,6 +64,7 @@ impl StoreObserver for NodeObserver {
     }
 
     fn store_failed(&self, error: &StoreError) {
+        self.hosted.store_failed(error);
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
     }
 }
@@ -67,7 +75,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_of_the_agent_fails_the_store() {
-        let (observer, failed) = NodeObserver::new(Inbox::new(|| {}), observe::discard_logger());
+        let inbox = Inbox::new(|| {});
+        let (observer, failed) = NodeObserver::new(inbox.clone(), Arc::new(inbox), observe::discard_logger());
         Arc::new(observer).supervise("the agent", async { panic!("a bug") }).await;
         assert!(failed.borrow().as_ref().is_some_and(|failure| failure.contains("RY-STORE-005")));
     }

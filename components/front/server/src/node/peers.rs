@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{PdClient, PdError};
+use coordinator::hosted::Hosted;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use proto::pdpb::ErrorType;
 use tokio::time::timeout;
 use transport::{AddressResolver, ResolveError};
@@ -16,14 +17,18 @@ use super::address_cache::{AddressCache, peer_address};
 /// How long the coordinator may take for an address before the cached address is tried.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the coordinator where stores are, and caches the answers for times without a coordinator.
+/// Takes addresses from the roster (C7). For other stores it asks the coordinator, and caches the answers for times without one.
 pub(super) struct PdResolver {
+    pub(super) hosted: Hosted,
     pub(super) pd: PdClient,
     pub(super) addresses: Arc<AddressCache>,
 }
 
 impl AddressResolver for PdResolver {
     fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>> {
+        if let Some(address) = self.hosted.address_of(store) {
+            return ready(Ok(address)).boxed();
+        }
         let (pd, addresses) = (self.pd.clone(), Arc::clone(&self.addresses));
         let resolve = async move {
             let cause = match timeout(RESOLVE_TIMEOUT, pd.get_store(store)).await {

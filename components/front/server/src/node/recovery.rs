@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 use types::{ClusterKind, StoreState};
 
 use super::error::NodeError;
+use super::survey::HAS_COORDINATOR;
 
 /// How long a store may take for its answer: it looks through all of its regions.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +36,7 @@ pub struct RecoverFrom {
 /// Asks stores what they know, and those that they name, until no new store is named.
 ///
 /// # Errors
-/// `NoSurvey` when no store answers.
+/// `NoSurvey` when no store answers, and `HostedAlready` when one of them has a roster.
 pub(super) async fn survey_stores(
     addresses: &[String],
     security: &Security,
@@ -54,7 +55,8 @@ pub(super) async fn survey_stores(
                     next.extend(survey.others.iter().map(|other| other.address.clone()));
                     surveys.push(survey);
                 }
-                Err(cause) => {
+                Err(NoAnswer::Hosted) => return Err(NodeError::HostedAlready { address }),
+                Err(NoAnswer::Because(cause)) => {
                     warn!(logger, "a store tells nothing"; "address" => &address, "cause" => &cause);
                     silent.push(format!("{address}: {cause}"));
                 }
@@ -66,15 +68,23 @@ pub(super) async fn survey_stores(
     if surveys.is_empty() { Err(NodeError::NoSurvey { causes: silent.join("; ") }) } else { Ok(surveys) }
 }
 
+/// Why a store tells nothing.
+enum NoAnswer {
+    /// The stores of its cluster host the coordinator.
+    Hosted,
+    Because(String),
+}
+
 /// Asks the process at an address, which may be a store's address or its status address.
-async fn ask(address: &str, security: &Security) -> Result<StoreSurvey, String> {
+async fn ask(address: &str, security: &Security) -> Result<StoreSurvey, NoAnswer> {
     let refused = match testify(address, SURVEY_TIMEOUT, security).await {
-        Ok(answer) => return survey(answer),
+        Ok(answer) => return survey(answer).map_err(NoAnswer::Because),
+        Err(refused) if refused.code() == HAS_COORDINATOR => return Err(NoAnswer::Hosted),
         Err(refused) => refused,
     };
     match earlier::ask(address, SURVEY_TIMEOUT, security).await {
         Some(answer) => answer,
-        None => Err(explain(&refused)),
+        None => Err(NoAnswer::Because(explain(&refused))),
     }
 }
 

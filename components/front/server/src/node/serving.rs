@@ -48,6 +48,10 @@ impl Serving {
         self.failed.borrow().clone()
     }
 
+    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.runtime.block_on(future)
+    }
+
     /// Ends every connection, so that no more requests come.
     pub(super) fn disconnect(&mut self) {
         self.runtime.end();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use client::PdConfig;
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use coordinator::hosted::Hosted;
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
@@ -23,7 +24,8 @@ use types::{ClusterKind, StoreId};
 use super::address_cache::{AddressCache, refresh_addresses};
 use super::agent::drive;
 use super::error::NodeError;
-use super::join::join;
+use super::hosting::{Hosting, Parts, follow_leaders};
+use super::join::Joiner;
 use super::listen::listen;
 use super::observer::NodeObserver;
 use super::peers::PdResolver;
@@ -32,7 +34,7 @@ use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
 use super::survey::SurveyService;
 use super::transactions::Attachment;
-use super::{check, engines, unix_seconds};
+use super::{check, early_port, engines, unix_seconds};
 use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
@@ -50,14 +52,15 @@ const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct StoreNode {
     serving: Serving,
     store: StoreHandle,
+    hosted: Hosted,
 }
 
 impl StoreNode {
     /// Starts a store: joins the cluster where it is not a member yet, replays its logs, and serves. Returns when it
     /// listens and its peers run; they may still be replaying ([`store::StoreState::Starting`]).
     ///
-    /// A store's first start waits, without end, for the coordinator and for enough stores to join the cluster. Later starts
-    /// need neither.
+    /// A store's first start waits, without end, for a coordinator or for `raftyard ctl init`, and for enough stores to join the
+    /// cluster. Later starts need none of these.
     ///
     /// # Errors
     /// See [`NodeError`].
@@ -78,14 +81,19 @@ impl StoreNode {
     ) -> Result<Self, NodeError> {
         config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let started = runtime.block_on(start(config, registry, logger, &runtime, through))?;
+        let (started, hosted) = runtime.block_on(start(config, registry, logger, &runtime, through))?;
         let store = started.running.handle();
-        Ok(Self { serving: Serving::new(runtime, started), store })
+        Ok(Self { serving: Serving::new(runtime, started), store, hosted })
     }
 
     /// The store.
     pub fn handle(&self) -> &StoreHandle {
         &self.store
+    }
+
+    /// Its part in a hosted coordinator.
+    pub fn hosted(&self) -> &Hosted {
+        &self.hosted
     }
 
     /// Its id.
@@ -108,11 +116,14 @@ impl StoreNode {
         self.serving.failure()
     }
 
-    /// Stops the store: hands its leaders over, executes what is committed, makes it durable, ends every connection.
+    /// Stops the store: hands the coordinator and its leaders over, executes what is committed, makes it durable, ends every
+    /// connection.
     ///
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
+        // First: clients find the next leaders of the other regions through the coordinator (C6).
+        self.serving.block_on(async { self.hosted.hand_over().await });
         self.serving.stop(progress)
     }
 
@@ -128,7 +139,7 @@ async fn start(
     logger: &Logger,
     runtime: &NodeRuntime,
     through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
-) -> Result<Started, NodeError> {
+) -> Result<(Started, Hosted), NodeError> {
     let server = &config.server;
     let started = unix_seconds();
     let security = config.security.open(server.advertised(), logger)?;
@@ -139,7 +150,7 @@ async fn start(
     let shown = status::shown(config);
     let starting = Starting::new(registry.clone(), shown.clone(), started);
     let guard = Guard::new([&*server.addr, &*server.status_addr, &*main.advertised, &*side.advertised]);
-    let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard);
+    let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard.clone());
     runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), logger);
     starting.wait_for("the store opens its data");
     let api = config.storage.api.kind();
@@ -149,28 +160,47 @@ async fn start(
     fail_point!("role-claimed");
     let description = describe(config, &main.advertised, &side.advertised, started);
     let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
-    let cluster = Cluster::new(server.endpoints(), STATUS_TIMEOUT).secured(security.clone());
-    let page = page::routes(Arc::new(Watch::new(&cluster, {
+    let own = vec![main.advertised.clone()];
+    let endpoints = if server.single { own.clone() } else { server.endpoints() };
+    let cluster = Cluster::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
+    let watch = Arc::new(Watch::new(&cluster, {
         let addresses = Arc::clone(&addresses);
         move || addresses.to_ask()
-    })));
+    }));
+    let page = page::routes(Arc::clone(&watch));
     status.show(starting.clone(), page.clone());
-    let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses));
-    // A new coordinator may be waiting for this store's survey.
-    let alone = survey.clone().serve_alone(&main.listener, security.clone(), runtime, logger);
-    let alone = alone.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
-    starting.wait_for("the store looks for the coordinator");
-    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(server.endpoints()) };
-    let (pd, Membership { ident, unregistered }) =
-        join(&server.data_dir, &engines, pd_config, description, api, &starting, logger).await?;
-    drop(alone);
+    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
+    let parts = Parts {
+        config,
+        engines: &engines,
+        description: &description,
+        clock: &clock,
+        security: &security,
+        guard,
+        watch,
+        logger,
+    };
+    let Hosting { hosted, routes, metrics: hosted_metrics } = Hosting::open(parts).await?;
+    let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
+    let routes = routes.add_service(survey.into_server());
+    // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
+    let early = early_port::serve(routes.clone(), &main.listener, security.clone(), runtime, logger);
+    let early = early.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
+    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(endpoints) };
+    let data_dir = &server.data_dir;
+    let joiner =
+        Joiner { data_dir, engines: &engines, hosted: &hosted, config: pd_config, starting: &starting, logger };
+    let (pd, Membership { ident, unregistered }) = joiner.join(description, api).await?;
+    drop(early);
 
     // The store adds its id to its own lines.
     let store_logger = logger.clone();
     let logger = logger.new(o!("store_id" => ident.store.0));
     let local = Arc::new(LocalStore::default());
-    let resolver = through(ident.store, Arc::new(PdResolver { pd: pd.clone(), addresses: Arc::clone(&addresses) }));
-    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
+    let resolver = through(
+        ident.store,
+        Arc::new(PdResolver { hosted: hosted.clone(), pd: pd.clone(), addresses: Arc::clone(&addresses) }),
+    );
     let transport = Arc::new(Transport::start(
         TransportConfig { security: security.clone(), ..TransportConfig::default() },
         runtime.handle().clone(),
@@ -184,7 +214,7 @@ async fn start(
         let news = Arc::clone(&news);
         move || news.notify_one()
     });
-    let (observer, failed) = NodeObserver::new(inbox.clone(), logger.clone());
+    let (observer, failed) = NodeObserver::new(inbox.clone(), hosted.observer(), logger.clone());
     let observer = Arc::new(observer);
     let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
     let around = Surroundings {
@@ -199,7 +229,7 @@ async fn start(
     let mut store_config = config.store_config(entropy_seed());
     // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for
     // pd-server.
-    if unregistered.is_none() && !pd.is_coordinator().await.unwrap_or(true) {
+    if unregistered.is_none() && hosted.roster().is_none() && !pd.is_coordinator().await.unwrap_or(true) {
         store_config.region.joint_ticks = JOINT_TIMEOUT.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
     }
     if store_config.region.lease_reads
@@ -217,6 +247,7 @@ async fn start(
         Attachment { runtime, clock, observer, registry, logger: &logger }.attach(&handle, &pd, config.gc)
     });
     local.set(&handle);
+    hosted.attach(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
     let running = store.start(&ThreadSpawner)?;
@@ -236,14 +267,18 @@ async fn start(
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions, kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
-        let addresses = Arc::clone(&addresses);
-        move |address| addresses.is_store(address)
+        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        move |address| match hosted.roster() {
+            Some(roster) => roster.stores.values().any(|store| !store.is_removed && store.address == address),
+            None => addresses.is_store(address),
+        }
     });
     let router = grpc::server()
+        .accept_http1(true)
+        .add_routes(routes)
         .add_service(kv.layers_server())
         .add_service(kv.into_server().forwarding(forwarder))
         .add_service(health::service(handle.clone()))
-        .add_service(survey.into_server())
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
@@ -258,11 +293,15 @@ async fn start(
     if let Some(collection) = collection.clone() {
         runtime.spawn(collection.watch(logger.clone()));
     }
-    status.show(Arc::new(source.with_readiness(readiness).with_collection(collection)), operations.merge(page));
+    status.show(
+        Arc::new(source.with_readiness(readiness).with_collection(collection).with_hosted(hosted_metrics)),
+        operations.merge(page),
+    );
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
+    runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
-    Ok(Started { running, address: main.advertised, status_address: side.advertised, failed, logger })
+    Ok((Started { running, address: main.advertised, status_address: side.advertised, failed, logger }, hosted))
 }
 
 fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {

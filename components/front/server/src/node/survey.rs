@@ -2,24 +2,20 @@
 //!
 //! The store answers as soon as its engines are open, because the new coordinator may come before the store serves.
 
-use std::io;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use net::{Bounds, Port, Security, grpc};
-use observe::ConnectionMetrics;
+use coordinator::hosted::Hosted;
 use proto::coordinator::witness_server::{Witness, WitnessServer};
 use proto::coordinator::{TestifyRequest, TestifyResponse};
 use proto::metapb;
-use slog::Logger;
 use store::{Engines, Survey};
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, oneshot};
-use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tokio::sync::Semaphore;
+use tonic::{Code, Request, Response, Status};
 
 use super::address_cache::AddressCache;
-use super::runtime::NodeRuntime;
+
+/// The refusal of a store with a roster: a new coordinator would be the cluster's second one.
+pub(super) const HAS_COORDINATOR: Code = Code::AlreadyExists;
 
 /// Tells what a store knows.
 #[derive(Clone)]
@@ -28,47 +24,23 @@ pub(super) struct SurveyService {
     /// The store as it registers, but for its id.
     description: metapb::Store,
     addresses: Arc<AddressCache>,
+    hosted: Hosted,
     /// One survey of the engines at a time.
     turn: Arc<Semaphore>,
 }
 
 impl SurveyService {
-    pub(super) fn new(engines: Engines, description: metapb::Store, addresses: Arc<AddressCache>) -> Self {
-        Self { engines, description, addresses, turn: Arc::new(Semaphore::new(1)) }
+    pub(super) fn new(
+        engines: Engines,
+        description: metapb::Store,
+        addresses: Arc<AddressCache>,
+        hosted: Hosted,
+    ) -> Self {
+        Self { engines, description, addresses, hosted, turn: Arc::new(Semaphore::new(1)) }
     }
 
     pub(super) fn into_server(self) -> WitnessServer<Self> {
         WitnessServer::new(self)
-    }
-
-    /// Serves only the survey at the store's address, until the result is dropped. Every other call fails as unavailable.
-    ///
-    /// # Errors
-    /// When the process has no file left for the listener.
-    pub(super) fn serve_alone(
-        self,
-        listener: &TcpListener,
-        security: Security,
-        runtime: &NodeRuntime,
-        logger: &Logger,
-    ) -> io::Result<oneshot::Sender<()>> {
-        // The store's server goes on with the same socket.
-        let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
-        let listener = TcpListener::from_std(listener)?;
-        let incoming = Port::new(listener, Bounds::clients(), security, ConnectionMetrics::default(), logger.clone())
-            .into_stream();
-        let refuse = async || Status::unavailable("the store is starting").into_http::<axum::body::Body>();
-        let routes = Routes::new(self.into_server()).into_axum_router().fallback(refuse);
-        let (end, ended) = oneshot::channel();
-        let ended = async {
-            // Nothing is ever sent: the sender's end is the message.
-            let _ = ended.await;
-        };
-        let server = grpc::server().add_routes(routes.into());
-        runtime.spawn(async {
-            let _ends_with_the_last_connection = server.serve_with_incoming_shutdown(incoming, ended).await;
-        });
-        Ok(end)
     }
 
     fn response(&self, survey: Survey) -> TestifyResponse {
@@ -104,6 +76,9 @@ impl Witness for SurveyService {
         let survey = tokio::task::spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.ok_or_else(|| Status::failed_precondition("no store was made here yet"))?;
+        if self.hosted.roster().is_some() {
+            return Err(Status::new(HAS_COORDINATOR, "its cluster has the coordinator in the stores"));
+        }
         Ok(Response::new(self.response(survey)))
     }
 }

@@ -1,7 +1,9 @@
 //! `pdpb.PD`: which call goes where.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use client::PdClient;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb::pd_server::Pd;
 use proto::pdpb::*;
@@ -16,15 +18,19 @@ use super::regions::QueryExchange;
 use super::timestamps::TimestampExchange;
 use super::{operators, regions, safe_points, stores, timestamps};
 
+/// Gives a client of the hosted coordinator, once the single coordinator has moved into the stores.
+pub(super) type Successor = Arc<dyn Fn() -> Option<PdClient> + Send + Sync>;
+
 /// The coordinator's service.
 pub(super) struct PdService {
     bridge: Bridge,
     keepalive_interval: Duration,
+    successor: Successor,
 }
 
 impl PdService {
-    pub(super) fn new(bridge: Bridge, keepalive_interval: Duration) -> Self {
-        Self { bridge, keepalive_interval }
+    pub(super) fn new(bridge: Bridge, keepalive_interval: Duration, successor: Successor) -> Self {
+        Self { bridge, keepalive_interval, successor }
     }
 }
 
@@ -68,6 +74,11 @@ impl Pd for PdService {
     // Below, calls that have one answer.
 
     async fn get_members(&self, request: Request<GetMembersRequest>) -> Result<Response<GetMembersResponse>, Status> {
+        // Idle clients know only this address.
+        if let Some(successor) = (self.successor)() {
+            let members = successor.get_members().await;
+            return members.map(Response::new).map_err(|error| Status::unavailable(format!("not leader: {error}")));
+        }
         self.bridge.call(CoordinatorRequest::Members, request, stores::members).await
     }
 

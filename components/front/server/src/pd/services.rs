@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
+use client::PdClient;
 use coordinator::hosted::Hosted;
 use coordinator::{Coordinator, CoordinatorError, Surroundings};
 use futures::FutureExt;
@@ -28,7 +29,7 @@ use super::heartbeat::KEEPALIVE_INTERVAL;
 use super::http;
 use super::layout::LayoutService;
 use super::member::Member;
-use super::pd_service::PdService;
+use super::pd_service::{PdService, Successor};
 use super::relay::Relay;
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
@@ -40,6 +41,7 @@ pub struct PdServices {
     keepalive_interval: Duration,
     metrics: Option<Arc<dyn StatusSource>>,
     guard: Guard,
+    successor: Successor,
 }
 
 impl PdServices {
@@ -59,7 +61,13 @@ impl PdServices {
 
     fn at(home: Home, around: Surroundings) -> Self {
         let bridge = Bridge::new(home, around);
-        Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, metrics: None, guard: Guard::default() }
+        Self {
+            bridge,
+            keepalive_interval: KEEPALIVE_INTERVAL,
+            metrics: None,
+            guard: Guard::default(),
+            successor: Arc::new(|| None),
+        }
     }
 
     /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a coordinator's.
@@ -72,6 +80,12 @@ impl PdServices {
     #[must_use]
     pub fn guarded(self, guard: Guard) -> Self {
         Self { guard, ..self }
+    }
+
+    /// Has another coordinator answer `GetMembers`, as soon as `successor` gives a client of it.
+    #[must_use]
+    pub fn succeeded_by(self, successor: impl Fn() -> Option<PdClient> + Send + Sync + 'static) -> Self {
+        Self { successor: Arc::new(successor), ..self }
     }
 
     /// Keeps heartbeat streams alive at another interval than [`KEEPALIVE_INTERVAL`].
@@ -88,7 +102,7 @@ impl PdServices {
     /// accepts HTTP/1.
     pub fn routes(&self) -> Routes {
         let bridge = || self.bridge.clone();
-        let pd = PdService::new(bridge(), self.keepalive_interval);
+        let pd = PdService::new(bridge(), self.keepalive_interval, Arc::clone(&self.successor));
         let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(CoordinatorServer::new(LayoutService(bridge())))
             .add_service(KeyspaceServer::new(KeyspaceService(bridge())))

@@ -27,6 +27,7 @@
 
 mod collection;
 mod config;
+pub(crate) mod coordinator;
 mod differing;
 pub(crate) mod health;
 mod operations;

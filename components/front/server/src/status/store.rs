@@ -1,7 +1,7 @@
 //! The status of a store.
 
 use engine::{LogStatistics, StateStatistics};
-use futures::future::FutureExt;
+use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
 use overview::answers::Vitals;
 use parking_lot::Mutex;
@@ -11,6 +11,7 @@ use store::{StoreHandle, StoreState, Trouble};
 use types::{RegionId, StoreId};
 
 use super::collection::CollectionStatus;
+use super::coordinator::HostedMetrics;
 use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
@@ -29,6 +30,7 @@ pub struct StoreStatus {
     start_timestamp: u64,
     readiness: Option<Readiness>,
     collection: Option<CollectionStatus>,
+    hosted: Option<HostedMetrics>,
 }
 
 impl StoreStatus {
@@ -53,6 +55,7 @@ impl StoreStatus {
             start_timestamp,
             readiness: None,
             collection: None,
+            hosted: None,
         }
     }
 
@@ -66,6 +69,12 @@ impl StoreStatus {
     #[must_use]
     pub fn with_collection(self, collection: Option<CollectionStatus>) -> Self {
         Self { collection, ..self }
+    }
+
+    /// The metrics include those of the hosted coordinator.
+    #[must_use]
+    pub(crate) fn with_hosted(self, hosted: HostedMetrics) -> Self {
+        Self { hosted: Some(hosted), ..self }
     }
 
     /// Why the store is not ready, if it is not.
@@ -88,7 +97,15 @@ impl StatusSource for StoreStatus {
     fn metrics(&self) -> String {
         let engines = self.store.engines();
         self.engines.lock().update(engines.log.statistics(), engines.state.statistics());
-        self.registry.gather_text()
+        let hosted = self.hosted.as_ref().map(|hosted| hosted.gather_text(&self.store, &self.registry));
+        self.registry.gather_text() + hosted.as_deref().unwrap_or_default()
+    }
+
+    fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
+        match self.hosted.as_ref().and_then(HostedMetrics::health) {
+            Some(health) => health.refresh().boxed(),
+            None => async {}.boxed(),
+        }
     }
 
     fn vitals(&self) -> Option<Vitals> {
@@ -114,6 +131,9 @@ impl StatusSource for StoreStatus {
 
     fn status(&self) -> Value {
         let (ident, counts, leaderless) = (self.store.ident(), self.store.counts(), self.store.leaderless());
+        // People count the regions with their keys (C1).
+        let system = self.store.system_region();
+        let leads_system = system.as_ref().is_some_and(|view| view.role == ::region::Role::Leader);
         let mut status = json!({
             "version": self.version,
             "cluster_id": ident.cluster.0,
@@ -121,8 +141,8 @@ impl StatusSource for StoreStatus {
             "kind": self.store.kind().name(),
             "state": if self.store.is_removed() { "removed" } else { state_name(self.store.state()) },
             "start_timestamp": self.start_timestamp,
-            "regions": counts.regions,
-            "leaders": counts.leaders,
+            "regions": counts.regions.saturating_sub(system.is_some().into()),
+            "leaders": counts.leaders.saturating_sub(leads_system.into()),
             "replaying": counts.replaying,
             "disk_full": self.store.disk().is_full,
             super::LEADERLESS: super::first_ids(&leaderless),

@@ -9,28 +9,36 @@ use net::Security;
 use serde_json::Value;
 
 use super::super::store_node::PROTOCOL_VERSION;
-use super::survey;
+use super::super::survey::HAS_COORDINATOR;
+use super::{NoAnswer, survey};
 use crate::config::ServerConfig;
 use crate::http::region::read_descriptor;
 
 /// Asks the store whose status is told at `address`. `None` when no status is told there.
-pub(super) async fn ask(address: &str, timeout: Duration, security: &Security) -> Option<Result<StoreSurvey, String>> {
+pub(super) async fn ask(
+    address: &str,
+    timeout: Duration,
+    security: &Security,
+) -> Option<Result<StoreSurvey, NoAnswer>> {
     let get = async |path| {
         let answer = request(address, Method::Get, path, None, timeout, security).await.ok()?;
         serde_json::from_slice::<Value>(&answer.body).ok().filter(|_| answer.status == 200)
     };
+    let because = |cause: &str| NoAnswer::Because(cause.to_owned());
     let status = get("/status").await?;
-    let Some(id) = status["store_id"].as_u64() else { return Some(Err("it is no store".to_owned())) };
+    let Some(id) = status["store_id"].as_u64() else { return Some(Err(because("it is no store"))) };
     let (config, regions) = (get("/config").await?, get("/regions").await?);
     let Ok(server) = serde_json::from_value::<ServerConfig>(config["server"].clone()) else {
-        return Some(Err("its configuration does not say where it listens".to_owned()));
+        return Some(Err(because("its configuration does not say where it listens")));
     };
     // This release's stores know more than their status says.
-    if let Ok(answer) = testify(server.advertised(), timeout, security).await {
-        return Some(survey(answer));
+    match testify(server.advertised(), timeout, security).await {
+        Ok(answer) => return Some(survey(answer).map_err(NoAnswer::Because)),
+        Err(refused) if refused.code() == HAS_COORDINATOR => return Some(Err(NoAnswer::Hosted)),
+        Err(_) => {}
     }
     let read = read(id, address, &server, &status, &regions);
-    Some(read.ok_or_else(|| "this release does not understand its status".to_owned()))
+    Some(read.ok_or_else(|| because("this release does not understand its status")))
 }
 
 fn read(id: u64, address: &str, server: &ServerConfig, status: &Value, regions: &Value) -> Option<StoreSurvey> {

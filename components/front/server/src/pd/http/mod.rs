@@ -63,7 +63,7 @@ use super::forward;
 use super::refusal::{failure, http_status, status};
 use crate::http::Guard;
 use crate::http::guard::keep_out;
-use crate::http::refused::{self, Shape, from_hex, refuse};
+use crate::http::refused::{self, Text, from_hex, refuse};
 use crate::status::StatusSource;
 
 /// Largest body that is read.
@@ -177,16 +177,6 @@ pub(super) async fn unknown(request: Request) -> Response {
 
 fn no_path() -> Refused {
     refuse(StatusCode::NOT_FOUND, "no such path")
-}
-
-/// An error is its message.
-#[derive(Debug)]
-struct Text;
-
-impl Shape for Text {
-    fn body(message: String) -> Value {
-        Value::String(message)
-    }
 }
 
 type Refused = refused::Refused<Text>;

@@ -1,0 +1,60 @@
+//! The main port of a store that does not serve yet.
+
+use std::io;
+use std::os::fd::AsFd;
+
+use axum::Json;
+use axum::http::{StatusCode, Version};
+use axum::response::IntoResponse;
+use futures::stream;
+use net::{Bounds, Port, Security, grpc};
+use observe::ConnectionMetrics;
+use slog::Logger;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tonic::Status;
+use tonic::service::Routes;
+
+use super::runtime::NodeRuntime;
+
+const STARTING: &str = "the store is starting";
+
+/// Serves `routes` at the store's address, until the result is dropped. Every other call fails as unavailable. Calls that are under
+/// way at the end get their answers.
+///
+/// # Errors
+/// When the process has no file left for the listener.
+pub(super) fn serve(
+    routes: Routes,
+    listener: &TcpListener,
+    security: Security,
+    runtime: &NodeRuntime,
+    logger: &Logger,
+) -> io::Result<oneshot::Sender<()>> {
+    // The store's server goes on with the same socket.
+    let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
+    let listener = TcpListener::from_std(listener)?;
+    let port = Port::new(listener, Bounds::clients(), security, ConnectionMetrics::default(), logger.clone());
+    let (end, ended) = oneshot::channel();
+    // The stream drops the port at its end. Otherwise a connection that the port still greets would stay open without an answer.
+    let incoming = stream::unfold((port, ended), async |(mut port, mut ended)| {
+        let (connection, _) = tokio::select! {
+            // Nothing is ever sent: the sender's end is the message.
+            _ = &mut ended => return None,
+            accepted = port.next() => accepted,
+        };
+        Some((io::Result::Ok(connection), (port, ended)))
+    });
+    let refuse = async |version: Version| match version {
+        Version::HTTP_2 => Status::unavailable(STARTING).into_http(),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
+    };
+    let routes = routes.into_axum_router().fallback(refuse);
+    let server = grpc::server().accept_http1(true).add_routes(routes.into());
+    runtime.spawn(async {
+        // Only a server with a signal asks its clients to connect anew when the stream has ended.
+        let _ends_with_the_last_connection =
+            server.serve_with_incoming_shutdown(incoming, std::future::pending()).await;
+    });
+    Ok(end)
+}
