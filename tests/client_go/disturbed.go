@@ -15,6 +15,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
+	pd "github.com/tikv/pd/client"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -67,22 +68,47 @@ func checkDisturbed(ctx context.Context, endpoints []string) error {
 	}
 	work.Go(func() error {
 		defer course.end()
-		if err := course.await(workCtx, 1); err != nil {
-			return fmt.Errorf("not every worker has begun: %w", err)
-		}
-		if err := newHarness().disturb(workCtx); err != nil {
-			return err
-		}
-		if err := course.await(workCtx, stepsAfter); err != nil {
-			return fmt.Errorf("not every worker goes on after the disturbance: %w", err)
-		}
-		return nil
+		return disturbCourse(workCtx, course, clients[0].GetPDClient())
 	})
 	if err := work.Wait(); err != nil {
 		return fmt.Errorf("%w\n%v", err, counts)
 	}
 	fmt.Println(counts)
 	return settle(ctx, endpoints, lists)
+}
+
+// disturbCourse has the harness disturb the cluster while all workers are at work.
+func disturbCourse(ctx context.Context, course *course, coordinator pd.Client) error {
+	if err := course.await(ctx, 1); err != nil {
+		return fmt.Errorf("not every worker has begun: %w", err)
+	}
+	watching, stop := context.WithCancel(ctx)
+	longest := make(chan time.Duration, 1)
+	go func() { longest <- longestWait(watching, coordinator) }()
+	err := newHarness().disturb(ctx)
+	stop()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("the longest wait for a timestamp: %v\n", (<-longest).Round(time.Millisecond))
+	if err := course.await(ctx, stepsAfter); err != nil {
+		return fmt.Errorf("not every worker goes on after the disturbance: %w", err)
+	}
+	return nil
+}
+
+// longestWait asks for timestamps until the context ends, and gives the longest time between two answers.
+func longestWait(ctx context.Context, coordinator pd.Client) (longest time.Duration) {
+	for last := time.Now(); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		_, _, err := coordinator.GetTS(ctx)
+		if waited := time.Since(last); waited > longest {
+			longest = waited
+		}
+		if err == nil {
+			last = time.Now()
+		}
+	}
+	return longest
 }
 
 // settle has a new client read everything.

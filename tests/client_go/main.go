@@ -23,19 +23,20 @@ import (
 	"time"
 
 	"github.com/pingcap/log"
+	"github.com/tikv/client-go/v2/config"
 	"go.uber.org/zap/zapcore"
 )
 
 // deadline ends a run that hangs, a little before the harness would. Nothing else is judged by time.
 const deadline = 280 * time.Second
 
-const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, disturbed or large"
+const modes = "raw, compressed, sizes, moves, timestamps, secured, steady, transactions, raw-disturbed, disturbed or large"
 
 func main() {
 	endpoints := flag.String("pd", "", "addresses of the coordinator, with commas between them")
 	mode := flag.String("mode", "raw", "what to check: "+modes)
 	var files certificates
-	flag.StringVar(&files.ca, "ca", "", "the authority's certificate, for the mode secured")
+	flag.StringVar(&files.ca, "ca", "", "the authority's certificate, for the mode secured and the disturbed ones")
 	flag.StringVar(&files.cert, "cert", "", "the program's certificate; empty to show none")
 	flag.StringVar(&files.key, "key", "", "its key")
 	var mix mix
@@ -54,6 +55,9 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 	if err := logToStandardError(); err != nil {
 		return err
 	}
+	config.UpdateGlobal(func(settings *config.Config) {
+		settings.Security = config.NewSecurity(files.ca, files.cert, files.key, nil)
+	})
 	if mode == "steady" {
 		// The harness decides how long this load lasts.
 		return checkSteady(context.Background(), endpoints, mix)
@@ -75,6 +79,8 @@ func run(endpoints []string, mode string, files certificates, mix mix) error {
 		return checkSecured(ctx, endpoints, files)
 	case "transactions":
 		return checkTransactions(ctx, endpoints)
+	case "raw-disturbed":
+		return checkRawDisturbed(ctx, endpoints)
 	case "disturbed":
 		return checkDisturbed(ctx, endpoints)
 	case "large":

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/tikv/client-go/v2/config"
 	"github.com/tikv/client-go/v2/rawkv"
 	pd "github.com/tikv/pd/client"
+	"golang.org/x/sync/errgroup"
 )
 
 // checkRaw checks every raw request on a fresh cluster, and then what holds while a store is killed.
@@ -23,6 +25,20 @@ func checkRaw(ctx context.Context, endpoints []string) error {
 	return checkLoad(ctx, endpoints, client)
 }
 
+// checkRawDisturbed runs the load of checkRaw while the harness disturbs the cluster.
+func checkRawDisturbed(ctx context.Context, endpoints []string) error {
+	client, err := connect(ctx, endpoints)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	load := newLoad(client, 0)
+	load.course.pause = 50 * time.Millisecond
+	return load.run(ctx, endpoints, func(ctx context.Context, _ *errgroup.Group) error {
+		return disturbCourse(ctx, load.course, client.GetPDClient())
+	})
+}
+
 // checkCompressed checks every raw request of a client that compresses its messages.
 func checkCompressed(ctx context.Context, endpoints []string) error {
 	config.UpdateGlobal(func(settings *config.Config) { settings.TiKVClient.GrpcCompressionType = "gzip" })
@@ -36,7 +52,7 @@ func checkCompressed(ctx context.Context, endpoints []string) error {
 
 // connect opens a client whose compare-and-swaps are allowed. It knows nothing of what other clients have learnt.
 func connect(ctx context.Context, endpoints []string) (*rawkv.Client, error) {
-	client, err := rawkv.NewClient(ctx, endpoints, config.DefaultConfig().Security)
+	client, err := rawkv.NewClient(ctx, endpoints, config.GetGlobalConfig().Security)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", endpoints, err)
 	}

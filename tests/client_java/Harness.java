@@ -2,6 +2,8 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.util.concurrent.FutureTask;
+import org.tikv.common.TiSession;
 
 /**
  * Does to the cluster's processes what this program asks for: a line "harness: ..." on standard output asks, a line "done" on
@@ -19,6 +21,37 @@ final class Harness {
   /** Starts the process that served at an address again, and waits until it serves. */
   void restart(String address) throws IOException {
     ask("restart " + address);
+  }
+
+  /**
+   * Leaves the cluster to the harness until it has finished. Meanwhile the session's timestamps must grow; the longest wait for one
+   * is printed.
+   */
+  void disturb(TiSession session) throws Exception {
+    FutureTask<Void> asking =
+        new FutureTask<>(
+            () -> {
+              ask("disturb");
+              return null;
+            });
+    new Thread(asking).start();
+    long newest = 0;
+    long longest = 0;
+    for (long last = System.nanoTime(); !asking.isDone(); Thread.sleep(10)) {
+      try {
+        long timestamp = session.getTimestamp().getVersion();
+        if (timestamp <= newest) {
+          throw new AssertionError("timestamp " + timestamp + " was given after " + newest);
+        }
+        newest = timestamp;
+        longest = Math.max(longest, System.nanoTime() - last);
+        last = System.nanoTime();
+      } catch (RuntimeException failure) {
+        System.err.println("no timestamp: " + failure);
+      }
+    }
+    asking.get();
+    System.out.println("the longest wait for a timestamp: " + longest / 1_000_000 + "ms");
   }
 
   private void ask(String request) throws IOException {

@@ -25,9 +25,11 @@ final class Load {
   private final Harness harness = new Harness();
   private final Failures failures = new Failures();
   private final List<Writer> writers = new ArrayList<>();
+  private final TiSession session;
   private final PDClient coordinator;
 
   Load(TiSession session) {
+    this.session = session;
     coordinator = session.getPDClient();
     RawKVClient client = session.createRawClient();
     for (int number = 0; number < WRITERS; number++) {
@@ -35,13 +37,29 @@ final class Load {
     }
   }
 
-  void run() throws Exception {
+  /** Kills stores by itself, or leaves the cluster to the harness. */
+  void run(boolean isDisturbed) throws Exception {
     List<Thread> threads = new ArrayList<>();
     for (Writer writer : writers) {
       Thread thread = new Thread(writer);
       threads.add(thread);
       thread.start();
     }
+    if (isDisturbed) {
+      harness.disturb(session);
+      awaitMilestone("after the disturbance");
+    } else {
+      killLeaders();
+    }
+    writers.forEach(Writer::end);
+    for (Thread thread : threads) {
+      thread.join();
+    }
+    // Tells of a writer that found something wrong in its last steps.
+    writers.forEach(Writer::steps);
+  }
+
+  private void killLeaders() throws Exception {
     Set<Long> killed = new HashSet<>();
     for (int kill = 0; kill < KILLS; kill++) {
       awaitMilestone("before a kill");
@@ -51,12 +69,6 @@ final class Load {
       harness.restart(address);
       awaitMilestone("after " + address + " came back");
     }
-    writers.forEach(Writer::end);
-    for (Thread thread : threads) {
-      thread.join();
-    }
-    // Tells of a writer that found something wrong in its last steps.
-    writers.forEach(Writer::steps);
   }
 
   /** Checks everything against what another client finds. */

@@ -17,24 +17,29 @@ final class Main {
   /** Ends a run that hangs, a little before the harness would. Nothing else is judged by time. */
   private static final long DEADLINE_SECONDS = 280;
 
+  private static final String MODES = "raw|raw-disturbed|transactions|disturbed";
+
   public static void main(String[] arguments) throws Exception {
-    if (arguments.length != 2) {
-      System.err.println("usage: Main COORDINATOR,... raw|transactions");
+    if (arguments.length != 2 && arguments.length != 8) {
+      System.err.println("usage: Main COORDINATOR,... " + MODES + " [-ca FILE -cert FILE -key FILE]");
       System.exit(2);
     }
-    String endpoints = arguments[0];
     endAfterDeadline();
     int status = 0;
     try {
       switch (arguments[1]) {
         case "raw":
-          checkRaw(endpoints);
+        case "raw-disturbed":
+          checkRaw(arguments, arguments[1].endsWith("disturbed"));
           break;
         case "transactions":
-          Transactions.check(endpoints);
+        case "disturbed":
+          try (TiSession session = connect(TiConfiguration.createDefault(arguments[0]), arguments)) {
+            Transactions.check(session, arguments[1].endsWith("disturbed"));
+          }
           break;
         default:
-          throw new IllegalArgumentException("there is no mode " + arguments[1] + ": use raw or transactions");
+          throw new IllegalArgumentException("there is no mode " + arguments[1] + ": use " + MODES);
       }
       System.out.println("ok");
     } catch (Exception | AssertionError failure) {
@@ -46,18 +51,24 @@ final class Main {
     System.exit(status);
   }
 
-  private static void checkRaw(String endpoints) throws Exception {
-    try (TiSession session = connect(endpoints)) {
+  private static void checkRaw(String[] arguments, boolean isDisturbed) throws Exception {
+    try (TiSession session = connect(TiConfiguration.createRawDefault(arguments[0]), arguments)) {
       Load load = new Load(session);
-      load.run();
-      try (TiSession another = connect(endpoints)) {
+      load.run(isDisturbed);
+      try (TiSession another = connect(TiConfiguration.createRawDefault(arguments[0]), arguments)) {
         load.settle(another.createRawClient());
       }
     }
   }
 
-  private static TiSession connect(String endpoints) {
-    return TiSession.create(TiConfiguration.createRawDefault(endpoints));
+  private static TiSession connect(TiConfiguration settings, String[] arguments) {
+    if (arguments.length > 2) {
+      settings.setTlsEnable(true);
+      settings.setTrustCertCollectionFile(arguments[3]);
+      settings.setKeyCertChainFile(arguments[5]);
+      settings.setKeyFile(arguments[7]);
+    }
+    return TiSession.create(settings);
   }
 
   private static void endAfterDeadline() {

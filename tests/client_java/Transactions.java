@@ -3,9 +3,10 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.SortedMap;
 import java.util.TreeMap;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.tikv.common.BytePairWrapper;
 import org.tikv.common.ByteWrapper;
-import org.tikv.common.TiConfiguration;
 import org.tikv.common.TiSession;
 import org.tikv.common.util.BackOffer;
 import org.tikv.common.util.ConcreteBackOffer;
@@ -19,6 +20,8 @@ final class Transactions {
   private static final int PATIENCE_MS = 60_000;
   private static final long LONG_TTL_MS = 60_000;
   private static final long SHORT_TTL_MS = 100;
+  /** The locks of a commit that has failed stop the next one for this long. */
+  private static final long DISTURBED_TTL_MS = 2000;
 
   /** The last step that a writer takes. */
   private enum Step {
@@ -29,15 +32,44 @@ final class Transactions {
 
   private final TiSession session;
   private final KVClient reader;
+  private final long ttlMs;
 
-  private Transactions(TiSession session) {
+  private Transactions(TiSession session, long ttlMs) {
     this.session = session;
     this.reader = session.createKVClient();
+    this.ttlMs = ttlMs;
   }
 
-  static void check(String endpoints) throws Exception {
-    try (TiSession session = TiSession.create(TiConfiguration.createDefault(endpoints))) {
-      new Transactions(session).run();
+  static void check(TiSession session, boolean isDisturbed) throws Exception {
+    if (isDisturbed) {
+      new Transactions(session, DISTURBED_TTL_MS).runDisturbed();
+    } else {
+      new Transactions(session, LONG_TTL_MS).run();
+    }
+  }
+
+  /** Commits and reads while the harness disturbs the cluster, and once more afterwards. */
+  private void runDisturbed() throws Exception {
+    AtomicBoolean isOver = new AtomicBoolean();
+    FutureTask<String> writer = new FutureTask<>(() -> commitUntil(isOver));
+    new Thread(writer).start();
+    new Harness().disturb(session);
+    isOver.set(true);
+    System.out.println(writer.get());
+  }
+
+  private String commitUntil(AtomicBoolean isOver) throws Exception {
+    for (int turn = 1, failed = 0; ; turn++) {
+      try {
+        write(pairs("turn " + turn), Step.COMMIT_ALL);
+        expect(now(), pairs("turn " + turn));
+        if (isOver.get()) {
+          return turn + " transactions, " + failed + " with an exception";
+        }
+      } catch (RuntimeException failure) {
+        failed++;
+        System.err.println("turn " + turn + " has failed: " + failure);
+      }
     }
   }
 
@@ -67,7 +99,7 @@ final class Transactions {
       secondaries.add(new BytePairWrapper(bytes(key), bytes(pairs.get(key))));
       keys.add(new ByteWrapper(bytes(key)));
     }
-    long ttlMs = last == Step.PREWRITE ? SHORT_TTL_MS : LONG_TTL_MS;
+    long ttlMs = last == Step.PREWRITE ? SHORT_TTL_MS : this.ttlMs;
     try (TwoPhaseCommitter committer = new TwoPhaseCommitter(session, now(), ttlMs)) {
       committer.prewritePrimaryKey(backOffer(), primary, bytes(pairs.get(pairs.firstKey())));
       committer.prewriteSecondaryKeys(primary, secondaries.iterator(), PATIENCE_MS);

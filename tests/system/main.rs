@@ -14,6 +14,7 @@ mod embedding;
 mod failpoints;
 mod faults;
 mod full_disk;
+mod hosted;
 mod hostile;
 mod lost_coordinator;
 mod moves;

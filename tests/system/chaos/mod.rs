@@ -6,7 +6,7 @@
 //! - everything that was acknowledged is there, and nothing that no client wrote,
 //! - and all stores hold the same on disk.
 //!
-//! Other rounds run [`transactions`] under the same faults.
+//! Other rounds run [`transactions`] under the same faults. With every second seed the stores host the coordinator.
 //!
 //! The seed decides the faults, their times and the cluster's settings. It does not decide how threads and packets fall,
 //! so that a failure comes back with its seed often, not always.
@@ -23,7 +23,6 @@ mod network;
 mod plan;
 mod probes;
 mod proxies;
-mod timestamps;
 mod transactions;
 
 use std::env;
@@ -35,7 +34,6 @@ use network::Network;
 use probes::Probes;
 use proxies::Proxies;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use timestamps::Timestamps;
 use types::ColumnFamily;
 use types::seed::Rng;
 
@@ -47,6 +45,7 @@ use crate::support::ledger::Ledger;
 use crate::support::load::Load;
 use crate::support::process::Process;
 use crate::support::settings::{minutes, seed};
+use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
 use crate::support::{ClusterShape, run_within};
 
@@ -126,9 +125,9 @@ fn rounds(
 }
 
 async fn round(seed: u64, network: Box<dyn Network>) {
-    let steps = plan::draw(seed, LENGTH, STORES, network.abilities());
-    let shape = shape(seed);
-    println!("settings: {:?}", shape.settings);
+    let shape = ClusterShape { is_hosted: seed.is_multiple_of(2), ..shape(seed) };
+    let steps = plan::draw(seed, LENGTH, STORES, shape.is_hosted, network.abilities());
+    println!("hosted: {}; settings: {:?}", shape.is_hosted, shape.settings);
     steps.iter().for_each(|step| println!("{step}"));
 
     let mut disturber = Disturber::start(shape, network).await;
@@ -137,7 +136,7 @@ async fn round(seed: u64, network: Box<dyn Network>) {
     let load = Load::start(&clients, 4, Some(&ours));
     let ledger = Ledger::start(&clients[0], 6, Duration::ZERO);
     let probes = Probes::start(&disturber.cluster).await;
-    let timestamps = Timestamps::start(disturber.cluster.endpoints(), 2);
+    let timestamps = Timestamps::start(&disturber.cluster, 2);
     let counter = clients[1].clone();
     let counting = tokio::spawn(async move { count(&counter, "n/counter", 4, 30).await });
     disturber.disturb(&steps).await;
@@ -164,7 +163,7 @@ async fn round(seed: u64, network: Box<dyn Network>) {
         "{answered} probes answered: {reads} reads, {at_followers} of them at a store that had just refused as a follower"
     );
     println!("{leased} reads under leases since the stores started last");
-    println!("{} timestamps", timestamps.finish().await);
+    println!("{} timestamps", timestamps.finish().await.0);
     println!("the counter: {:?}", counting.await.expect("the counter is right"));
     history::check(&finished.operations).unwrap_or_else(|found| panic!("{found}"));
     history::check(&probed).unwrap_or_else(|found| panic!("probes: {found}"));

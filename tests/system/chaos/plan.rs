@@ -106,11 +106,11 @@ impl fmt::Display for Step {
 }
 
 /// Draws a plan: its steps in order. Every fault has ended when `length` has passed.
-pub fn draw(seed: u64, length: Duration, stores: usize, abilities: Abilities) -> Vec<Step> {
+pub fn draw(seed: u64, length: Duration, stores: usize, is_hosted: bool, abilities: Abilities) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     let mut steps = Vec::new();
     for lane in 0..2 * LANES {
-        let mut lane = Lane { rng: Rng::new(rng.next_u64()), stores, abilities, of_processes: lane < LANES };
+        let mut lane = Lane { rng: Rng::new(rng.next_u64()), stores, is_hosted, abilities, of_processes: lane < LANES };
         lane.draw(length, &mut steps);
     }
     steps.sort();
@@ -120,6 +120,8 @@ pub fn draw(seed: u64, length: Duration, stores: usize, abilities: Abilities) ->
 struct Lane {
     rng: Rng,
     stores: usize,
+    /// Whether the coordinator is no process of its own.
+    is_hosted: bool,
     abilities: Abilities,
     of_processes: bool,
 }
@@ -182,7 +184,7 @@ impl Lane {
 
     /// A process of the cluster; the coordinator is hit less often than a store.
     fn process(&mut self) -> Party {
-        if self.rng.one_in(6) { Party::Coordinator } else { self.store() }
+        if self.rng.one_in(6) && !self.is_hosted { Party::Coordinator } else { self.store() }
     }
 
     fn store(&mut self) -> Party {
@@ -209,8 +211,8 @@ mod tests {
 
     #[test]
     fn a_seed_gives_one_plan() {
-        assert_eq!(draw(1, LENGTH, 3, ABLE), draw(1, LENGTH, 3, ABLE));
-        assert_ne!(draw(1, LENGTH, 3, ABLE), draw(2, LENGTH, 3, ABLE));
+        assert_eq!(draw(1, LENGTH, 3, false, ABLE), draw(1, LENGTH, 3, false, ABLE));
+        assert_ne!(draw(1, LENGTH, 3, false, ABLE), draw(2, LENGTH, 3, false, ABLE));
     }
 
     #[test]
@@ -218,7 +220,7 @@ mod tests {
         let mut most_at_once = 0;
         for seed in 0..50 {
             let (mut open, mut last) = (BTreeMap::new(), Duration::ZERO);
-            for step in draw(seed, LENGTH, 3, ABLE) {
+            for step in draw(seed, LENGTH, 3, false, ABLE) {
                 assert!(last <= step.at && step.at <= LENGTH, "{step}");
                 last = step.at;
                 if !matches!(step.fault, Fault::Reset(_)) {
@@ -235,7 +237,7 @@ mod tests {
     #[test]
     fn every_kind_is_drawn_and_nothing_that_the_network_cannot_do() {
         let kinds = |abilities| {
-            let steps = (0..50).flat_map(move |seed| draw(seed, LENGTH, 3, abilities));
+            let steps = (0..50).flat_map(move |seed| draw(seed, LENGTH, 3, false, abilities));
             let mut kinds: Vec<_> = steps.map(|step| step.fault.to_string()).collect();
             kinds.sort();
             kinds.dedup();

@@ -34,15 +34,16 @@ const LISTS: u64 = 12;
 
 pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>) {
     let length = if minutes() == 0 { SHORT_LENGTH } else { super::LENGTH };
-    let steps = plan::draw(seed, length, STORES, network.abilities());
+    let is_hosted = !seed.is_multiple_of(2);
+    let steps = plan::draw(seed, length, STORES, is_hosted, network.abilities());
     let split_keys =
         ["account/06", "account/12", "account/18", "list/", "list/04", "list/08"].map(String::from).to_vec();
-    let shape = ClusterShape { spare_stores: 1, split_keys, ..super::shape(seed).transactional() }
+    let shape = ClusterShape { spare_stores: 1, split_keys, is_hosted, ..super::shape(seed).transactional() }
         .setting("GC__LIFE_TIME", "3s")
         .setting("RAFTSTORE__PD_HEARTBEAT_INTERVAL_MS", 500)
         .setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 300)
         .setting("RAFTSTORE__CONSISTENCY_CHECK_INTERVAL_MS", 1000);
-    println!("settings: {:?}", shape.settings);
+    println!("hosted: {is_hosted}; settings: {:?}", shape.settings);
     steps.iter().for_each(|step| println!("{step}"));
     let mut disturber = Disturber::start(shape, network).await;
     let placement = Placement::of(&disturber.cluster).await;

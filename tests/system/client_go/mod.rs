@@ -21,11 +21,11 @@ use crate::support::{Cluster, ClusterShape};
 /// How much the memory of a store may grow by a transaction of 100 MB, when its engines keep little.
 const LARGE_GROWTH_BYTES: u64 = 100_000_000;
 
-/// Every raw request, and then a load during which a store is killed and comes back.
+/// Every raw request, and then a load during which the store that leads the coordinator is killed and comes back.
 #[test]
 fn raw_requests_over_the_kill_of_a_store() {
     let Some(program) = Program::build() else { return };
-    support::run(async { check(&program, "raw", &mut Cluster::start(cut_evenly()).await).await });
+    support::run(async { check(&program, "raw", &mut Cluster::start(cut_evenly().hosted()).await).await });
 }
 
 /// Every raw request of a client that compresses its messages.

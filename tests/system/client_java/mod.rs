@@ -2,7 +2,7 @@
 //! `tests/client_java` checks. Where there is no Java or no Maven, or the client cannot be fetched, the test prints that it is
 //! skipped. It builds the program before its time begins.
 
-mod program;
+pub mod program;
 
 use program::Program;
 
@@ -10,7 +10,7 @@ use crate::support;
 use crate::support::foreign;
 use crate::support::{Cluster, ClusterShape};
 
-/// Many threads over the kill of one store, and then of another. Then transactions, in a cluster of their own.
+/// Many threads over the kill of one store, and then of another. Then transactions, in a cluster that hosts its coordinator.
 #[test]
 fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
     let Some(program) = Program::build() else { return };
@@ -21,7 +21,7 @@ fn raw_requests_over_the_kills_of_two_stores_and_transactions() {
         foreign::check(program.command(&cluster.endpoints(), "raw"), &mut cluster).await;
     });
     support::run(async {
-        let mut cluster = Cluster::start(ClusterShape::default().transactional()).await;
+        let mut cluster = Cluster::start(ClusterShape::default().transactional().hosted()).await;
         foreign::check(program.command(&cluster.endpoints(), "transactions"), &mut cluster).await;
     });
 }

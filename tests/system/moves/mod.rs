@@ -7,13 +7,14 @@
 //! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.
 //!
 //! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`], [`wiped`],
-//! and those that need a binary of another version: [`upgrade`].
+//! [`move_in`], and those that need a binary of another version: [`upgrade`].
 
 mod bulk;
 mod ending;
 mod exchange;
 mod growth;
 mod killer;
+mod move_in;
 mod shrinking;
 mod upgrade;
 mod wiped;
@@ -62,6 +63,17 @@ fn a_queue_has_a_bounded_number_of_regions() {
 #[test]
 fn a_wiped_store_is_replaced_and_comes_back_as_another() {
     run_within(BOUND, wiped::store());
+}
+
+#[test]
+fn the_coordinator_moves_into_the_stores() {
+    run_within(BOUND, move_in::under_load(None));
+}
+
+#[test]
+fn a_released_version_is_upgraded_and_moves_its_coordinator_in() {
+    let Some(released) = released() else { return };
+    run_within(BOUND, move_in::under_load(Some(&released)));
 }
 
 /// `RAFTYARD_RELEASED_MERGES` says that the released version merges regions.

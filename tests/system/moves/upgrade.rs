@@ -138,7 +138,7 @@ pub async fn coordinator_and_back(released: &Path) {
 }
 
 /// Stops a process gracefully, and starts it on its data with another program.
-async fn replace(process: &mut Process, program: &Path) {
+pub async fn replace(process: &mut Process, program: &Path) {
     stop_in_order(process).await;
     start_as(process, program).await;
 }

@@ -1,12 +1,13 @@
-//! A coordinator and stores.
+//! Stores, and a coordinator in a process of its own or inside the stores.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use client::{ClientConfig, PdClient, PdConfig, RawClient, RegionRoute};
+use net::{CertificateFiles, Security};
 use tempfile::TempDir;
 use types::{KeyRange, StoreId};
 
+use super::certificates::{Authority, open};
 use super::http;
 use super::process::{Limits, Process};
 use super::wait::until;
@@ -22,6 +23,10 @@ pub struct ClusterShape {
     pub api: Option<&'static str>,
     /// Where the regions are cut at first.
     pub split_keys: Vec<String>,
+    /// Whether the stores host the coordinator. All of the first stores are seeds then.
+    pub is_hosted: bool,
+    /// Whether the stores of a hosted cluster demand certificates.
+    pub is_encrypted: bool,
     /// Settings of the stores: the environment variable's name behind its prefix, and the value.
     pub settings: Vec<(&'static str, String)>,
 }
@@ -29,7 +34,15 @@ pub struct ClusterShape {
 impl Default for ClusterShape {
     fn default() -> Self {
         let split_keys = ["d", "h", "m", "r", "w"].map(String::from).to_vec();
-        Self { stores: 3, spare_stores: 0, api: None, split_keys, settings: Vec::new() }
+        Self {
+            stores: 3,
+            spare_stores: 0,
+            api: None,
+            split_keys,
+            is_hosted: false,
+            is_encrypted: false,
+            settings: Vec::new(),
+        }
     }
 }
 
@@ -40,6 +53,12 @@ impl ClusterShape {
         Self { api: Some("txn"), ..self }
     }
 
+    /// The same with the coordinator in the stores.
+    #[must_use]
+    pub fn hosted(self) -> Self {
+        Self { is_hosted: true, ..self }
+    }
+
     /// The same with a setting of the stores.
     #[must_use]
     pub fn setting(mut self, name: &'static str, value: impl ToString) -> Self {
@@ -47,10 +66,24 @@ impl ClusterShape {
         self
     }
 
-    fn store(&self, number: usize, coordinator: &Process, dir: &Path) -> Process {
-        let name = format!("store-{}", number + 1);
-        let store = Process::new(&name, "server", dir).flag("--pd-endpoints", &coordinator.address);
-        self.settings.iter().fold(store, |store, (name, value)| store.setting(name, value))
+    /// Gives the settings of a fresh cluster to its single coordinator.
+    fn coordinator(&self, process: Process) -> Process {
+        let process = process.flag("--replicas", &self.stores.to_string());
+        let process = if self.split_keys.is_empty() {
+            process.flag("--initial-regions", "1")
+        } else {
+            process.flag("--split-keys", &self.split_keys.join(","))
+        };
+        self.api.iter().fold(process, |process, api| process.flag("--api", api))
+    }
+
+    /// Gives them to a server that may found the cluster.
+    fn seed(&self, process: Process) -> Process {
+        let process = process
+            .setting("COORDINATOR__REPLICAS", &self.stores.to_string())
+            .setting("COORDINATOR__INITIAL_REGIONS", "1")
+            .setting("COORDINATOR__SPLIT_KEYS", &self.split_keys.join(","));
+        self.api.iter().fold(process, |process, api| process.flag("--api", api))
     }
 }
 
@@ -58,9 +91,12 @@ impl ClusterShape {
 /// they are.
 pub struct Cluster {
     pub shape: ClusterShape,
+    /// Does not run in a hosted cluster.
     pub coordinator: Process,
     /// In no order of store ids.
     pub stores: Vec<Process>,
+    /// What the stores and the clients of an encrypted cluster show.
+    pub certificates: Option<CertificateFiles>,
     /// How many stores there were ever: their names are numbers.
     made: usize,
     dir: TempDir,
@@ -74,43 +110,70 @@ impl Cluster {
 
     /// Starts a cluster whose processes are first given a place in a network: the coordinator, then each store with its
     /// place in [`stores`](Self::stores).
-    pub async fn start_placed(shape: ClusterShape, mut place: impl FnMut(Process, Option<usize>) -> Process) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let coordinator =
-            Process::new("coordinator", "coordinator", dir.path()).flag("--replicas", &shape.stores.to_string());
-        let coordinator = if shape.split_keys.is_empty() {
-            coordinator.flag("--initial-regions", "1")
-        } else {
-            coordinator.flag("--split-keys", &shape.split_keys.join(","))
-        };
-        let coordinator = shape.api.iter().fold(coordinator, |coordinator, api| coordinator.flag("--api", api));
-        let mut coordinator = place(coordinator, None);
-        coordinator.start();
-        let store = |number: usize| place(shape.store(number, &coordinator, dir.path()), Some(number));
-        let mut stores: Vec<_> = (0..shape.stores + shape.spare_stores).map(store).collect();
-        stores.iter_mut().for_each(Process::start);
-        let made = stores.len();
-        let mut cluster = Self { shape, coordinator, stores, made, dir };
+    pub async fn start_placed(shape: ClusterShape, place: impl FnMut(Process, Option<usize>) -> Process) -> Self {
+        let mut cluster = Self::launch(shape, place);
+        if cluster.shape.is_hosted {
+            cluster.ctl(&["init", "--timeout", "100"]).unwrap();
+        }
         cluster.ready().await;
+        cluster
+    }
+
+    /// Only starts the processes. Those of a hosted cluster wait for `init`.
+    pub fn launch(shape: ClusterShape, mut place: impl FnMut(Process, Option<usize>) -> Process) -> Self {
+        let mut cluster = Self::without_stores(shape, tempfile::tempdir().unwrap());
+        if !cluster.shape.is_hosted {
+            let coordinator = Process::new("coordinator", "coordinator", cluster.dir.path());
+            cluster.coordinator = place(cluster.shape.coordinator(coordinator), None);
+        }
+        for number in 0..cluster.shape.stores + cluster.shape.spare_stores {
+            let store = place(cluster.new_store(), Some(number));
+            cluster.stores.push(store);
+        }
+        cluster.start_all();
         cluster
     }
 
     /// Starts the cluster whose data directories lie in `dir`: the coordinator's, and those of `store-1` and its like.
     pub async fn resume(shape: ClusterShape, dir: TempDir) -> Self {
-        let mut coordinator = Process::new("coordinator", "coordinator", dir.path());
-        coordinator.start();
-        let mut stores: Vec<_> =
-            (0..shape.stores).map(|number| shape.store(number, &coordinator, dir.path())).collect();
-        stores.iter_mut().for_each(Process::start);
-        let made = stores.len();
-        let mut cluster = Self { shape, coordinator, stores, made, dir };
+        let mut cluster = Self::without_stores(shape, dir);
+        cluster.stores = (0..cluster.shape.stores).map(|_| cluster.new_store()).collect();
+        cluster.start_all();
         cluster.ready().await;
         cluster
     }
 
+    fn without_stores(shape: ClusterShape, dir: TempDir) -> Self {
+        let coordinator = Process::new("coordinator", "coordinator", dir.path());
+        let issue = || Authority::new("the cluster's").issue(dir.path(), "member", |_| {});
+        let certificates = shape.is_encrypted.then(issue);
+        Self { shape, coordinator, stores: Vec::new(), certificates, made: 0, dir }
+    }
+
+    fn new_store(&mut self) -> Process {
+        self.made += 1;
+        let store = Process::new(&format!("store-{}", self.made), "server", self.dir.path());
+        let store = if self.shape.is_hosted { self.shape.seed(store) } else { store };
+        let store = self.certificates.iter().fold(store, Process::secured);
+        self.shape.settings.iter().fold(store, |store, (name, value)| store.setting(name, value))
+    }
+
+    fn start_all(&mut self) {
+        if !self.shape.is_hosted {
+            self.coordinator.start();
+        }
+        let seeds = self.endpoints();
+        for store in &mut self.stores {
+            store.seeds.clone_from(&seeds);
+            store.start();
+        }
+    }
+
     /// Waits until every process serves and clients find a leader, on a running store, of every region.
     pub async fn ready(&mut self) {
-        self.coordinator.ready().await;
+        if !self.shape.is_hosted {
+            self.coordinator.ready().await;
+        }
         for store in self.stores.iter_mut().filter(|store| store.is_running()) {
             store.ready().await;
         }
@@ -143,8 +206,8 @@ impl Cluster {
 
     /// Starts one more store, with an empty disk, and waits until it serves. Returns its place.
     pub async fn add_store(&mut self) -> usize {
-        let mut store = self.shape.store(self.made, &self.coordinator, self.dir.path());
-        self.made += 1;
+        let mut store = self.new_store();
+        store.seeds = self.endpoints();
         store.start();
         store.ready().await;
         self.stores.push(store);
@@ -153,14 +216,24 @@ impl Cluster {
 
     /// Where clients begin.
     pub fn endpoints(&self) -> Vec<String> {
-        vec![self.coordinator.address.clone()]
+        if !self.shape.is_hosted {
+            return vec![self.coordinator.address.clone()];
+        }
+        self.stores
+            .iter()
+            .take(self.shape.stores + self.shape.spare_stores)
+            .map(|store| store.address.clone())
+            .collect()
     }
 
     /// A client of the coordinator.
     pub async fn pd(&self) -> PdClient {
         until("the coordinator can be asked", async || {
             let logger = slog::Logger::root(slog::Discard, slog::o!());
-            PdClient::connect(PdConfig::new(self.endpoints()), logger).await.map_err(|error| error.to_string())
+            let security = self.certificates.as_ref().map_or_else(Security::plain, open);
+            PdClient::connect(PdConfig { security, ..PdConfig::new(self.endpoints()) }, logger)
+                .await
+                .map_err(|error| error.to_string())
         })
         .await
     }
@@ -177,7 +250,15 @@ impl Cluster {
 
     /// TiKV's client.
     pub async fn tikv_client(&self) -> tikv_client::RawClient {
-        tikv_client::RawClient::new(self.endpoints()).await.unwrap()
+        tikv_client::RawClient::new_with_config(self.endpoints(), self.tikv_config()).await.unwrap()
+    }
+
+    /// The settings of TiKV's clients.
+    pub fn tikv_config(&self) -> tikv_client::Config {
+        let secure = |config: tikv_client::Config, files: &CertificateFiles| {
+            config.with_security(&files.ca, &files.cert, &files.key)
+        };
+        self.certificates.iter().fold(tikv_client::Config::default(), secure)
     }
 
     /// The first and the last of some timestamps, which must grow.

@@ -78,6 +78,11 @@ pub async fn under_load(program: Command, disturb: impl Future<Output = ()>) {
 /// Does what the program asks for.
 async fn serve(cluster: &mut Cluster, request: &str) {
     let (verb, address) = request.split_once(' ').unwrap();
+    let store = cluster.stores.iter().position(|store| store.address == address);
+    if let Some(store) = store.filter(|_| cluster.shape.is_hosted && verb == "kill") {
+        // So the client loses the coordinator too.
+        cluster.lead_coordinator(store).await;
+    }
     let stores = cluster.stores.iter_mut();
     let mut processes = stores.chain([&mut cluster.coordinator]);
     let process = processes.find(|process| process.address == address).unwrap();

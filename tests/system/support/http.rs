@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Longest wait for an answer. A paused process accepts connections and says nothing.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status and the body of the answer to a GET.
 pub async fn get(address: &str, path: &str) -> io::Result<(u16, String)> {

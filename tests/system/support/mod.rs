@@ -14,6 +14,7 @@ pub mod contents;
 pub mod counter;
 pub mod foreign;
 pub mod history;
+mod hosted;
 pub mod http;
 pub mod ledger;
 pub mod load;
@@ -26,6 +27,7 @@ pub mod program;
 pub mod raft_message;
 pub mod secured;
 pub mod settings;
+pub mod timestamps;
 pub mod wait;
 
 use std::pin::pin;

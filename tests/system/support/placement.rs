@@ -19,6 +19,7 @@ const MAX_REGIONS: u32 = 10_000;
 /// The coordinator of a cluster. It outlives borrows of the cluster, so that its stores can be killed meanwhile.
 #[derive(Clone)]
 pub struct Placement {
+    /// In a hosted cluster: the first seed, which forwards to the leader.
     address: String,
     pd: PdClient,
 }
@@ -34,7 +35,7 @@ impl Placement {
 
     /// Of a cluster whose settings stay as they are.
     pub async fn unchanged(cluster: &Cluster) -> Self {
-        Self { address: cluster.coordinator.address.clone(), pd: cluster.pd().await }
+        Self { address: cluster.endpoints().remove(0), pd: cluster.pd().await }
     }
 
     /// Runs `raftyard ctl`, and returns its output.

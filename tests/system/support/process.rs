@@ -10,10 +10,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, OnceLock};
 
+use client::http::{Method, request};
+use net::{CertificateFiles, Security};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use testkit::ports::free_address;
 
-use super::http;
+use super::certificates::open;
+use super::http::ANSWER_TIMEOUT;
 use super::wait::until;
 
 /// Lines of a log that are shown when a test fails.
@@ -49,6 +52,10 @@ pub struct Process {
     pub address: String,
     pub status_address: String,
     pub data_dir: PathBuf,
+    /// The `--pd-endpoints` of the next start, if there are any.
+    pub seeds: Vec<String>,
+    /// How its status port is asked.
+    security: Security,
     /// Where it listens, when that is not where others reach it.
     listen_address: Option<String>,
     /// The network namespace that it runs in, when that is not the machine's.
@@ -74,6 +81,8 @@ impl Process {
             address: free_address(),
             status_address: free_address(),
             data_dir: dir.join(name),
+            seeds: Vec::new(),
+            security: Security::plain(),
             listen_address: None,
             namespace: None,
             program: this_version(),
@@ -99,6 +108,16 @@ impl Process {
     pub fn inside(mut self, namespace: Arc<File>, address: String, status_address: String) -> Self {
         (self.namespace, self.address, self.status_address) = (Some(namespace), address, status_address);
         self
+    }
+
+    /// Encrypts its connections.
+    #[must_use]
+    pub fn secured(mut self, files: &CertificateFiles) -> Self {
+        self.security = open(files);
+        let paths = [("CA", &files.ca), ("CERT", &files.cert), ("KEY", &files.key)];
+        paths.iter().fold(self, |process, (name, path)| {
+            process.setting(&format!("SECURITY__{name}_PATH"), path.to_str().unwrap())
+        })
     }
 
     /// Begins with the binary of another version.
@@ -171,6 +190,9 @@ impl Process {
         if self.listen_address.is_some() {
             command.args(["--advertise-addr", &self.address]);
         }
+        if !self.seeds.is_empty() {
+            command.args(["--pd-endpoints", &self.seeds.join(",")]);
+        }
         command.arg("--data-dir").arg(&self.data_dir).args(&self.arguments);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
@@ -183,21 +205,26 @@ impl Process {
         self.child = Some(child);
     }
 
+    /// The status and the body of the answer at a path of its status port.
+    pub async fn get(&self, path: &str) -> Result<(u16, String), String> {
+        let answer = request(&self.status_address, Method::Get, path, None, ANSWER_TIMEOUT, &self.security).await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        Ok((answer.status, String::from_utf8_lossy(&answer.body).into_owned()))
+    }
+
     /// Waits until the process says that it serves.
     ///
     /// # Panics
     /// When it ends, or does not serve in time.
     pub async fn ready(&mut self) {
         let what = format!("{} serves", self.name);
-        let address = self.status_address.clone();
         until(&what, async || {
             if let Some(ended) = self.ended() {
                 panic!("{} ended with {} instead of serving:\n{}", self.name, ended.status, ended.log);
             }
-            match http::get(&address, "/readyz").await {
-                Ok((200, _)) => Ok(()),
-                Ok((status, body)) => Err(format!("/readyz answers {status}: {body}")),
-                Err(error) => Err(error.to_string()),
+            match self.get("/readyz").await? {
+                (200, _) => Ok(()),
+                (status, body) => Err(format!("/readyz answers {status}: {body}")),
             }
         })
         .await;

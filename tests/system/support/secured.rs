@@ -11,7 +11,6 @@ use tempfile::TempDir;
 
 use crate::support::certificates::{Authority, open};
 use crate::support::process::{Process, this_version};
-use crate::support::wait::until;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,35 +24,23 @@ pub struct Secured {
     dir: TempDir,
 }
 
-fn secured(process: Process, files: &CertificateFiles) -> Process {
-    let paths = [("CA", &files.ca), ("CERT", &files.cert), ("KEY", &files.key)];
-    paths.iter().fold(process, |process, (name, path)| {
-        process.setting(&format!("SECURITY__{name}_PATH"), path.to_str().unwrap())
-    })
-}
-
 impl Secured {
     pub async fn start() -> Self {
         let (dir, authority) = (TempDir::new().unwrap(), Authority::new("the cluster's"));
         let server = authority.issue(dir.path(), "server", |_| {});
         let client = authority.issue(dir.path(), "client", |_| {});
         let coordinator = Process::new("coordinator", "coordinator", dir.path()).flag("--split-keys", "g,p");
-        let mut coordinator = secured(coordinator, &server);
+        let mut coordinator = coordinator.secured(&server);
         coordinator.start();
         let store = |number| {
             let store = Process::new(&format!("store-{number}"), "server", dir.path());
-            secured(store.flag("--pd-endpoints", &coordinator.address), &server)
+            store.flag("--pd-endpoints", &coordinator.address).secured(&server)
         };
         let mut stores: Vec<_> = (1..=3).map(store).collect();
         stores.iter_mut().for_each(Process::start);
-        let cluster = Self { coordinator, stores, authority, client, dir };
-        for process in cluster.stores.iter().chain([&cluster.coordinator]) {
-            until("every process serves", async || {
-                let answer = cluster.ask(&process.status_address, Method::Get, "/readyz").await;
-                let answer = answer.map_err(|error| error.to_string())?;
-                if answer.status == 200 { Ok(()) } else { Err(format!("{answer:?}")) }
-            })
-            .await;
+        let mut cluster = Self { coordinator, stores, authority, client, dir };
+        for process in cluster.stores.iter_mut().chain([&mut cluster.coordinator]) {
+            process.ready().await;
         }
         cluster
     }

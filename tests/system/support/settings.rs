@@ -13,6 +13,11 @@ pub fn minutes() -> u64 {
     number("CHAOS_MINUTES").unwrap_or(0)
 }
 
+/// Whether `make chaos` runs the tests.
+pub fn is_long() -> bool {
+    number("CHAOS_MINUTES").is_some()
+}
+
 /// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores, and the moves
 /// take twice as long. `make chaos` has that time.
 pub fn pause() -> Duration {

@@ -1,13 +1,15 @@
 //! Timestamps from the coordinator: each is above all that were known when it was asked for, and none is given twice.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tikv_client::TransactionClient;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use super::Cluster;
 
 /// A client whose coordinator is gone may wait for it without end; a fresh one finds the next.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,7 +24,9 @@ pub struct Timestamps {
 
 struct Shared {
     endpoints: Vec<String>,
+    config: tikv_client::Config,
     seen: Mutex<Seen>,
+    failed: AtomicUsize,
     is_over: AtomicBool,
 }
 
@@ -49,8 +53,14 @@ impl Seen {
 }
 
 impl Timestamps {
-    pub fn start(endpoints: Vec<String>, askers: usize) -> Self {
-        let shared = Arc::new(Shared { endpoints, seen: Mutex::default(), is_over: AtomicBool::new(false) });
+    pub fn start(cluster: &Cluster, askers: usize) -> Self {
+        let shared = Arc::new(Shared {
+            endpoints: cluster.endpoints(),
+            config: cluster.tikv_config(),
+            seen: Mutex::default(),
+            failed: AtomicUsize::new(0),
+            is_over: AtomicBool::new(false),
+        });
         let mut set = JoinSet::new();
         for _ in 0..askers {
             set.spawn(ask(Arc::clone(&shared)));
@@ -58,22 +68,23 @@ impl Timestamps {
         Self { askers: set, shared }
     }
 
-    /// Ends the askers. Returns how many timestamps were given.
+    /// Ends the askers. Returns how many timestamps were given, and how many requests have ended in an error.
     ///
     /// # Panics
     /// When timestamps went back or were given twice.
-    pub async fn finish(mut self) -> usize {
+    pub async fn finish(mut self) -> (usize, usize) {
         self.shared.is_over.store(true, Ordering::Relaxed);
         while let Some(ended) = self.askers.join_next().await {
             ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         }
-        self.shared.seen.lock().unwrap().0.len()
+        (self.shared.seen.lock().unwrap().0.len(), self.shared.failed.load(Ordering::Relaxed))
     }
 }
 
 async fn ask(shared: Arc<Shared>) {
     while !shared.is_over.load(Ordering::Relaxed) {
-        if let Ok(Ok(client)) = timeout(ANSWER_TIMEOUT, TransactionClient::new(shared.endpoints.clone())).await {
+        let connect = TransactionClient::new_with_config(shared.endpoints.clone(), shared.config.clone());
+        if let Ok(Ok(client)) = timeout(ANSWER_TIMEOUT, connect).await {
             while shared.ask(&client).await && !shared.is_over.load(Ordering::Relaxed) {
                 tokio::time::sleep(PAUSE).await;
             }
@@ -86,7 +97,9 @@ impl Shared {
     /// Asks once. False when no answer came.
     async fn ask(&self, client: &TransactionClient) -> bool {
         let newest = self.seen.lock().unwrap().newest();
-        let Ok(Ok(timestamp)) = timeout(ANSWER_TIMEOUT, client.current_timestamp()).await else { return false };
+        let answer = timeout(ANSWER_TIMEOUT, client.current_timestamp()).await;
+        self.failed.fetch_add(matches!(answer, Ok(Err(_))).into(), Ordering::Relaxed);
+        let Ok(Ok(timestamp)) = answer else { return false };
         let timestamp = ((timestamp.physical as u64) << 18) | timestamp.logical as u64;
         let added = self.seen.lock().unwrap().add(timestamp, newest);
         added.unwrap_or_else(|found| panic!("{found}"));

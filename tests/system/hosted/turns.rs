@@ -1,0 +1,104 @@
+//! Takes each server away in turn, while it leads the coordinator.
+
+use std::time::Duration;
+
+use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::support::Cluster;
+use crate::support::settings::is_long;
+use crate::support::timestamps::Timestamps;
+use crate::support::wait::until;
+
+/// A key of each region of the default shape. No load writes them.
+const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
+/// A client may wait for a paused server without end.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a server stays away in `make chaos`: longer than the deadlines of the clients.
+const LONG_ABSENCE: Duration = Duration::from_secs(4);
+
+/// How a server goes away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Kill,
+    Pause,
+}
+
+/// Does it to each server. Gives the times until TiKV's client had a timestamp and an answer of every region again.
+///
+/// # Panics
+/// When timestamps go back.
+pub async fn in_turn(cluster: &mut Cluster, fault: Fault) -> Vec<Duration> {
+    let timestamps = Timestamps::start(cluster, 2);
+    let mut outages = Vec::new();
+    for victim in 0..cluster.stores.len() {
+        cluster.lead_coordinator(victim).await;
+        let mut others = cluster.endpoints();
+        others.remove(victim);
+        let mut probe = Some(until("the cluster serves", async || Probe::served(None, cluster, &others).await).await);
+        let begin = Instant::now();
+        match fault {
+            Fault::Kill => cluster.stores[victim].kill(),
+            Fault::Pause => {
+                cluster.stores[victim].pause();
+                probe = None;
+            }
+        }
+        until("the other servers serve", async || Probe::served(probe.take(), cluster, &others).await).await;
+        outages.push(begin.elapsed());
+        if is_long() {
+            sleep_until(begin + LONG_ABSENCE).await;
+        }
+        match fault {
+            Fault::Kill => cluster.restart(victim).await,
+            Fault::Pause => cluster.stores[victim].resume(),
+        }
+    }
+    let (given, failed) = timestamps.finish().await;
+    println!("{fault:?}: served again after {outages:.2?}; {given} timestamps, {failed} failed requests for one");
+    outages
+}
+
+/// TiKV's clients, with their connections and routes.
+struct Probe {
+    transactional: TransactionClient,
+    /// Only in a raw cluster.
+    raw: Option<RawClient>,
+}
+
+impl Probe {
+    /// Gives the clients back when they were served. Without `known` ones, new clients begin at `endpoints`.
+    async fn served(known: Option<Self>, cluster: &Cluster, endpoints: &[String]) -> Result<Self, String> {
+        let attempt = async {
+            let probe = match known {
+                Some(probe) => probe,
+                None => Self::connect(cluster, endpoints).await?,
+            };
+            probe.read().await.map(|()| probe)
+        };
+        let answer = timeout(ATTEMPT_TIMEOUT, attempt).await.map_err(|_| "there is no answer".to_owned())?;
+        answer.map_err(|error| error.to_string())
+    }
+
+    async fn connect(cluster: &Cluster, endpoints: &[String]) -> tikv_client::Result<Self> {
+        let transactional = TransactionClient::new_with_config(endpoints.to_vec(), cluster.tikv_config()).await?;
+        let raw = match cluster.shape.api {
+            Some("txn") => None,
+            _ => Some(RawClient::new_with_config(endpoints.to_vec(), cluster.tikv_config()).await?),
+        };
+        Ok(Self { transactional, raw })
+    }
+
+    /// Key by key, because the client leaves keys without a route out of a batch.
+    async fn read(&self) -> tikv_client::Result<()> {
+        let options = TransactionOptions::new_optimistic().drop_check(CheckLevel::None);
+        let mut snapshot = self.transactional.snapshot(self.transactional.current_timestamp().await?, options);
+        for key in KEYS.map(String::from) {
+            match &self.raw {
+                Some(raw) => raw.get(key).await?,
+                None => snapshot.get(key).await?,
+            };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! What people do with `raftyard ctl` to a cluster whose stores host the coordinator.
+
+use serde_json::Value;
+
+use super::Cluster;
+use super::program::Program;
+use super::wait::until;
+
+impl Cluster {
+    /// Starts `raftyard ctl` with the cluster's certificates.
+    pub fn start_ctl(&self, addresses: &[String], words: &[&str]) -> Program {
+        let addresses = addresses.join(",");
+        let mut arguments = vec!["ctl", "--pd", &addresses];
+        if let Some(files) = &self.certificates {
+            for (flag, path) in [("--ca-path", &files.ca), ("--cert-path", &files.cert), ("--key-path", &files.key)] {
+                arguments.extend([flag, path.to_str().unwrap()]);
+            }
+        }
+        Program::start(&[&arguments, words].concat(), "")
+    }
+
+    /// Runs `raftyard ctl`. Gives its output, which is the error if the command has failed.
+    pub fn ctl(&self, words: &[&str]) -> Result<String, String> {
+        let (status, said) = self.start_ctl(&self.endpoints(), words).end();
+        if status.success() { Ok(said) } else { Err(said) }
+    }
+
+    /// The id of the store at a place.
+    pub async fn store_id(&self, store: usize) -> u64 {
+        until("the store tells its id", async || {
+            let (_, body) = self.stores[store].get("/status").await?;
+            serde_json::from_str::<Value>(&body).ok().and_then(|status| status["store_id"].as_u64()).ok_or(body)
+        })
+        .await
+    }
+
+    /// Makes the store at a place the leader of the coordinator.
+    pub async fn lead_coordinator(&self, store: usize) {
+        let id = self.store_id(store).await.to_string();
+        until("the store leads the coordinator", async || self.ctl(&["coordinator", "transfer", &id])).await;
+    }
+
+    /// Waits until `raftyard ctl health` finds no problem.
+    pub async fn healthy(&self) {
+        until("the cluster is healthy", async || self.ctl(&["health"])).await;
+    }
+}
