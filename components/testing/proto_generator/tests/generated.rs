@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
