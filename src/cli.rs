@@ -21,7 +21,7 @@ enum Command {
     Server(server::ServerArgs),
     /// Run a coordinator (PD in TiKV): it places regions, and tells clients where they are.
     Coordinator(coordinator::CoordinatorArgs),
-    /// Run a coordinator and stores in this process, with a prompt for experiments.
+    /// Run a whole cluster in this process, with a prompt for experiments.
     Playground(playground::PlaygroundArgs),
     /// Inspect and manage a running cluster.
     Ctl(ctl::CtlArgs),

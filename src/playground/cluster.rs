@@ -1,13 +1,13 @@
-//! A coordinator and stores in this process.
+//! Stores in this process, which host their coordinator. A data directory with a single coordinator keeps that one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use client::admin::Borders;
-use client::{PdClient, PdConfig};
 use observe::Registry;
 use runtime::spawn::{Spawner, ThreadSpawner};
 use server::config::Config;
@@ -15,8 +15,9 @@ use server::node::{CoordinatorNode, NodeError, StoreNode, intent};
 use slog::{Logger, info};
 use store::StopProgress;
 use tokio::runtime::Handle;
-use types::{RegionId, RequestError, Responder, StoreId};
+use types::{ClusterKind, RegionId, RequestError, Responder, StoreId};
 
+use super::entrance::Entrance;
 use super::error::PlaygroundError;
 use super::interrupt::Interrupt;
 use super::network::Network;
@@ -29,6 +30,9 @@ const REPLICAS: usize = 3;
 
 /// How often a start checks whether it was interrupted, and whether the store before has its id.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The directory of a single coordinator.
+const COORDINATOR_DIR: &str = "coordinator";
 
 /// What the directories of stores are called, but for their numbers.
 const STORE_DIR: &str = "store-";
@@ -62,8 +66,9 @@ pub struct Surroundings {
 
 /// The running cluster. Each process of it has a metric registry of its own, as if it were one.
 pub struct Cluster {
-    pub(super) coordinator: CoordinatorNode,
-    pd: PdClient,
+    entrance: Entrance,
+    /// The kind, once a client has decided it.
+    pub(super) decided: OnceLock<ClusterKind>,
     data_dir: PathBuf,
     pub(super) members: BTreeMap<StoreId, Member>,
     network: Network,
@@ -80,38 +85,65 @@ pub(super) struct Member {
 }
 
 impl Cluster {
-    /// Starts the coordinator and the stores. Blocks; not to be called in a tokio runtime.
+    /// Starts the stores, and waits until the cluster serves. Blocks; not to be called in a tokio runtime.
     ///
     /// # Errors
     /// When one of them cannot start, the data are of another kind, or the process shall end.
     pub fn start(plan: &ClusterPlan, around: Surroundings) -> Result<Self, PlaygroundError> {
-        let numbers = numbers(plan.stores, &stores_in(&plan.data_dir)?);
-        let mut config = coordinator_config(plan, numbers.len());
-        let coordinator = ports::start_at_free_ports(&mut config, |config| {
-            CoordinatorNode::start(config, &Registry::new(), &around.logger)
-        })?;
-        let endpoint = coordinator.address().to_owned();
-        let pd = PdClient::connect(PdConfig::new([&endpoint]), around.logger.clone());
-        let pd = around.runtime.block_on(around.interrupt.or(pd))?;
+        let known = stores_in(&plan.data_dir)?;
+        let numbers = numbers(plan.stores, &known);
+        let mut settings = coordinator_config(plan, numbers.len());
+        let entrance = if settings.coordinator.data_dir.is_dir() {
+            let start = |config: &Config| CoordinatorNode::start(config, &Registry::new(), &around.logger);
+            Entrance::Single(Box::new(ports::start_at_free_ports(&mut settings, start)?))
+        } else {
+            Entrance::hosted(&around.runtime)?
+        };
+        // A store that lacks its data must not found a second cluster beside the other stores.
+        let may_found = matches!(entrance, Entrance::Hosted { .. }) && known.iter().all(|number| *number == 1);
         let (members, network) = (BTreeMap::new(), Network::new(around.runtime.clone()));
         let data_dir = plan.data_dir.clone();
-        let mut cluster = Self { coordinator, pd, data_dir, members, network, around };
-        let kind = cluster.kind()?;
-        if let Some(wanted) = plan.api.map(Api::kind).filter(|wanted| *wanted != kind) {
-            return Err(PlaygroundError::OtherKind { kind, wanted });
-        }
+        let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, around };
         let (sender, started) = sync_channel(numbers.len());
         for (before, number) in numbers.iter().enumerate() {
-            let config = store_config(&plan.data_dir, &endpoint, *number);
+            let mut config = store_config(&plan.data_dir, cluster.entrance.addresses().0, *number);
+            if may_found && before == 0 {
+                (config.server.founds, config.coordinator) = (true, settings.coordinator.clone());
+            }
             let store_dir = config.server.data_dir.clone();
             cluster.start_in_background(config, *number, sender.clone())?;
+            if known.is_empty() && may_found && before == 0 {
+                cluster.name_first_stores(&numbers[1..], &started)?;
+            }
             cluster.wait_named(&store_dir, before + 1, &started)?;
         }
         while cluster.members.len() < numbers.len() {
             cluster.take_started(&started)?;
         }
+        cluster.wait_serving(true)?;
         cluster.hurry()?;
-        Ok(cluster)
+        let kind = cluster.kind()?;
+        match plan.api.map(Api::kind).filter(|wanted| *wanted != kind) {
+            Some(wanted) => Err(PlaygroundError::OtherKind { kind, wanted }),
+            None => Ok(cluster),
+        }
+    }
+
+    /// Waits for the founder, and gives the other first stores their numbers as ids. The founding has kept these ids free.
+    fn name_first_stores(&mut self, numbers: &[usize], started: &Receiver<Started>) -> Result<(), PlaygroundError> {
+        let mut ident = loop {
+            if let Some(node) = self.nodes().next() {
+                break node.handle().ident();
+            }
+            self.take_started(started)?;
+        };
+        for number in numbers {
+            (ident.store, ident.instance) = (StoreId(*number as u64), runtime::entropy_seed().into());
+            intent::write(&store_dir(&self.data_dir, *number), ident).map_err(NodeError::from)?;
+        }
+        // Before the others join: on a disk that is nearly full, they would get no copy.
+        self.wait_serving(false)?;
+        self.hurry()
     }
 
     /// Starts one more store, which joins the cluster; gives its id. Blocks.
@@ -125,7 +157,7 @@ impl Cluster {
         }
         let number = (1..).find(|number| !taken.contains(number)).expect("numbers do not end");
         let before: BTreeSet<StoreId> = self.members.keys().copied().collect();
-        let config = store_config(&self.data_dir, self.coordinator.address(), number);
+        let config = store_config(&self.data_dir, self.entrance.addresses().0, number);
         let (sender, started) = sync_channel(1);
         self.start_in_background(config, number, sender)?;
         loop {
@@ -189,17 +221,18 @@ impl Cluster {
         node.address().clone_into(&mut config.server.addr);
         node.status_address().clone_into(&mut config.server.status_addr);
         self.members.insert(node.store_id(), Member { config, node: Some(node), number });
+        self.entrance.lead_to(self.nodes().next());
         Ok(())
     }
 
     /// The coordinator's addresses: for clients and stores, and for status requests.
     pub fn coordinator_addresses(&self) -> (&str, &str) {
-        (self.coordinator.address(), self.coordinator.status_address())
+        self.entrance.addresses()
     }
 
-    /// A client of the coordinator.
-    pub fn pd(&self) -> &PdClient {
-        &self.pd
+    /// The running store that leads a hosted coordinator, by its own knowledge.
+    pub fn coordinator_leader(&self) -> Option<&StoreNode> {
+        self.nodes().find(|node| node.hosted().leader().is_some_and(|leader| leader.store == node.store_id()))
     }
 
     fn nodes(&self) -> impl Iterator<Item = &StoreNode> + Clone {
@@ -217,14 +250,11 @@ impl Cluster {
         self.members.iter().map(row).collect()
     }
 
-    /// Every region with a peer on a running store, with plain keys as its borders.
-    ///
-    /// # Errors
-    /// When the coordinator does not tell the kind.
-    pub fn regions(&self) -> Result<Vec<RegionRow>, PlaygroundError> {
-        let borders = Borders::of(self.kind()?);
+    /// Every region with a peer on a running store, with plain keys as its borders. Needs no coordinator.
+    pub fn regions(&self) -> Vec<RegionRow> {
+        let borders = Borders::of(self.known_kind());
         let plain = |row: RegionRow| RegionRow { range: borders.plain_range(row.range.clone()), ..row };
-        Ok(status::region_rows(self.nodes()).into_iter().map(plain).collect())
+        status::region_rows(self.nodes()).into_iter().map(plain).collect()
     }
 
     /// Whether every region has a leader.
@@ -237,9 +267,15 @@ impl Cluster {
     /// # Errors
     /// When there is no such store, or it does not run.
     pub fn kill(&mut self, store: StoreId) -> Result<(), PlaygroundError> {
-        let node = self.member(store)?.node.take().ok_or(PlaygroundError::NotRunning(store))?;
-        node.kill();
+        self.take_node(store)?.ok_or(PlaygroundError::NotRunning(store))?.kill();
         Ok(())
+    }
+
+    /// Takes a running store out of the cluster, to end it.
+    pub(super) fn take_node(&mut self, store: StoreId) -> Result<Option<StoreNode>, PlaygroundError> {
+        let node = self.member(store)?.node.take();
+        self.entrance.lead_to(self.nodes().next());
+        Ok(node)
     }
 
     /// Starts a killed store again on its data and ports.
@@ -288,7 +324,7 @@ impl Cluster {
         Ok(answer?)
     }
 
-    /// Stops every store gracefully, then the coordinator.
+    /// Stops every store gracefully, then a single coordinator.
     ///
     /// # Errors
     /// The first store's that failed to; the others are stopped all the same.
@@ -303,7 +339,10 @@ impl Cluster {
                 result = result.and(stopped);
             }
         }
-        Ok(result.and(self.coordinator.stop())?)
+        if let Entrance::Single(coordinator) = self.entrance {
+            result = result.and(coordinator.stop());
+        }
+        Ok(result?)
     }
 }
 
@@ -314,12 +353,13 @@ struct Started {
     node: Result<StoreNode, NodeError>,
 }
 
+/// The settings of a single coordinator. The founder of a hosted one takes the same.
 fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     let mut config = Config::default();
     let coordinator = &mut config.coordinator;
     ports::COORDINATOR.clone_into(&mut coordinator.addr);
     ports::COORDINATOR_STATUS.clone_into(&mut coordinator.status_addr);
-    coordinator.data_dir = plan.data_dir.join("coordinator");
+    coordinator.data_dir = plan.data_dir.join(COORDINATOR_DIR);
     coordinator.api = plan.api.map(Into::into).unwrap_or_default();
     coordinator.replicas = stores.min(REPLICAS) as u32;
     coordinator.initial_stores = stores as u32;
@@ -356,12 +396,11 @@ fn stores_in(data_dir: &Path) -> Result<BTreeSet<usize>, PlaygroundError> {
     Ok(numbers)
 }
 
-/// The numbers of all stores: of those that there were, and of so many more that `stores` are reached.
+/// The numbers of all stores: of those that there were, and then of so many more that `stores` are reached. A new store can
+/// join only when most of the earlier ones run.
 fn numbers(stores: usize, known: &BTreeSet<usize>) -> Vec<usize> {
     let fresh = (1..).filter(|number| !known.contains(number)).take(stores.saturating_sub(known.len()));
-    let mut numbers: Vec<usize> = known.iter().copied().chain(fresh).collect();
-    numbers.sort_unstable();
-    numbers
+    known.iter().copied().chain(fresh).collect()
 }
 
 #[cfg(test)]
@@ -408,7 +447,7 @@ mod tests {
     fn stores_take_the_places_of_those_that_left() {
         assert_eq!(numbers(3, &BTreeSet::new()), [1, 2, 3]);
         assert_eq!(numbers(3, &BTreeSet::from([1, 3, 4])), [1, 3, 4]);
-        assert_eq!(numbers(4, &BTreeSet::from([1, 3])), [1, 2, 3, 4]);
+        assert_eq!(numbers(4, &BTreeSet::from([1, 3])), [1, 3, 2, 4]);
         assert_eq!(numbers(1, &BTreeSet::from([2, 3])), [2, 3]);
     }
 }

@@ -1,14 +1,15 @@
-//! `raftyard playground`: a coordinator and stores in this process, a load, and a prompt.
+//! `raftyard playground`: stores in this process that host their coordinator, a load, and a prompt.
 //!
 //! The thread that runs it stays outside of any tokio runtime, because starting and ending a node blocks; what a client
 //! does runs on a small runtime of the playground's own.
 //!
-//! Reading order: [`run`], [`cluster`], [`session`], [`prompt`], [`moves`], [`network`], [`load`], [`traffic`], then the helpers.
+//! Reading order: [`run`], [`cluster`], [`entrance`], [`session`], [`prompt`], [`moves`], [`network`], [`load`], [`traffic`], then the helpers.
 
 mod cluster;
 mod console;
 mod data_dir;
 mod editor;
+mod entrance;
 mod error;
 mod interrupt;
 mod keys;

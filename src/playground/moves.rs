@@ -8,7 +8,9 @@ use bytes::Bytes;
 use client::admin::{self, AskError, Borders, Whom, read};
 use client::http::Method;
 use overview::answers::{Operator, OperatorState, Region};
+use overview::hosting::{Hosting, Mode};
 use serde_json::{Value, json};
+use server::node::StoreNode;
 use slog::info;
 use tokio::time::{Instant, sleep};
 use types::{ClusterKind, KeyRange, RegionId, StoreId};
@@ -18,9 +20,14 @@ use super::error::PlaygroundError;
 use super::prompt::SchedulerRequest;
 use crate::ctl::operator::{merge, move_peer};
 use crate::ctl::scheduler::told;
+use crate::waiting::Waiting;
 
 /// How long an answer is waited for.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a question waits for the coordinator to elect a leader, and the pause between two attempts.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const ELECTION_LOOK: Duration = Duration::from_millis(20);
 
 /// How long moves are waited for; those that take longer go on by themselves.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -46,12 +53,43 @@ pub enum Removal {
 
 impl Cluster {
     fn ctl(&self) -> admin::Cluster {
-        let (address, _) = self.coordinator_addresses();
+        let address = self.coordinator_leader().map_or(self.coordinator_addresses().0, StoreNode::address);
         admin::Cluster::new(vec![address.to_owned()], TIMEOUT)
     }
 
     fn wait<T>(&self, work: impl Future<Output = Result<T, AskError>>) -> Result<T, PlaygroundError> {
         self.around.runtime.block_on(self.around.interrupt.or(work))
+    }
+
+    /// Asks the coordinator for something that may be repeated, and again while it has no leader.
+    fn patiently<T>(&self, ask: impl AsyncFn(admin::Cluster) -> Result<T, AskError>) -> Result<T, PlaygroundError> {
+        self.wait(async {
+            let deadline = Instant::now() + ELECTION_TIMEOUT;
+            loop {
+                match ask(self.ctl()).await {
+                    Err(error) if error.may_pass() && Instant::now() < deadline => sleep(ELECTION_LOOK).await,
+                    answer => return answer,
+                }
+            }
+        })
+    }
+
+    /// Waits until a hosted coordinator has a leader. With `is_whole`, also until a new cluster has all copies of its regions,
+    /// so that any store may be killed.
+    ///
+    /// # Errors
+    /// When the process shall end.
+    pub(super) fn wait_serving(&self, is_whole: bool) -> Result<(), PlaygroundError> {
+        let serves = |hosting: Hosting| {
+            hosting.mode == Mode::Single || hosting.serving.is_some_and(|serving| serving.is_ready || !is_whole)
+        };
+        let _waiting = Waiting::begin(&self.around.runtime, "the coordinator and the copies of the first regions");
+        self.wait(async {
+            while !self.ctl().hosting().await.is_ok_and(serves) {
+                sleep(ELECTION_LOOK).await;
+            }
+            Ok(())
+        })
     }
 
     /// Has the coordinator move regions at once: all stores share one disk, however full that is, and are here to be
@@ -66,7 +104,7 @@ impl Cluster {
             "schedule.replica-rest-time": "10s",
             "schedule.leader-rest-time": "10s",
         });
-        self.wait(self.ctl().pd(Method::Post, "/config", Some(settings))).map(drop)
+        self.patiently(async |ctl| ctl.pd(Method::Post, "/config", Some(settings.clone())).await).map(drop)
     }
 
     /// The kind of the cluster at this moment: any client can decide an open one.
@@ -74,7 +112,16 @@ impl Cluster {
     /// # Errors
     /// When the coordinator does not answer.
     pub fn kind(&self) -> Result<ClusterKind, PlaygroundError> {
-        self.wait(self.ctl().kind())
+        if let Some(kind) = self.decided.get() {
+            return Ok(*kind);
+        }
+        let kind = self.patiently(async |ctl| ctl.kind().await)?;
+        Ok(if kind == ClusterKind::Open { kind } else { *self.decided.get_or_init(|| kind) })
+    }
+
+    /// The kind, without a wait for an election. A cluster whose coordinator does not answer counts as open.
+    pub(super) fn known_kind(&self) -> ClusterKind {
+        self.decided.get().copied().or_else(|| self.wait(self.ctl().kind()).ok()).unwrap_or(ClusterKind::Open)
     }
 
     /// The operators under way.
@@ -176,8 +223,9 @@ impl Cluster {
         if regions > 0 {
             return Ok(Removal::Emptying(regions));
         }
+        let node = self.take_node(store)?;
         let Some(member) = self.members.remove(&store) else { return Ok(Removal::Left) };
-        if let Some(node) = member.node {
+        if let Some(node) = node {
             node.stop(&mut |_| {})?;
         }
         let path = &member.config.server.data_dir;
@@ -194,7 +242,14 @@ async fn empty(ctl: &admin::Cluster, store: StoreId, mut left: impl FnMut(u64)) 
     let mut told = None;
     let deadline = Instant::now() + MOVE_TIMEOUT;
     loop {
-        let now = ctl.store(store).await?;
+        let now = match ctl.store(store).await {
+            // The coordinator changes its leader when that store is the one that leaves.
+            Err(error) if asked.is_ok() && error.may_pass() && Instant::now() < deadline => {
+                sleep(MOVE_LOOK).await;
+                continue;
+            }
+            now => now?,
+        };
         if now.store.state_name == TOMBSTONE {
             return Ok(0);
         }

@@ -4,7 +4,7 @@ use server::config::Config;
 use server::node::NodeError;
 
 /// An address at any free port.
-const ANY: &str = "127.0.0.1:0";
+pub const ANY: &str = "127.0.0.1:0";
 
 /// The coordinator's address for clients and stores.
 pub const COORDINATOR: &str = "127.0.0.1:2379";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use client::ClientConfig;
+use client::{ClientConfig, PdClient, PdConfig};
 use slog::{info, warn};
 use store::StopProgress;
 use tokio::time::timeout;
@@ -60,10 +60,12 @@ impl Session {
     /// Waits until every region has a leader.
     ///
     /// # Errors
-    /// When the process shall end meanwhile.
+    /// When the coordinator does not answer, or the process shall end meanwhile.
     pub fn begin(cluster: Cluster, around: Surroundings) -> Result<Self, PlaygroundError> {
         let config = ClientConfig { batch_commands: true, ..ClientConfig::default() };
-        let client = |kind| KeyClient::new(kind, cluster.pd().clone(), config.clone());
+        let pd = PdClient::connect(PdConfig::new([cluster.coordinator_addresses().0]), around.logger.clone());
+        let pd = around.runtime.block_on(around.interrupt.or(pd))?;
+        let client = |kind| KeyClient::new(kind, pd.clone(), config.clone());
         let [raw, txn] = around.runtime.block_on(async { [ClusterKind::Raw, ClusterKind::TXN].map(client) });
         let session = Self { cluster, raw, txn, around, told_failures: BTreeSet::new() };
         session.around.runtime.block_on(session.around.interrupt.or(session.wait_led()))?;
@@ -114,8 +116,8 @@ impl Session {
         let (address, status) = self.cluster.coordinator_addresses();
         let stores = self.cluster.stores();
         let mut out = io::stdout();
-        writeln!(out, "{}", tables::stores(&stores))?;
-        writeln!(out, "{}", tables::regions(&self.cluster.regions()?, REGIONS_AT_START))?;
+        writeln!(out, "{}", self.stores())?;
+        writeln!(out, "{}", tables::regions(&self.cluster.regions(), REGIONS_AT_START))?;
         writeln!(out, "{}", kind(self.cluster.kind()?))?;
         writeln!(out, "coordinator: {address} (clients connect here), status http://{status}")?;
         let addresses = stores.iter().flat_map(|store| [store.address.as_str(), &store.status_address]);
@@ -196,8 +198,8 @@ impl Session {
         let answer = match command {
             PromptCommand::Quit => return Ok(Flow::Quit),
             PromptCommand::Help => prompt::help(),
-            PromptCommand::Stores => tables::stores(&self.cluster.stores()).to_string(),
-            PromptCommand::Regions => tables::regions(&self.cluster.regions()?, usize::MAX),
+            PromptCommand::Stores => self.stores(),
+            PromptCommand::Regions => tables::regions(&self.cluster.regions(), usize::MAX),
             PromptCommand::Kill { store } => self.kill(store.into())?,
             PromptCommand::Restart { store } => self.restart(store.into())?,
             PromptCommand::Transfer { region, store } => {
@@ -238,6 +240,15 @@ impl Session {
         };
         writeln!(io::stdout(), "{answer}")?;
         Ok(Flow::Continue)
+    }
+
+    /// The table of the stores, and the store that leads a hosted coordinator.
+    fn stores(&self) -> String {
+        let table = tables::stores(&self.cluster.stores());
+        match self.cluster.coordinator_leader() {
+            Some(node) => format!("{table}\nthe stores host the coordinator, and store {} leads it", node.store_id()),
+            None => table.to_string(),
+        }
     }
 
     fn kill(&mut self, store: StoreId) -> Result<String, PlaygroundError> {
@@ -301,11 +312,14 @@ impl Session {
 
     /// The shares of the stores, the moves under way, and as many regions as fit into a terminal with so many rows.
     fn glance(&self, rows: Option<usize>) -> Result<String, PlaygroundError> {
-        let above =
-            format!("{}\n{}", tables::shares(&self.cluster.stores()), tables::moves(&self.cluster.operators()?));
+        let moves = match self.cluster.operators() {
+            Err(PlaygroundError::Ctl(_)) => "moves under way: the coordinator does not answer".to_owned(),
+            operators => tables::moves(&operators?),
+        };
+        let above = format!("{}\n{moves}", tables::shares(&self.cluster.stores()));
         let taken = above.lines().count() + tables::LINES_AROUND_REGIONS;
         let limit = rows.map_or(REGIONS_AT_START, |rows| rows.saturating_sub(taken));
-        Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions()?, limit)))
+        Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions(), limit)))
     }
 
     fn write(&self, key: String, value: Option<String>) -> Result<String, PlaygroundError> {

@@ -63,10 +63,12 @@ pub struct RegionRow {
 pub fn store_row(node: &StoreNode) -> RunningStoreRow {
     let store = node.handle();
     let (counts, engines) = (store.counts(), store.engines());
+    // The store counts the system region too, which holds no keys (C1).
+    let system = store.system_region();
     RunningStoreRow {
         state: store.state(),
-        regions: counts.regions,
-        leaders: counts.leaders,
+        regions: counts.regions.saturating_sub(usize::from(system.is_some())),
+        leaders: counts.leaders.saturating_sub(usize::from(system.is_some_and(|view| view.role == Role::Leader))),
         disk_bytes: engines.log.statistics().disk_bytes + engines.state.statistics().disk_bytes,
         failure: node.failure(),
     }
