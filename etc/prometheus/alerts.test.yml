@@ -29,6 +29,39 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardProcessRestarts"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardCoordinatorWithoutLeader
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_hosted_coordinator_leader{store="1"}', values: 1x29 0x210}
+      - {series: 'raftyard_hosted_coordinator_leader{store="2"}', values: 0x59 1x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardCoordinatorWithoutLeader"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardCoordinatorVotersMissing
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="coordinator-voters-missing"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardCoordinatorVotersMissing"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardClusterAwaitsCopies
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="awaits-copies"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardClusterAwaitsCopies"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardClockDiffers
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="clock-differs"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardClockDiffers"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardRegionsWithoutLeader
     interval: 1m
     input_series:

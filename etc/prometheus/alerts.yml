@@ -26,6 +26,36 @@ groups:
           summary: "Read the end of the log of {{ $labels.instance }}: the process starts again and again."
           runbook: docs/operations.md#a-process-does-not-answer
 
+      - alert: RaftyardCoordinatorWithoutLeader
+        # Only the leader examines the cluster, so all stores tell this by themselves.
+        expr: max by (cluster) (raftyard_hosted_coordinator_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Start the stores that `raftyard ctl health` names: transactions and new clients wait for the coordinator."
+          runbook: docs/operations.md#the-coordinator-lacks-a-leader-or-a-voter
+      - alert: RaftyardCoordinatorVotersMissing
+        expr: sum by (cluster) (raftyard_health_problems{kind="coordinator-voters-missing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start or replace the stores that `raftyard ctl health` names: one more failure may stop the coordinator."
+          runbook: docs/operations.md#the-coordinator-lacks-a-leader-or-a-voter
+      - alert: RaftyardClusterAwaitsCopies
+        expr: sum by (cluster) (raftyard_health_problems{kind="awaits-copies"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start as many stores as each region has replicas: the new cluster serves no client yet."
+          runbook: docs/operations.md#first-start
+      - alert: RaftyardClockDiffers
+        expr: sum by (cluster) (raftyard_health_problems{kind="clock-differs"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Set the time on the machine of the store that `raftyard ctl health` names."
+          runbook: docs/operations.md#a-clock-differs
+
       - alert: RaftyardRegionsWithoutLeader
         # Without the coordinator, the store that misses the most leaders gives a lower bound.
         expr: >-

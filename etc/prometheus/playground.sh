@@ -37,7 +37,8 @@ targets() {
 watch() {
   until grep -q '^coordinator: ' "$dir/said"; do sleep 0.2; done
   targets '│' >"$dir/stores.yml"
-  targets 'coordinator: ' >"$dir/coordinators.yml"
+  # A hosted coordinator's metrics are among those of its store.
+  grep -q '^the stores host' "$dir/said" || targets 'coordinator: ' >"$dir/coordinators.yml"
 }
 
 cat <<TEXT

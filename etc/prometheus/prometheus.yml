@@ -1,5 +1,5 @@
-# Prometheus for Raftyard: scrapes every store and the coordinator, and watches the rules beside this file.
-# The processes stand in stores.yml and coordinators.yml; Prometheus takes up changes of those two by itself.
+# Prometheus for Raftyard: scrapes every store, and watches the rules beside this file. The stores stand in stores.yml, and a
+# single coordinator in coordinators.yml; Prometheus takes up changes of those two by itself.
 
 global:
   scrape_interval: 15s

@@ -124,6 +124,11 @@ fn every_panel_and_every_alert_has_an_answer() {
     let files = line.split(['(', ' ', ')']).find_map(|word| word.strip_suffix("/prometheus.log")).unwrap().to_owned();
     assert!(Path::new(&files).is_dir(), "{line}");
     watched.wait_for("serving until SIGTERM");
+    // Two alerts are for a single coordinator, which the playground does not have.
+    let (data, status) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", testkit::ports::free_port()));
+    let flags = ["--addr", "127.0.0.1:0", "--status-addr", &status, "--data-dir", data.path().to_str().unwrap()];
+    let _single = Program::start(&[&["coordinator"], &flags[..]].concat(), "");
+    fs::write(Path::new(&files).join("coordinators.yml"), format!("- targets: ['{status}']")).unwrap();
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
