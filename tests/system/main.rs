@@ -23,5 +23,6 @@ mod playground;
 mod power_cuts;
 mod released;
 mod restarts;
+mod stateful_set;
 mod support;
 mod tikv_client;

@@ -75,6 +75,18 @@ fn stores_die_and_come_back_while_keys_are_written_and_read() {
 }
 
 #[test]
+fn each_store_may_die_with_the_coordinator() {
+    let round = |store| format!("kill {store}\nput fruit {store}\nstores\nrestart {store}\n");
+    let commands = [1, 2, 3].map(round).concat() + "get fruit\nkill 1\nkill 2\n regions\nwatch\nquit\n";
+    let (status, said) = run(&["playground", "--regions", "2", "--api", "txn"], &commands);
+    assert_eq!(status, Some(0), "{said}");
+    assert!(said.contains("the stores host the coordinator, and store 1 leads it"), "{said}");
+    assert!(["2", "3"].iter().any(|id| answer(&said, "stores").ends_with(&format!("store {id} leads it"))), "{said}");
+    assert_eq!(answer(&said, "get fruit"), "3", "{said}");
+    assert_eq!(rows(&answer(&said, " regions"), "1 (down), 2 (down), 3").len(), 2, "{said}");
+}
+
+#[test]
 fn a_region_gets_the_leader_that_it_is_given() {
     // The first region of a cluster with three stores has the fourth id.
     let commands = "transfer 4 1\ntransfer 4 3\nregions\ntransfer 4 9\ntransfer 5 1\nquit\n";

@@ -9,6 +9,7 @@ use types::seed::Seed;
 
 use super::archive::unpack;
 use crate::support::process::Process;
+use crate::support::program::{self, answer};
 use crate::support::{Cluster, ClusterShape, run};
 
 type Pairs = BTreeMap<Bytes, Bytes>;
@@ -89,4 +90,13 @@ fn a_cluster_that_was_killed_after_merges_has_all_that_it_acknowledged() {
     let expected = with(load(2000, 64, Seed(0x353f_4344_d49d_bc44)), &written);
     let regions = ["9000", "a000", "c000", "d000", "e000", "f000", "fruit", "veg"];
     run(go_on("format-1/merged", &regions, 3, expected, async |process| process.kill()));
+}
+
+#[test]
+fn a_playground_goes_on_under_its_single_coordinator() {
+    let data = unpack("format-1/killed");
+    let arguments = ["playground", "--data-dir", data.path().to_str().unwrap()];
+    let (status, said) = program::run(&arguments, "get nut\nkill 1\nput nut pecan\nquit\n");
+    assert_eq!((status, answer(&said, "get nut").as_str()), (Some(0), "hazel"), "{said}");
+    assert!(!said.contains("the stores host"), "{said}");
 }

@@ -1,0 +1,69 @@
+//! Three servers with the arguments of the StatefulSet in `etc/kubernetes`, at local addresses, as `raftyard ctl` shows them.
+
+use std::path::Path;
+
+use serde_json::Value;
+use testkit::ports::free_port;
+
+use crate::support::program::{Program, run};
+
+const MANIFEST: &str = include_str!("../../etc/kubernetes/raftyard.yml");
+
+/// Starts a pod's container. `addresses` stand for the names of all pods.
+fn start_pod(pod: usize, addresses: &[String], volume: &Path) -> Program {
+    let (_, rest) = MANIFEST.split_once("args:\n").unwrap();
+    let (lines, _) = rest.split_once("env:\n").unwrap();
+    let mut text = lines.replace("$(POD)", &format!("raftyard-{pod}")).replace("0.0.0.0:20160", &addresses[pod]);
+    for (pod, address) in addresses.iter().enumerate() {
+        text = text.replace(&format!("raftyard-{pod}.raftyard.$(NAMESPACE).svc:20160"), address);
+    }
+    text = text.replace("0.0.0.0:20180", "127.0.0.1:0");
+    text = text.replace("/var/lib/raftyard", volume.join(pod.to_string()).to_str().unwrap());
+    let arguments: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("- ")).collect();
+    assert!(!text.contains(".svc") && !text.contains("0.0.0.0"), "an address is not local: {arguments:?}");
+    Program::start(&arguments, "")
+}
+
+/// Runs `raftyard ctl`, and checks its exit status and a part of its output.
+fn ctl(pd: &str, command: &str, status: i32, part: &str) -> String {
+    let (ended, said) = run(&[vec!["ctl", "--pd", pd], command.split(' ').collect()].concat(), "");
+    assert!(ended == Some(status) && said.contains(part), "{command} ended with {ended:?}:\n{said}");
+    said
+}
+
+/// Repeats `health` until it says this.
+fn health_says(pd: &str, part: &str) -> String {
+    testkit::wait::until(part, || Some(run(&["ctl", "--pd", pd, "health"], "").1).filter(|said| said.contains(part)))
+}
+
+#[test]
+fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
+    let volume = tempfile::tempdir().unwrap();
+    let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let (first, all) = (&addresses[0], &addresses.join(","));
+    let mut pods = vec![start_pod(0, &addresses, volume.path()), start_pod(1, &addresses, volume.path())];
+    health_says(first, "run `raftyard ctl init` once");
+    ctl(first, "store", 4, "RY-CTL-024");
+    ctl(first, "init --timeout 1", 4, &addresses[2]);
+
+    pods.push(start_pod(2, &addresses, volume.path()));
+    ctl(first, "init --timeout 120", 0, "is founded, and serves");
+    ctl(&addresses[2], "init", 0, "exists already");
+    ctl(&addresses[1], "put fruit apple", 0, "is set");
+    health_says(all, "the cluster is healthy");
+
+    let hosting = ctl(all, "coordinator --json", 0, "hosted");
+    let hosting: Value = serde_json::from_str(&hosting).unwrap();
+    let stores = hosting["stores"].as_array().unwrap();
+    let id = |pod: usize| &stores.iter().find(|store| store["address"] == *addresses[pod]).unwrap()["id"];
+    let regions: Value = serde_json::from_str(&ctl(all, "region --json", 0, "")).unwrap();
+    assert!(regions["regions"].as_array().unwrap().iter().all(|region| region["id"] != hosting["region_id"]));
+    ctl(all, &format!("coordinator transfer {}", id(2)), 0, &format!("store {} leads the coordinator", id(2)));
+    ctl(all, "coordinator transfer 999", 4, "999");
+
+    drop(pods.pop());
+    health_says(all, &format!("2 of 3 voters: store {} is out of reach", id(2)));
+    drop(pods.pop());
+    let said = health_says(first, "The coordinator has no leader");
+    assert!(said.contains("no-quorum: 16 of 16 regions"), "the system region is no user region:\n{said}");
+}
