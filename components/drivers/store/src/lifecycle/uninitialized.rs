@@ -3,7 +3,7 @@
 use engine::{Birth, Durability, HardState, Invitation, LogBatch, LogOp};
 use region::{Input, MessageType, RangeInput, RegionMessage, Restored};
 use slog::{debug, info};
-use types::limits::INITIAL_LOG_INDEX;
+use types::limits::INITIAL_LOG_TERM;
 use types::{EndedRegion, KeyRange, PeerId};
 
 use super::Lifecycle;
@@ -30,10 +30,10 @@ impl Lifecycle {
         if !possible || message.from.store_id == to.store_id {
             return Ok(());
         }
-        // Only a leader can fill an uninitialized peer. Before the system region has had one, such a peer would keep the decision
-        // out, and a majority of these peers could never elect a leader (C2).
+        // An uninitialized peer would keep the decision out, and a majority of such peers could never elect a leader (C2). A
+        // campaign beyond the first term has passed a pre-vote, so a majority of the voters has the decision.
         let is_vote = message.raft.get_msg_type() != MessageType::MsgHeartbeat;
-        if range.is_system() && is_vote && message.raft.index <= INITIAL_LOG_INDEX {
+        if range.is_system() && is_vote && message.raft.term <= INITIAL_LOG_TERM + 1 {
             return Ok(());
         }
         if let Some(reason) = self.claims.invite(region, to.id, &range, message.range_changes.ended()) {
