@@ -157,7 +157,7 @@ impl Cluster {
     /// The source of timestamps. Until the coordinator serves, its errors are retryable.
     #[doc(hidden)]
     pub fn oracle(&self) -> Arc<dyn txn::Oracle> {
-        Arc::new(MemberOracle(self.link.clone().unwrap_or_default()))
+        Arc::new(MemberOracle::new(self.link.clone().unwrap_or_default()))
     }
 
     /// The member's part of the coordinator, while a member with replicas is open.

@@ -1,29 +1,38 @@
 //! A member's coordinator as the oracle of its transactions.
 
 use std::future::ready;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use layer::Reply;
 use node::agent::CallErrorKind;
+use parking_lot::Mutex;
 use proto::remote;
 use proto::remote::request::Kind as Asked;
 use proto::remote::response::Kind as Told;
 use txn::Oracle;
-use types::{RequestError, SafePoints, Timestamp};
+use types::{RequestError, SafePoints, Timestamp, planted};
 
 use super::link::Link;
 
 const SENSELESS: RequestError = RequestError::ServerIsBusy { reason: "the coordinator's answer makes no sense" };
 
 #[derive(Clone)]
-pub(super) struct MemberOracle(pub(super) Weak<Link>);
+pub(super) struct MemberOracle {
+    link: Weak<Link>,
+    /// Only a planted bug keeps a timestamp for the next caller (C9).
+    spare: Arc<Mutex<Option<Timestamp>>>,
+}
 
 impl MemberOracle {
+    pub(super) fn new(link: Weak<Link>) -> Self {
+        Self { link, spare: Arc::default() }
+    }
+
     fn call(&self, asked: Asked) -> Reply<Told> {
-        let Some(link) = self.0.upgrade() else {
+        let Some(link) = self.link.upgrade() else {
             return Box::pin(ready(Err(RequestError::Invalid { reason: "the store is closed".to_owned() })));
         };
         let reason = match link.hosted.roster() {
@@ -41,8 +50,16 @@ impl MemberOracle {
 
 impl Oracle for MemberOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        Box::pin(self.call(Asked::Timestamps(count)).map(|told| match told? {
-            Told::Timestamp(last) => Ok(Timestamp(last)),
+        let spare = (planted!("follower-fetches-ahead") && count == 1).then(|| Arc::clone(&self.spare));
+        if let Some(kept) = spare.as_ref().and_then(|spare| spare.lock().take()) {
+            return Box::pin(ready(Ok(kept)));
+        }
+        Box::pin(self.call(Asked::Timestamps(count + u32::from(spare.is_some()))).map(|told| match (told?, spare) {
+            (Told::Timestamp(last), Some(spare)) => {
+                *spare.lock() = Some(Timestamp(last));
+                Ok(Timestamp(last - 1))
+            }
+            (Told::Timestamp(last), None) => Ok(Timestamp(last)),
             _ => Err(SENSELESS),
         }))
     }

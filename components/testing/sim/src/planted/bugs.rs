@@ -263,6 +263,9 @@ bugs! {
     a_lease_of_a_later_term: "lease-of-any-term", "C5", Calm in a_coordinator_misses_a_term,
         "A lease confirms a coordinator that has loaded its records in an earlier term.",
         &[("answers", "timestamps go back")];
+    a_member_that_keeps_timestamps: "follower-fetches-ahead", "C9", Calm in members_take_timestamps,
+        "A member fetches more timestamps than its caller wants, and keeps the rest for the next caller.",
+        &[("answers", "timestamps go back")];
     a_leader_that_believes_its_clock: "own-clock-believed", "C13", Calm in a_wrong_clock_is_elected,
         "A leader takes its own time of day, although the other voters have another one.",
         &[("answers", "the true time is")];

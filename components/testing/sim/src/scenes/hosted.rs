@@ -1,4 +1,4 @@
-//! Scenes of the system region and its coordinator (C1, C4 to C6, C11, C13).
+//! Scenes of the system region and its coordinator (C1, C4 to C6, C9, C11, C13).
 
 use std::time::Duration;
 
@@ -7,8 +7,11 @@ use types::StoreId;
 
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
+use crate::chance::Dice;
 use crate::directives::Directive;
+use crate::run::LIVENESS_BOUND;
 use crate::simulation::Simulation;
+use crate::static_mode::Growth;
 
 /// A coordinator leads for so long before it hands over by itself (C6).
 const FIRST_LEAD: Duration = Duration::from_secs(10);
@@ -44,6 +47,20 @@ pub(super) fn a_coordinator_misses_a_term(stage: &mut Stage<'_>) -> Played {
         store.zip(simulation.hosting.region).is_some_and(|(store, region)| store.lease(region).is_some())
     })?;
     stage.timestamp_at(0).map(drop)
+}
+
+/// The programs of two embedded members take timestamps in turn.
+pub(super) fn members_take_timestamps(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.make_static(Dice::fork(0, "static", 0), Some(Growth::by_hand(3)), None);
+    stage.simulation.found_static();
+    stage.simulation.await_coordinator(LIVENESS_BOUND)?;
+    let oracles = [1, 2].map(|node| (node, stage.simulation.oracle_of(node).expect("the member runs")));
+    for (node, oracle) in oracles.iter().cycle().take(3) {
+        let mut answer = stage.simulation.ask_oracle(*node, &**oracle)?;
+        stage.until("a member gets a timestamp", |_| matches!(answer.try_recv(), Ok(Some(_))))?;
+        stage.pass(MOMENT)?;
+    }
+    Ok(())
 }
 
 /// A store whose clock is a year ahead becomes the leader.

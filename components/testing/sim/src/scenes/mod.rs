@@ -116,6 +116,7 @@ pub const SCENES: &[Scene] = &[
     scene!(clients::a_read_key_is_deleted_and_swept),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
+    scene!(hosted::members_take_timestamps),
     scene!(hosted::a_wrong_clock_is_elected by Init),
     scene!(hosted::apply_stalls_under_the_coordinator by Init),
     scene!(hosted::a_store_joins_full_disks by Init),

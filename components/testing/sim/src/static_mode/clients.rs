@@ -6,17 +6,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use node::route::ScanOptions;
 use node::serve::{Request, Response};
 use node::{Error, StaticNode};
 use store::{Found, Query, ReadAnswer, Scan};
-use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
+use txn::Oracle;
+use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError, Timestamp};
 
 use super::process::Processes;
 use crate::call::{Call, CallId, Reply, Route};
 use crate::cell::Outgoing;
+use crate::check::oracle::Given;
 use crate::guests::RemoteCall;
-use crate::simulation::Simulation;
+use crate::simulation::{Simulation, Wrong};
 use crate::trace::Kind;
 use crate::wire::{Cargo, Endpoint, Packet};
 
@@ -29,6 +32,26 @@ const TRY_AGAIN: RequestError = RequestError::NotLeader { region: WHOLE, leader:
 const CALLED: Kind = Kind { name: "call", numbers: "id" };
 
 impl Simulation {
+    /// The oracle that the transactions of a running member would have.
+    pub(crate) fn oracle_of(&mut self, at: usize) -> Option<Arc<dyn Oracle>> {
+        let store = self.nodes[at].store;
+        Some(self.cluster().processes.get(store)?.cluster.oracle())
+    }
+
+    /// A program at a member asks its oracle for a timestamp. The checker `answers` sees the answer.
+    pub(crate) fn ask_oracle(&mut self, at: usize, oracle: &dyn Oracle) -> Result<oneshot::Receiver<Timestamp>, Wrong> {
+        let (store, (sender, receiver)) = (self.nodes[at].store, oneshot::channel());
+        if let Some(network) = self.cluster().processes.get(store).map(|process| process.network) {
+            let (witness, reply) = (network.life.witness(), oracle.timestamps(1));
+            network.spawn(async move {
+                let Ok(last) = reply.await else { return };
+                witness(Given::Timestamps { last, count: 1 });
+                _ = sender.send(last);
+            });
+        }
+        self.run(at, true, |_, _| {}).map(|()| receiver)
+    }
+
     /// Sends a client's call to a member, or answers it in place of the coordinator.
     pub(crate) fn call_member(&mut self, id: CallId, call: Call) {
         let from = self.clients_endpoint();
