@@ -121,7 +121,7 @@ impl Cluster<'_> {
     /// # Errors
     /// When the members have no `replicas`, the store is none of them, or too few would stay.
     pub fn remove(&mut self, store: StoreId) -> Result<(), String> {
-        if self.has_members() { self.simulation.remove_member(store) } else { Err(FIXED.to_owned()) }
+        if self.has_members() { self.simulation.dismiss_member(store) } else { Err(FIXED.to_owned()) }
     }
 
     /// The ids of its stores, without those that leave.

@@ -152,7 +152,7 @@ impl Simulation {
             Stage::Shrinking if is_due && staying.len() > self.shape.stores => {
                 let store = *self.cluster().dice.pick(&staying);
                 // A member that still joins is asked again later.
-                _ = self.remove_member(store);
+                _ = self.dismiss_member(store);
             }
             Stage::Shrinking if members.len() <= self.shape.stores => self.growth().stage = Stage::Done,
             _ => {}
@@ -228,7 +228,7 @@ impl Simulation {
     }
 
     /// Begins to remove a member that has joined.
-    pub(crate) fn remove_member(&mut self, store: StoreId) -> Result<(), Wrong> {
+    pub(crate) fn dismiss_member(&mut self, store: StoreId) -> Result<(), Wrong> {
         let (staying, replicas) = (self.staying_members(), self.shape.replicas);
         let others = staying.iter().filter(|other| **other != store).count();
         if !staying.contains(&store) || !self.cluster().begun.contains(&store) {
