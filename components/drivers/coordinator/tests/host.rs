@@ -32,7 +32,7 @@ struct Inner {
 }
 
 #[derive(Clone, Default)]
-struct FakeJournal(Arc<Mutex<Inner>>);
+pub struct FakeJournal(Arc<Mutex<Inner>>);
 
 impl FakeJournal {
     fn bring(&self, pending: Pending) {
@@ -46,7 +46,7 @@ impl FakeJournal {
     }
 
     /// Ends what is pending; what that begins stays pending, unless the journal answers at once.
-    fn finish(&self) {
+    pub fn finish(&self) {
         let pending = std::mem::take(&mut self.0.lock().unwrap().pending);
         for pending in pending {
             match pending {
@@ -59,7 +59,7 @@ impl FakeJournal {
         }
     }
 
-    fn apply(&self, writes: Vec<RecordWrite>) -> Result<(), RequestError> {
+    pub fn apply(&self, writes: Vec<RecordWrite>) -> Result<(), RequestError> {
         let mut inner = self.0.lock().unwrap();
         if inner.refuses {
             return Err(RequestError::ServerIsBusy { reason: "a test" });

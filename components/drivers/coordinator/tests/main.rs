@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod common;
+mod confirmations;
 mod crashes;
 mod host;
 mod hosted;
@@ -13,3 +14,4 @@ mod operators;
 mod recovery;
 mod safe_points;
 mod scheduling;
+mod ways_in;

@@ -10,3 +10,4 @@ mod merges;
 mod model;
 mod operators;
 mod repairs;
+mod system;

@@ -37,6 +37,10 @@ pub type Outcomes<T> = Arc<Mutex<Vec<Result<T, CoordinatorError>>>>;
 pub struct Bench {
     pub machine: Machine,
     pub config: CoordinatorConfig,
+    /// Makes the machine of the next start a hosted one.
+    pub admission: Option<coordinator::Admission>,
+    /// The first records of each loaded seal.
+    pub sealed: Vec<Arc<coordinator::FirstRecords>>,
     pub durable: BTreeMap<Bytes, Bytes>,
     pub tasks: VecDeque<Task>,
     pub term: Term,
@@ -79,6 +83,8 @@ impl Bench {
         Self {
             machine: Machine::new(config.clone()).unwrap(),
             config,
+            admission: None,
+            sealed: Vec::new(),
             durable: BTreeMap::new(),
             tasks: VecDeque::new(),
             term: Term(5),
@@ -126,6 +132,7 @@ impl Bench {
                 Effect::Write { task, term, writes } => self.tasks.push_back(Task::Write(task, term, writes)),
                 Effect::Load { task } => self.tasks.push_back(Task::Load(task)),
                 Effect::Serving { .. } | Effect::StoodDown | Effect::NotLoaded(_) => {}
+                Effect::Sealed(first) => self.sealed.push(first),
                 Effect::Failed(error) => self.failed = Some(error),
             }
         }
@@ -205,7 +212,10 @@ impl Bench {
             }
         }
         self.leads = false;
-        self.machine = Machine::new(self.config.clone()).unwrap();
+        self.machine = match self.admission {
+            Some(admission) => Machine::hosted(self.config.clone(), admission).unwrap(),
+            None => Machine::new(self.config.clone()).unwrap(),
+        };
     }
 
     /// Loses the process, and starts another that serves.
