@@ -1,7 +1,7 @@
 //! Which region holds which keys, and what may be done with regions.
 
 use bytes::Bytes;
-use coordinator::routing::MAX_SCAN_REGIONS;
+use coordinator::routing::PAGE_REGIONS;
 use coordinator::{CoordinatorError, RegionInfo, View};
 use futures::FutureExt;
 use observe::metrics::coordinator::CoordinatorRequest;
@@ -64,7 +64,7 @@ fn limit(limit: i32) -> usize {
 }
 
 /// The regions of ascending ranges, at most `limit` or, with zero, all. The coordinator stands still for one `scan` at a time,
-/// which gives no more than [`MAX_SCAN_REGIONS`].
+/// which gives no more than [`PAGE_REGIONS`].
 pub(super) async fn scan_all<S>(
     bridge: &Bridge,
     mut ranges: Vec<KeyRange>,
@@ -77,10 +77,11 @@ where
 {
     let mut found: Vec<RegionInfo> = Vec::new();
     loop {
-        let (part, wanted) = (ranges.clone(), if limit == 0 { 0 } else { limit - found.len() });
+        let missing = if limit == 0 { usize::MAX } else { limit - found.len() };
+        let (part, wanted) = (ranges.clone(), missing.min(PAGE_REGIONS));
         let query = move |view: View<'_>| Ok(scan(&view, &part, wanted)?.into_iter().cloned().collect::<Vec<_>>());
         let page = bridge.query(query).await?;
-        let is_whole = page.len() < MAX_SCAN_REGIONS || page.len() == wanted;
+        let is_whole = page.len() < wanted || page.len() == missing;
         found.extend(page);
         let rest = found.last().map(|last| behind(&ranges, &last.descriptor().range.end)).unwrap_or_default();
         if is_whole || rest.is_empty() || rest == ranges {

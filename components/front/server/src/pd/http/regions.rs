@@ -1,12 +1,14 @@
 //! Regions over HTTP.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::Uri;
 use coordinator::kind::border;
+use coordinator::routing::PAGE_REGIONS;
 use coordinator::{CoordinatorError, DownPeer, RegionInfo, View};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -40,6 +42,21 @@ async fn scan(bridge: &Bridge, range: KeyRange, limit: usize) -> Result<Vec<Regi
     scan_all(bridge, vec![range], limit, |view, ranges, limit| Ok(view.scan_regions(&ranges[0], limit))).await
 }
 
+/// Hands all regions to `take`, page by page (C6).
+async fn walk(bridge: &Bridge, mut take: impl FnMut(Vec<RegionInfo>)) -> Result<(), CoordinatorError> {
+    let mut rest = KeyRange::all();
+    loop {
+        let range = rest.clone();
+        let query = move |view: View<'_>| Ok(view.scan_regions(&range, PAGE_REGIONS).into_iter().cloned().collect());
+        let page: Vec<RegionInfo> = bridge.query(query).await?;
+        rest.start = page.last().map(|last| last.descriptor().range.end.clone()).unwrap_or_default();
+        take(page);
+        if rest.start.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
 /// By key.
 pub(super) async fn list(State(bridge): State<Bridge>, page: Result<Query<Page>, QueryRejection>) -> Answer {
     let Page { key, limit, .. } = page?.0;
@@ -59,14 +76,16 @@ pub(super) async fn from_key(State(bridge): State<Bridge>, page: Result<Query<Pa
 }
 
 pub(super) async fn count(State(bridge): State<Bridge>) -> Answer {
-    let count = bridge.query(|view| Ok(view.regions().count())).await?;
+    let count = bridge.query(|view| Ok(view.region_counts().known)).await?;
     Ok(Json(json!({ "count": count, "regions": [] })))
 }
 
 pub(super) async fn on_store(State(bridge): State<Bridge>, store: Result<Path<u64>, PathRejection>) -> Answer {
     let store = StoreId(store?.0);
-    let is_there = move |info: &&RegionInfo| info.descriptor().peer_on(store).is_some();
-    many(&bridge.query(move |view| Ok(view.regions().filter(is_there).cloned().collect::<Vec<_>>())).await?)
+    let is_there = move |info: &RegionInfo| info.descriptor().peer_on(store).is_some();
+    let mut found = Vec::new();
+    walk(&bridge, |page| found.extend(page.into_iter().filter(is_there))).await?;
+    many(&found)
 }
 
 /// Those with the most of something; the first of them has the most.
@@ -85,17 +104,17 @@ pub(super) async fn top(
         _ => return Err(no_path()),
     };
     let limit = page?.0.limit.unwrap_or(FEW);
-    let query = move |view: View<'_>| {
-        let mut regions: Vec<&RegionInfo> = view.regions().collect();
-        let order = |info: &&RegionInfo| (Reverse(measure(info)), info.descriptor().id);
-        if limit < regions.len() {
-            regions.select_nth_unstable_by_key(limit, order);
-            regions.truncate(limit);
+    let mut best = BTreeMap::new();
+    let take = |page: Vec<RegionInfo>| {
+        for info in page {
+            best.insert((Reverse(measure(&info)), info.descriptor().id), info);
+            if best.len() > limit {
+                best.pop_last();
+            }
         }
-        regions.sort_unstable_by_key(order);
-        Ok(regions.into_iter().cloned().collect::<Vec<_>>())
     };
-    many(&bridge.query(query).await?)
+    walk(&bridge, take).await?;
+    many(&best.into_values().collect::<Vec<_>>())
 }
 
 pub(super) async fn by_id(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
