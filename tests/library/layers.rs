@@ -93,6 +93,33 @@ fn calls_find_the_leaders_over_tcp_after_a_split_and_after_the_loss_of_a_member(
 }
 
 #[test]
+fn a_member_that_knows_only_its_seed_reaches_the_leaders_over_tcp() {
+    let (data, addresses) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| testkit::ports::free_address()));
+    let open = |at| over_tcp(data.path(), &addresses, at, |config| config.layer(Queues).replicas(3)).unwrap();
+    let mut stores: Vec<Store> = (0..3).map(open).collect();
+    until("no moves", || stores[0].cluster().set("schedule.replica-schedule-limit", 0).wait());
+    let join = |change: fn(Config) -> Config| {
+        let options = TcpOptions { listen: testkit::ports::free_address(), ..Default::default() };
+        let network = TcpNetwork::start([(MEMBERS[0], addresses[0].clone())], options).unwrap();
+        let config = Config::new(StoreId(4), data.path().join("guest"), network).members([StoreId(4), MEMBERS[0]]);
+        Store::open(change(config.layer(Queues).joins(true)))
+    };
+    let said = join(|config| config)
+        .map_or_else(|error| error.to_string(), |guest| until("the refusal", || guest.failure()).to_string());
+    assert!(said.contains("add Config::replicas"), "{said}");
+
+    let guest = join(|config| config.replicas(3)).unwrap();
+    let host = guest.host::<Queues>().unwrap();
+    let mut numbers = vec![push(&host, "zebras")];
+    until("the split", || guest.split(["m\0"]).wait());
+    numbers.push(push(&host, "zebras"));
+    let leader = until("a leader", || guest.cluster().routes().wait().ok()?.get(1)?.leader);
+    stores.retain(|store| store.handle().ident().store != leader);
+    numbers.push(push(&host, "zebras"));
+    assert!(numbers.is_sorted_by(|earlier, later| earlier < later) && guest.regions().is_empty(), "{numbers:?}");
+}
+
+#[test]
 fn members_with_another_layer_or_none_refuse_each_other() {
     type Change = fn(Config) -> Config;
     let others: [(Change, &str); 2] =

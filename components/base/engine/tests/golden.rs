@@ -12,8 +12,8 @@ use engine::log::{IDENT_VERSION, LIFECYCLE_VERSION, LOG_FORMAT_VERSION, decode_r
 use engine::marker::MARKER_VERSION;
 use engine::meta::{self, META_FORMAT_VERSION};
 use engine::{
-    ApplyState, Birth, Family, Gone, HardState, IdCounter, Invitation, Lifecycle, RegionLogState, SnapshotMarker,
-    StateBatch, StateOp, StoreIdent, Told, WriterId,
+    ApplyState, Birth, ClosedCounter, Family, Gone, HardState, IdCounter, Invitation, Lifecycle, RegionLogState,
+    SnapshotMarker, StateBatch, StateOp, StoreIdent, Told, WriterId,
 };
 use types::codec::DecodeError;
 use types::{
@@ -65,6 +65,7 @@ fn check_versions<T>(name: &str, bytes: &[u8], decode: &impl Fn(&[u8]) -> Result
         _ if name.starts_with("lifecycle") => LIFECYCLE_VERSION,
         _ if name.starts_with("snapshot_marker") => MARKER_VERSION,
         _ if name.starts_with("store_ident") => IDENT_VERSION,
+        "id_counter_closed" => 2,
         _ => 1,
     };
     for version in (0..=u8::MAX).filter(|version| !(1..=newest).contains(version)) {
@@ -96,6 +97,17 @@ fn region_log_state() {
 #[test]
 fn id_counter() {
     check("id_counter", IdCounter(1012), |counter| counter.encode().to_vec(), IdCounter::decode);
+}
+
+#[test]
+fn closed_id_counter() {
+    let peers = vec![Peer::voter(PeerId(1013), StoreId(3))];
+    let system = RegionDescriptor { id: RegionId(1012), range: KeyRange::system(), epoch: RegionEpoch::INITIAL, peers };
+    let closed = ClosedCounter { system, records: vec![("k".into(), "vv".into())] };
+    check("id_counter_closed", closed, |counter| counter.encode().to_vec(), ClosedCounter::decode);
+    // No release takes ids from a closed counter, and an open one is no decision.
+    assert!(matches!(IdCounter::decode(&golden("id_counter_closed")), Err(DecodeError::Version { .. })));
+    assert!(ClosedCounter::decode(&golden("id_counter")).is_err());
 }
 
 #[test]

@@ -56,6 +56,7 @@ impl Drop for TimerThread {
 #[cfg(test)]
 mod tests {
     use crossbeam_channel::unbounded;
+    use node::route::RESOLUTION;
     use runtime::clock::ManualClock;
 
     use super::*;
@@ -66,10 +67,23 @@ mod tests {
         let (notify, notified) = unbounded();
         let timers = Timers::notifying(Arc::new(ManualClock::new()), notify);
         for _ in 0..2 {
+            assert_eq!(timers.pause(), None);
             (0..3).for_each(|_| drop(timers.sleep(RESOLUTION)));
             assert_eq!(notified.try_iter().count(), 1);
+            assert_eq!(timers.pause(), Some(RESOLUTION));
             timers.beat();
             assert_eq!(timers.next(), None);
         }
+    }
+
+    /// The tasks of a member with replicas always sleep, and its process shall be idle all the same.
+    #[test]
+    fn the_thread_rests_until_a_sleeper_is_due_or_a_new_one_comes() {
+        let (notify, notified) = unbounded();
+        let timers = Timers::notifying(Arc::new(ManualClock::new()), notify);
+        let _long = timers.sleep(RESOLUTION * 100);
+        assert_eq!([timers.pause(), timers.pause()], [Some(RESOLUTION), Some(RESOLUTION * 100)]);
+        let _short = timers.sleep(RESOLUTION * 2);
+        assert_eq!((notified.try_iter().count(), timers.pause()), (1, Some(RESOLUTION)));
     }
 }

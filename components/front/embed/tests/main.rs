@@ -10,6 +10,7 @@ mod merges;
 mod peer_ids;
 mod reads;
 mod reclaim;
+mod replicas;
 mod snapshots;
 mod splits;
 mod support;
