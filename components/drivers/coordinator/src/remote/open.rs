@@ -154,9 +154,8 @@ fn prepare(
         commands: Some(Arc::new(Orders { wire: Arc::clone(&wire), mailbox: Arc::clone(&mailbox) })),
     };
     let hosted = Hosted::new(around, engines, None).map_err(|error| Error::Config(error.to_string()))?;
-    if config.joins {
-        hosted.search();
-    }
+    // A founder too: it may have been away since before the coordinator began, and no leader knows its address.
+    hosted.search();
 
     let inbox = Inbox::new({
         let mailbox = Arc::clone(&mailbox);
