@@ -108,6 +108,11 @@ impl Bench {
     fn elect(&self, term: u64) {
         self.lease(Some(term));
         self.coordinator.elected(Term(term));
+        self.settle();
+    }
+
+    /// Lets a machine claim, load and open.
+    fn settle(&self) {
         for _ in 0..6 {
             self.run_tasks();
             self.store.journal.finish();
@@ -264,6 +269,16 @@ fn a_panic_costs_the_term_and_not_the_store() {
     assert_eq!(served(&bench.timestamp()), Some(true));
     bench.pass(2 * LEAST_LEADERSHIP);
     assert_eq!(bench.hand_overs(), []);
+}
+
+#[test]
+fn a_coordinator_without_a_successor_begins_anew_after_a_panic() {
+    let bench = Bench::serving();
+    let before = bench.timestamp().lock().unwrap().pop().unwrap().unwrap();
+    assert!(catch_unwind(AssertUnwindSafe(|| bench.coordinator.query(|_| panic!("a test")))).is_err());
+    bench.pass(LEAST_LEADERSHIP + Duration::from_secs(5));
+    bench.settle();
+    assert!(bench.timestamp().lock().unwrap().pop().unwrap().unwrap() > before);
 }
 
 #[test]

@@ -19,8 +19,12 @@ const STALL: Duration = Duration::from_secs(1);
 /// The time between two attempts to hand over.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 
+/// After so many vain attempts a machine that has panicked is replaced in its own term: the region may have no other voter.
+const ATTEMPTS_AFTER_PANIC: u32 = 5;
+
 pub(super) async fn lead(me: Weak<Shared>, executor: Arc<dyn Executor>, term: Term) {
     let mut may_hand_over = executor.now() + LEAST_LEADERSHIP;
+    let mut attempts = 0;
     loop {
         executor.sleep_until(executor.now() + TICK).await;
         let Some(shared) = me.upgrade().filter(|shared| shared.mailbox.lock().term == Some(term)) else { return };
@@ -28,9 +32,13 @@ pub(super) async fn lead(me: Weak<Shared>, executor: Arc<dyn Executor>, term: Te
         if let Some(reason) = reason_to_hand_over(&shared).filter(|_| executor.now() >= may_hand_over) {
             may_hand_over = executor.now() + HAND_OVER_PAUSE;
             (hosted.hosting.hand_over)(reason);
+            attempts += u32::from(reason == HandOver::Failed);
         }
         let mut mailbox = shared.mailbox.lock();
-        if !mailbox.is_lost && !std::mem::replace(&mut mailbox.has_tick, true) {
+        if mailbox.is_lost && attempts > ATTEMPTS_AFTER_PANIC && mailbox.term == Some(term) {
+            attempts = 0;
+            shared.elect(mailbox, term);
+        } else if !mailbox.is_lost && !std::mem::replace(&mut mailbox.has_tick, true) {
             mailbox.ask(Question::Tick, true);
             shared.wake(mailbox);
         }

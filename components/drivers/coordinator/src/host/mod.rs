@@ -10,7 +10,8 @@
 //! - **C5.** A request, a query or a tick reaches the machine only after a confirmation of the leadership that began after its
 //!   arrival, for exactly the machine's term. Under a lease the confirmation ends within the caller's turn.
 //! - **C6.** Store threads only post to the mailbox, and a task steps for them. Timestamps go first.
-//! - A machine that has failed or panicked is replaced in the store's next term.
+//! - A machine that has failed or panicked is replaced in the store's next term. After a panic it is also replaced when no
+//!   other store takes over.
 
 mod leading;
 mod mailbox;
@@ -118,19 +119,13 @@ impl Coordinator {
     /// The region's peer here leads in a term.
     pub fn elected(&self, term: Term) {
         let mut mailbox = self.0.mailbox.lock();
-        if let Some(HostedParts { hosting, config, .. }) = &self.0.hosted {
+        if self.0.hosted.is_some() {
             if mailbox.term >= Some(term) {
                 return;
             }
             (mailbox.term, mailbox.has_failed) = (Some(term), false);
-            if std::mem::take(&mut mailbox.is_lost) {
-                let machine = Machine::hosted(config.clone(), hosting.admission);
-                mailbox.has_tick = false;
-                mailbox.machine = Some(machine.expect("the first machine had the same configuration"));
-            }
         }
-        mailbox.tell(Letter::Elected(term));
-        self.0.wake(mailbox);
+        self.0.elect(mailbox, term);
         if let Some(executor) = self.0.hosted.as_ref().map(|hosted| &hosted.hosting.executor) {
             executor.spawn(Box::pin(leading::lead(self.0.me.clone(), Arc::clone(executor), term)));
         }

@@ -6,6 +6,7 @@ use observe::metrics::coordinator::OperatorEvent;
 use parking_lot::{Mutex, MutexGuard};
 use placement::{Obstacle, Scheduler};
 use slog::{error, info, warn};
+use types::Term;
 
 use super::mailbox::{Letter, Life, Mailbox, Pass, Question, Work};
 use super::surroundings::{CommandSink, Hosting, Surroundings};
@@ -70,6 +71,18 @@ impl Shared {
             mailbox.has_task = false;
             shared.run(mailbox);
         }));
+    }
+
+    /// Tells the machine of its leadership. A hosted machine that was lost is replaced first. The new one may have the same term:
+    /// its claim enters the log behind the last write of the lost one (D16).
+    pub(super) fn elect(&self, mut mailbox: MutexGuard<'_, Mailbox>, term: Term) {
+        if let Some(HostedParts { hosting, config, .. }) = self.hosted.as_ref().filter(|_| mailbox.is_lost) {
+            let machine = Machine::hosted(config.clone(), hosting.admission);
+            mailbox.machine = Some(machine.expect("the first machine had the same configuration"));
+            (mailbox.is_lost, mailbox.has_tick) = (false, false);
+        }
+        mailbox.tell(Letter::Elected(term));
+        self.wake(mailbox);
     }
 
     /// Takes an answer of the journal, unless the machine that has asked is lost.
@@ -241,7 +254,9 @@ impl Drop for Turn<'_> {
         if self.machine.is_some() {
             let letters = self.shared.mailbox.lock().lose_machine();
             match self.shared.hosted {
-                Some(_) => error!(self.shared.around.logger, "coordinator panicked, and answers nothing in this term"),
+                Some(_) => {
+                    error!(self.shared.around.logger, "coordinator panicked, and asks another store to take over")
+                }
                 None => {
                     error!(self.shared.around.logger, "coordinator panicked and answers nothing any more: restart it")
                 }
