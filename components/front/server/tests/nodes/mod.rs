@@ -1,6 +1,7 @@
 //! Whole nodes in one process, over real sockets and disks.
 
 mod cluster;
+mod forwarding;
 mod moves;
 mod restarts;
 mod routes;

@@ -411,6 +411,7 @@ impl Fake {
                 }
                 CommandOutput::Compared { swapped, previous }
             }
+            command::Kind::Records(_) => unreachable!("no client writes the coordinator's records"),
         }
     }
 
