@@ -306,6 +306,10 @@ struct CoordinatorStatus {
 
 impl StatusSource for CoordinatorStatus {
     fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
+        // The leader in the stores judges the cluster's health then.
+        if self.coordinator.sealed().is_some() {
+            return Box::pin(async {});
+        }
         Box::pin(Arc::clone(&self.health).refresh())
     }
 
