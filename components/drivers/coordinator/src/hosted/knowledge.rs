@@ -155,15 +155,20 @@ impl Knowledge {
         }
     }
 
-    /// Takes the other side of a meeting, with its roster if it has sent one.
-    pub(super) fn hear(&mut self, meet: &Meet, roster: Option<&Roster>) {
-        let cluster = ClusterId(meet.cluster_id);
-        if let Some(roster) = roster.filter(|roster| roster.cluster == cluster && self.takes(roster, meet)) {
+    /// Takes the other side of a meeting, with its roster if it has sent one. Returns whether that side is known to be of the same
+    /// cluster: by a roster that fits, or by the same digest. Only then does its leader count.
+    pub(super) fn hear(&mut self, meet: &Meet, roster: Option<&Roster>) -> bool {
+        if let Some(roster) = roster.filter(|roster| self.takes(roster, meet)) {
             self.merge(roster);
         }
-        if let Some(leader) = meet.leader.filter(|_| self.roster().is_some_and(|roster| roster.cluster == cluster)) {
+        let is_ours = self.roster.as_ref().is_some_and(|(own, digest)| match roster {
+            Some(roster) => own.fits(roster),
+            None => own.cluster == ClusterId(meet.cluster_id) && meet.digest == Some(*digest),
+        });
+        if let Some(leader) = meet.leader.filter(|_| is_ours) {
             self.hear_leader(leader, leader.store_id == meet.store_id);
         }
+        is_ours
     }
 
     fn takes(&self, roster: &Roster, meet: &Meet) -> bool {
@@ -173,13 +178,13 @@ impl Knowledge {
         }
         match self.stage {
             _ if self.cluster().is_some_and(|cluster| cluster != roster.cluster) => false,
+            _ if self.roster().is_some_and(|own| !own.fits(roster)) => false,
             Stage::Founding | Stage::Broken(_) => false,
             _ if self.roster.is_some() || self.searches => true,
             // The address of any other store may have passed to a server that is meant for another cluster. And empty
             // seeds must not keep the roster of a cluster without members alive among themselves.
             Stage::Empty | Stage::Asking => meet.is_for_seed && meet.store_id != 0 && !planted!("met-seed-is-empty"),
             Stage::Joining(_) => true,
-            // Embedded clusters on one network may have the same id.
             Stage::Member(_) => self.is_in(roster),
         }
     }

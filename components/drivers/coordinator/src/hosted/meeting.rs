@@ -1,7 +1,7 @@
 //! A meeting of two stores, and the meetings that keep a store in touch with its cluster (C7).
 //!
-//! The caller sends the digest of its roster. The answer has the other roster if that differs. If the merged roster still differs
-//! from the other one, the caller sends it in a second call.
+//! The caller sends the digest of its roster. The answer has the other roster if that differs. A second call then has the merged
+//! roster, or only its digest if both are the same now.
 
 use std::future::pending;
 use std::time::Duration;
@@ -53,16 +53,15 @@ pub(super) fn tell(shared: &Shared, other: Option<&Meet>) -> Meet {
     meet
 }
 
-fn hear(shared: &Shared, meet: &mut Meet) -> Result<(), HostedError> {
+fn hear(shared: &Shared, meet: &mut Meet) -> Result<bool, HostedError> {
     let roster = meet.roster.take().map(Roster::from_message).transpose()?;
-    shared.change(|state| state.known.hear(meet, roster.as_ref()));
-    Ok(())
+    Ok(shared.change(|state| state.known.hear(meet, roster.as_ref())))
 }
 
 /// Answers the caller of a meeting.
 pub(super) fn answer(shared: &Shared, mut meet: Meet) -> Answer {
     match hear(shared, &mut meet) {
-        Ok(()) => Answer { kind: Some(answer::Kind::Meet(tell(shared, Some(&meet)))) },
+        Ok(_) => Answer { kind: Some(answer::Kind::Meet(tell(shared, Some(&meet)))) },
         Err(error) => refusal(Code::Invalid, error),
     }
 }
@@ -87,17 +86,18 @@ async fn exchange(shared: &Shared, to: &Destination) -> Result<Met, String> {
     let mut theirs = call(shared, to, Meet { is_for_seed, ..tell(shared, None) }).await?;
     let clock = (theirs.unix_ms, shared.around.machine.clock.now());
     theirs.is_for_seed = false;
-    hear(shared, &mut theirs).map_err(|error| error.to_string())?;
+    let has_differed = theirs.roster.is_some();
+    let is_ours = hear(shared, &mut theirs).map_err(|error| error.to_string())?;
 
     let own = Meet { is_for_seed, ..tell(shared, Some(&theirs)) };
-    if ![0, own.cluster_id].contains(&theirs.cluster_id) {
+    if ![0, own.cluster_id].contains(&theirs.cluster_id) || has_differed && !is_ours {
         if planted!("other-cluster-ends-search") {
             pending::<()>().await;
         }
-        return Err(format!("the store there belongs to cluster {}", theirs.cluster_id));
+        return Err(format!("the store there belongs to another cluster, with the id {}", theirs.cluster_id));
     }
     let (store, mut digest) = (StoreId(theirs.store_id), theirs.digest);
-    if own.roster.is_some() && (is_for_seed || theirs.cluster_id != 0) {
+    if has_differed || own.roster.is_some() && (is_for_seed || theirs.cluster_id != 0) {
         digest = call(shared, to, own).await?.digest;
     }
     Ok(Met { store, digest, clock })

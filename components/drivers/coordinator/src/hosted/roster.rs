@@ -79,6 +79,15 @@ impl Roster {
         entry.is_some_and(|entry| entry.instance == instance || entry.instance == InstanceId(0))
     }
 
+    /// Whether another roster can be of the same cluster. Two embedded clusters may have the same id, but never the same disks.
+    pub(super) fn fits(&self, other: &Self) -> bool {
+        let disk = |entry: &Entry| Some(entry.instance).filter(|instance| *instance != InstanceId(0));
+        let differs = |(store, entry): (&StoreId, &Entry)| {
+            disk(entry).zip(other.stores.get(store).and_then(disk)).is_some_and(|(own, theirs)| own != theirs)
+        };
+        self.cluster == other.cluster && !self.stores.iter().any(differs)
+    }
+
     /// Takes all that is newer in another roster of the same cluster.
     pub(super) fn merge(&mut self, other: &Self) {
         assert_eq!(self.cluster, other.cluster, "rosters of different clusters are never merged");

@@ -173,12 +173,24 @@ fn an_empty_store_takes_a_roster_only_as_the_seed_of_a_member() {
 }
 
 #[test]
+fn a_cluster_with_the_same_id_and_other_disks_gives_neither_stores_nor_a_leader() {
+    let mut known = member();
+    known.merge(&roster([(1, entry(5, 0, "new:1"))]));
+    let (before, other) = (known.digest(), roster([(1, entry(6, 9, "a:1")), (2, entry(7, 9, "b:1"))]));
+    let leader = Some(cluster::Leader { store_id: 2, term: 99, is_doubted: false });
+    for sent in [None, Some(&other)] {
+        assert!(!known.hear(&Meet { leader, digest: Some(other.digest()), ..from(2) }, sent));
+        assert_eq!((known.digest(), known.leader()), (before, None));
+    }
+}
+
+#[test]
 fn only_the_leader_or_a_successor_ends_a_doubt() {
     let mut known = member();
     known.merge(&roster([(1, entry(5, 0, "new:1"))]));
     let hear = |known: &mut Knowledge, teller, store_id, term| {
         let leader = Some(cluster::Leader { store_id, term, is_doubted: false });
-        known.hear(&Meet { leader, ..from(teller) }, None);
+        known.hear(&Meet { leader, digest: known.digest(), ..from(teller) }, None);
         known.leader().map(|leader| leader.store.0)
     };
     assert_eq!(hear(&mut known, 3, 2, 6), Some(2));
