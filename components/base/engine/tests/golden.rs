@@ -301,5 +301,5 @@ fn every_file_is_checked() {
         let name = file.strip_suffix(".hex").expect("golden files end in .hex");
         assert!(source.contains(&format!("\"{name}\"")), "{file} is of no test");
     }
-    assert_eq!(files.len(), 33);
+    assert_eq!(files.len(), 34);
 }

@@ -254,6 +254,8 @@ fn a_move_survives_a_crash_at_each_step_and_the_old_voter_stays_gone() {
             assert_eq!((cluster.handle(2).system_region().is_some(), held(&cluster, 2)), (false, Vec::new()));
             restart(&mut cluster, 2, CrashPoint::OLDEST);
         }
+        // A store that has just started takes no leadership (D8).
+        (0..2 * cluster.config.region.election_ticks).for_each(|_| cluster.tick());
         lead(&mut cluster, SYSTEM, 3);
         assert_eq!(read(&mut cluster, 3).unwrap().1, records(&[("b", "first")]), "{doomed} {steps}");
         assert_no_failure(&cluster);
@@ -339,6 +341,7 @@ fn the_system_region_hides_no_neighbour_and_has_none() {
     }
     drop(store);
     cluster.put_all(&pairs(4, "value"));
+    cluster.tick_until("the keys on the first store", |cluster| cluster.content(0).len() == 4);
     restart(&mut cluster, 0, CrashPoint::NEWEST);
     assert_eq!((cluster.content(0).len(), held(&cluster, 0)), (4, first()));
     assert_no_failure(&cluster);
