@@ -279,8 +279,8 @@ bugs! {
         "A store's table knows the system region by its key, which hides a region of users.",
         &[("scene", "")];
     a_coordinator_that_moves_its_own_peer: "moves-own-peer", "C4", Calm in the_coordinator_gets_its_own_stores,
-        "Each coordinator picks its own peer as the voter to move, so it hands over, and no voter moves.",
-        &[("scene", "all voters have moved")];
+        "A coordinator moves its own peer, so its operator ends with its leadership.",
+        &[("system", "removes its own peer")];
     a_burial_with_a_system_voter: "system-peer-overlooked", "C11", Calm in a_silent_voter_is_removed,
         "A store that leaves counts as empty although it has a voter of the system region.",
         &[("burial", "is buried with voter")];
@@ -310,7 +310,7 @@ bugs! {
         &[("answers", "timestamps go back")];
     a_first_voter_that_is_created_again: "created-again", "C2", Calm in a_removed_voter_gets_the_decision,
         "A store creates a first voter from a repeated decision, although the voter was removed.",
-        &[("peers", "the lifecycle goes from")];
+        &[("peers", "the lifecycle goes from"), ("promises", "goes back from")];
     // Transactions.
     a_reader_that_skips_the_latch: "reader-skips-latch", "T4", Calm in reads_meet_a_write,
         "A reader does not wait for the writers that hold its rows.",

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use engine::Reserve;
+use region::Role;
 use types::StoreId;
 
 use super::hosts::SILENCE;
@@ -10,7 +11,7 @@ use super::stage::{MOMENT, Played, Stage, require};
 use crate::chance::Dice;
 use crate::directives::Directive;
 use crate::run::LIVENESS_BOUND;
-use crate::simulation::Simulation;
+
 use crate::static_mode::Growth;
 
 /// A coordinator leads for so long before it hands over by itself (C6).
@@ -20,12 +21,11 @@ const FIRST_LEAD: Duration = Duration::from_secs(10);
 pub(super) fn a_deposed_coordinator_is_asked(stage: &mut Stage<'_>) -> Played {
     stage.open_hosted()?;
     stage.advance_at(0)?;
-    let term = |simulation: &Simulation| {
-        simulation.nodes[1].running().and_then(|running| running.stepper.handle().system_region()).map(|view| view.term)
-    };
-    let before = term(stage.simulation);
     stage.simulation.transfer_coordinator(1)?;
-    stage.until("the successor campaigns", |simulation| term(simulation) > before)?;
+    stage.until("the successor campaigns", |simulation| {
+        let peer = simulation.nodes[1].running().and_then(|running| running.stepper.handle().system_region());
+        peer.is_some_and(|peer| peer.role != Role::Follower)
+    })?;
     stage.isolate(Duration::from_secs(5))?;
     stage.advance_at(1)?;
     // Both questions must arrive before the old leader misses its quorum.
@@ -76,9 +76,12 @@ pub(super) fn apply_stalls_under_the_coordinator(stage: &mut Stage<'_>) -> Playe
     stage.open_hosted()?;
     stage.pass(FIRST_LEAD)?;
     stage.simulation.rest_apply(0, FIRST_LEAD);
-    _ = stage.timestamp_at(0)?;
-    // Less than the store needs to call itself slow (B7).
-    stage.pass(Duration::from_secs(2))?;
+    // Longer than the bound lasts, and shorter than the store needs to call itself slow (B7).
+    let end = stage.simulation.now + Duration::from_millis(3200);
+    while stage.simulation.now < end {
+        _ = stage.timestamp_at(0)?;
+        stage.pass(MOMENT)?;
+    }
     let timestamp = stage.timestamp_at(1)?;
     require(timestamp.is_ok(), "another store must give timestamps", timestamp)
 }
@@ -125,5 +128,5 @@ pub(super) fn a_silent_voter_is_removed(stage: &mut Stage<'_>) -> Played {
     stage.pass(MOMENT)?;
     stage.turn_off(3);
     stage.simulation.directives.order(Directive::RemoveStore(store));
-    stage.pass(SILENCE + Duration::from_secs(5))
+    stage.pass(SILENCE + Duration::from_secs(2))
 }

@@ -14,8 +14,11 @@ pub(super) const SILENCE: Duration = Duration::from_secs(21);
 impl Stage<'_> {
     /// Starts the cluster, and waits until the first store leads a system region of three voters.
     pub(super) fn open_hosted(&mut self) -> Played {
+        self.simulation.shape.store_interval = Duration::from_secs(1);
         self.simulation.found()?;
         self.settle()?;
+        // A voter campaigns only when it has applied the changes of members.
+        self.pass(MOMENT)?;
         self.host_at(0)
     }
 

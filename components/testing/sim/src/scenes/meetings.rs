@@ -9,12 +9,14 @@ use types::StoreId;
 
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
+use crate::faults::Fault;
 use crate::hosting::HostingFault;
+use crate::node::Running;
 
 /// Members meet their seeds within this time.
 const MEETING: Duration = Duration::from_secs(13);
 
-/// All stores start again at new addresses. The old ones belong to another cluster now.
+/// All stores start again at new addresses, and do not reach each other at first. The old addresses belong to another cluster now.
 pub(super) fn all_stores_move(stage: &mut Stage<'_>) -> Played {
     stage.open_hosted()?;
     stage.simulation.carry_out_hosting(HostingFault::NewAddresses {
@@ -22,7 +24,11 @@ pub(super) fn all_stores_move(stage: &mut Stage<'_>) -> Played {
         swaps: false,
         to_strangers: true,
     })?;
-    stage.await_stores()?;
+    for node in 0..3 {
+        let lasts = Duration::from_secs(1);
+        stage.simulation.carry_out(Fault::CutOff { node, from_all: false, incoming: true, outgoing: true, lasts })?;
+        stage.simulation.start(node)?;
+    }
     stage.settle()?;
     stage.write_now("a")
 }
@@ -99,7 +105,10 @@ pub(super) fn a_sealed_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
     stage.open_hosted()?;
     let home = stage.simulation.home();
     stage.restart(home)?;
-    stage.pass(MOMENT * 4)?;
+    stage.until("the coordinator finds its seal", |simulation| {
+        simulation.nodes[home].running().and_then(Running::coordinator).is_some_and(|single| single.sealed().is_some())
+    })?;
+    stage.pass(MOMENT)?;
     [0, home, 0, home].into_iter().try_for_each(|node| stage.timestamp_at(node).map(drop))
 }
 
