@@ -73,11 +73,11 @@ impl Yard {
         &self.stores[&id]
     }
 
-    /// Waits for the coordinator, and lets it move regions at once.
+    /// Waits for the coordinator, and lets it move regions at once, also on a disk that is nearly full.
     fn hurry(&self) {
         let cluster = self.stores.values().next().unwrap().cluster();
-        for (name, value) in [("schedule.store-limit", "100000"), ("schedule.replica-rest-time", "0s")] {
-            until("a setting", || cluster.set(name, value).wait());
+        for (name, value) in [("low-space-ratio", "1"), ("store-limit", "100000"), ("replica-rest-time", "1ms")] {
+            until("a setting", || cluster.set(format!("schedule.{name}"), value).wait());
         }
     }
 
@@ -170,7 +170,7 @@ fn a_member_follows_splits_merges_and_elections_of_regions_that_it_lacks() {
     until("the refusal of a batch", || matches!(guest.batch(both()).wait(), Err(Error::AcrossRegions { .. })));
 
     // The guest's cache still has the border.
-    until("merges", || yard.at(1).cluster().set("schedule.split-merge-interval", "0s").wait());
+    until("merges", || yard.at(1).cluster().set("schedule.split-merge-interval", "1ms").wait());
     until("the merge", || guest.cluster().routes().wait().is_ok_and(|routes| routes.len() == 1));
     let written = until("an answer", || {
         Some(guest.batch(both()).wait()).filter(|end| !matches!(end, Err(Error::TimedOut { .. })))
