@@ -69,6 +69,7 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 	@# Then stores come and go, and the other tests with a seed or a large load run once; a network is a wish for the test above.
 	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member --example bank; \
 	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: embedding:: bank:: regions_split_and_move a_transaction_of_100_mb $(ARGS))
+	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members)
 
 balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }

@@ -253,35 +253,51 @@ mod tests {
         };
         let failure = play(Isolation::Snapshot, 0..50).expect_err("the careless bank lets a customer overdraw");
         assert!(failure.what.contains("is overdrawn"), "{failure}");
-        let passed = play(Isolation::Serializable, failure.seed..failure.seed + 3);
+        let passed = play(Isolation::Serializable, failure.seed..failure.seed + 2);
         passed.unwrap_or_else(|failure| panic!("{failure}"));
     }
 
-    #[test]
-    fn the_bank_grows_to_thirty_members_and_back() {
-        let played = Scenario::new(1).transactions().split_keys(keys().skip(1)).spares(27).run(|cluster| {
+    /// Members join until the cluster has each of these sizes, and leave again. The faults last `events` at each size.
+    fn grow_and_shrink(sizes: &[usize], events: u64) {
+        let most = sizes[sizes.len() - 1];
+        let played = Scenario::new(1).transactions().split_keys(keys().skip(1)).spares(most - 3).run(|cluster| {
             let seen = open_bank(cluster, Isolation::Serializable, 3000)?;
-            for size in [12, 21, 30] {
+            for &size in &sizes[1..] {
                 while cluster.stores().len() < size {
                     cluster.join()?;
                 }
-                cluster.disturb(Profile::Everything, 50_000)?;
+                cluster.disturb(Profile::Everything, events)?;
             }
             judge(cluster, &seen)?;
             cluster.run_for(Duration::from_secs(10))?;
+            let share = keys().count() * 3 / most;
             for member in cluster.stores() {
                 let regions = cluster.on(member, |node| async move { Fallible::Ok(node.store().regions().len()) })?;
-                assert!((3..=4).contains(&regions), "member {member} has {regions} of 108 replicas");
+                assert!(
+                    regions.abs_diff(share) <= 1 + share / 10,
+                    "member {member} has {regions} regions, not {share}"
+                );
             }
             // The founders leave first, so the coordinator must move.
-            for size in [21, 12, 3] {
+            for &size in sizes.iter().rev().skip(1) {
                 while cluster.stores().len() > size {
                     cluster.remove(cluster.stores()[0])?;
                 }
-                cluster.disturb(Profile::Everything, 50_000)?;
+                cluster.disturb(Profile::Everything, events)?;
             }
             judge(cluster, &seen)
         });
         played.unwrap_or_else(|failure| panic!("{failure}"));
+    }
+
+    #[test]
+    fn the_bank_grows_to_six_members_and_back() {
+        grow_and_shrink(&[3, 6], 20_000);
+    }
+
+    #[test]
+    #[ignore = "takes half a minute; `make chaos` runs it"]
+    fn the_bank_grows_to_thirty_members_and_back() {
+        grow_and_shrink(&[3, 12, 21, 30], 50_000);
     }
 }

@@ -26,9 +26,13 @@ const REPLICAS: u64 = 36 * 3;
 const RACER: u64 = 16;
 const PAYEE: u64 = 17;
 
-/// Regions move as fast as they can.
-const SETTINGS: [&str; 3] =
-    ["schedule.store-limit 6000", "schedule.replica-rest-time 1s", "schedule.leader-rest-time 1s"];
+/// Regions move as fast as they can, also on a machine whose disk is nearly full.
+const SETTINGS: [&str; 4] = [
+    "schedule.store-limit 6000",
+    "schedule.replica-rest-time 1s",
+    "schedule.leader-rest-time 1s",
+    "schedule.low-space-ratio 1",
+];
 
 struct Bank {
     /// Before the directory, so that the processes end first.

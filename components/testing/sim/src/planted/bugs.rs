@@ -505,7 +505,7 @@ bugs! {
     // Embedded members with replicas.
     a_counter_that_stays_open: "counter-left-open", "C3", Static about Replicas,
         "A member founds the system region without the swap that closes the counter of ids.",
-        &[("system", "a second system region"), ("ids", "takes peer")];
+        &[("system", "a second system region"), ("ids", "takes peer"), ("ledger", "is born again")];
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",
         &[("members", "takes part with an emptied disk")];
