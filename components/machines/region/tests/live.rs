@@ -173,13 +173,13 @@ fn a_write_that_waits_behind_a_refused_split_has_lost_its_tenure() {
     let (header, tenure) = (cluster.header_of(1), granted(&mut cluster, 1).tenure);
     let Input::Request(Request::Write(mut bound)) = cluster.proposal(header, "bound") else { unreachable!() };
     bound.tenure = Some(tenure.expect("the member leads"));
+    let split = cluster.split(&cluster.region_of(1), &[("m", 2)], false, "split");
     // Apply knows a later change of members, and so refuses the split.
     let mut later = (*cluster.region_of(1)).clone();
     later.epoch.conf_ver += 1;
     let member = cluster.member(1);
     member.applier = RegionApplier::new(Arc::new(later), PeerId(1), member.apply_state());
 
-    let split = cluster.split(&cluster.region_of(1), &[("m", 2)], false, "split");
     let inputs = vec![split, Input::Request(Request::Write(bound)), cluster.proposal(header, "free")];
     cluster.round(1, inputs);
     assert!(matches!(answer(&cluster, "split"), Some(Answer::Error(RequestError::EpochNotMatch { .. }))));
