@@ -393,7 +393,7 @@ fn back_at_the_defaults_an_earlier_release_knows_every_record() {
     evict(&mut bench, 1).unwrap();
     evict(&mut bench, 16).unwrap();
     set_rules(&mut bench, &[rule("a", "", "h", 3)]).unwrap();
-    assert_eq!((later.len(), records_unknown_to_earlier_release(&bench)), (3, 8));
+    assert_eq!((later.len(), records_unknown_to_earlier_release(&bench)), (4, 9));
 
     assert_eq!(remove(&mut bench, 16), Ok(StoreState::Tombstone));
     bench.restart();

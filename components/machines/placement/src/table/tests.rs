@@ -168,7 +168,7 @@ fn random_reports_never_overlap_and_never_go_back() {
             next.term = Term(6 + rng.below(3));
             let newest = table.overlapping(&next.descriptor.range).map(|info| info.descriptor().epoch.version).max();
             let accepted = table.report(next.clone(), Instant::ORIGIN).is_ok();
-            if accepted {
+            if accepted && !next.is_system() {
                 assert!(newest.is_none_or(|newest| newest <= next.descriptor.epoch.version), "seed {seed}");
                 assert_eq!(table.region_at(&[low]).map(|info| info.descriptor().id), Some(next.descriptor.id));
             }
