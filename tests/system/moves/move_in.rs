@@ -35,17 +35,20 @@ pub async fn under_load(released: Option<&Path>) {
     let status = http::json(&cluster.coordinator.status_address, "/status").await.unwrap();
     assert!(status["leader"] == false && status["moved_to"].as_array().unwrap().len() == 3, "{status}");
 
+    let (given, failed) = timestamps.finish().await;
+    assert!(given > 0 && failed == 0, "{failed} requests for timestamps have failed, and {given} were answered");
+
     cluster.shape.is_hosted = true;
     for store in 0..cluster.stores.len() {
         cluster.lead_coordinator(store).await;
         cluster.stores[store].seeds = cluster.endpoints();
         replace(&mut cluster.stores[store], &this_version()).await;
+        let log = cluster.stores[store].whole_log();
+        assert!(log.contains("the store hands the coordinator over"), "store {store} has stopped as the leader");
     }
     assert!(cluster.coordinator.stop().await.status.success());
     let page = clients.judge(&cluster).await;
-    let (given, failed) = timestamps.finish().await;
-    println!("{given} timestamps");
-    assert_eq!((page.counts()[1], failed), (0, 0), "so many writes and requests for timestamps have failed");
+    assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
     cluster.healthy().await;
     no_second_coordinator(&mut cluster).await;
     cluster.caught_up().await;

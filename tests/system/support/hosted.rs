@@ -42,6 +42,13 @@ impl Cluster {
 
     /// Waits until `raftyard ctl health` finds no problem.
     pub async fn healthy(&self) {
-        until("the cluster is healthy", async || self.ctl(&["health"])).await;
+        until("the cluster is healthy", async || health(self.ctl(&["health"]))).await;
     }
+}
+
+/// Judges the outcome of `raftyard ctl health`. The disk is the machine's, and may be nearly full.
+pub fn health(outcome: Result<String, String>) -> Result<(), String> {
+    let Err(said) = outcome else { return Ok(()) };
+    let problems: Vec<_> = said.lines().filter(|line| line.starts_with(" !") || line.starts_with("!!")).collect();
+    if !problems.is_empty() && problems.iter().all(|line| line.contains("is nearly full")) { Ok(()) } else { Err(said) }
 }

@@ -14,7 +14,7 @@ pub mod contents;
 pub mod counter;
 pub mod foreign;
 pub mod history;
-mod hosted;
+pub mod hosted;
 pub mod http;
 pub mod ledger;
 pub mod load;

@@ -4,10 +4,12 @@
 //! of one, so no thread of the runtime ever blocks. A client that went away drops its end, and the answer with it.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use coordinator::{Coordinator, CoordinatorError, ROUTE_PATIENCE, Reply, Request, Surroundings, View};
 use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
+use parking_lot::Mutex;
 use slog::Logger;
 use tokio::sync::{oneshot, watch};
 use types::{ClusterId, ClusterKind, Instant, SafePoints};
@@ -15,6 +17,9 @@ use types::{ClusterId, ClusterKind, Instant, SafePoints};
 use super::commands::CommandStreams;
 use super::member::{Member, Members};
 use super::relay::Relay;
+
+/// For a second after it has found a leader, TiKV's client for Rust looks for no other one, and spends all its tries at once.
+const SEARCH_PAUSE: Duration = Duration::from_millis(1200);
 
 /// What all services share; cheap to clone.
 #[derive(Clone)]
@@ -32,14 +37,23 @@ struct Shared {
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
     around: Surroundings,
+    /// When the single coordinator has last named itself as the leader.
+    named_at: Mutex<Option<Instant>>,
     /// Becomes true when the streams must end.
     closing: watch::Sender<bool>,
 }
 
 impl Bridge {
     pub(super) fn new(home: Home, around: Surroundings) -> Self {
-        let (coordinator, commands) = Default::default();
-        let bridge = Self(Arc::new(Shared { home, coordinator, commands, around, closing: watch::Sender::new(false) }));
+        let (coordinator, commands, named_at) = Default::default();
+        let bridge = Self(Arc::new(Shared {
+            home,
+            coordinator,
+            commands,
+            around,
+            named_at,
+            closing: watch::Sender::new(false),
+        }));
         // The single coordinator gives commands before the first call.
         drop(bridge.coordinator());
         bridge
@@ -60,7 +74,10 @@ impl Bridge {
     /// The members of the coordinator, with this process as their leader.
     pub(super) fn members(&self) -> Result<Members, CoordinatorError> {
         match &self.0.home {
-            Home::Single(_, member) => Ok(Members::alone(member.clone())),
+            Home::Single(_, member) => {
+                *self.0.named_at.lock() = Some(self.now());
+                Ok(Members::alone(member.clone()))
+            }
             Home::Store(relay) => Members::of_store(relay).ok_or(CoordinatorError::NotLeader),
         }
     }
@@ -106,7 +123,11 @@ impl Bridge {
         // The receiver is gone when the client went away.
         let reply = Reply::new(move |outcome| drop(tell.send(outcome)));
         self.coordinator()?.request(make(reply));
-        told.await.unwrap_or(Err(CoordinatorError::Undetermined))
+        let outcome = told.await.unwrap_or(Err(CoordinatorError::Undetermined));
+        if matches!(outcome, Err(CoordinatorError::NotLeader)) {
+            self.let_clients_search().await;
+        }
+        outcome
     }
 
     /// Looks at the coordinator's state. `look` runs while the coordinator stands still: it takes what it needs, and
@@ -118,7 +139,19 @@ impl Bridge {
         let (tell, told) = oneshot::channel();
         self.coordinator()?.query(move |view| drop(tell.send(view.and_then(query))));
         // A coordinator that is lost drops the question.
-        told.await.unwrap_or(Err(CoordinatorError::NotLeader))
+        let outcome = told.await.unwrap_or(Err(CoordinatorError::NotLeader));
+        if matches!(outcome, Err(CoordinatorError::NotLeader)) {
+            self.let_clients_search().await;
+        }
+        outcome
+    }
+
+    /// Delays a refusal of a coordinator that has just been sealed, until every client is willing to look for its successor.
+    async fn let_clients_search(&self) {
+        let named_at = *self.0.named_at.lock();
+        if let Some(at) = named_at {
+            Box::pin(tokio::time::sleep((at + SEARCH_PAUSE).since(self.now()))).await;
+        }
     }
 
     /// Waits a short time for a report: a new leader of a hosted coordinator knows no region yet (C9).
