@@ -342,7 +342,9 @@ fn the_system_region_hides_no_neighbour_and_has_none() {
     drop(store);
     cluster.put_all(&pairs(4, "value"));
     cluster.tick_until("the keys on the first store", |cluster| cluster.content(0).len() == 4);
-    restart(&mut cluster, 0, CrashPoint::NEWEST);
+    // A restart clears the keys that no region owns. After the flush, no replay would bring them back.
+    cluster.nodes[0].stepper.as_mut().unwrap().flush();
+    restart(&mut cluster, 0, CrashPoint::OLDEST);
     assert_eq!((cluster.content(0).len(), held(&cluster, 0)), (4, first()));
     assert_no_failure(&cluster);
 }
