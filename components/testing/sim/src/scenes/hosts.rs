@@ -17,8 +17,8 @@ impl Stage<'_> {
         self.simulation.shape.store_interval = Duration::from_secs(1);
         self.simulation.found()?;
         self.settle()?;
-        // A voter campaigns only when it has applied the changes of members.
-        self.pass(MOMENT)?;
+        // A new voter does not campaign at once, and the rosters get the new stores within a second.
+        self.pass(Duration::from_millis(1500))?;
         self.host_at(0)
     }
 
