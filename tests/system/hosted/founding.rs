@@ -12,8 +12,6 @@ use crate::support::{Cluster, ClusterShape, http, program, run};
 
 /// A key of each region of the default shape.
 const KEYS: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
-/// The disk is the machine's, and may be nearly full.
-const ANY_DISK: [&str; 4] = ["config", "set", "low-space-ratio", "1"];
 
 /// Checks that all keys have the value `old`, and writes `new`.
 async fn replace(cluster: &Cluster, old: Option<&str>, new: &str) {
@@ -106,7 +104,6 @@ async fn restart_at_new_addresses(cluster: &mut Cluster) {
 /// The leader of the coordinator comes back at its address with an empty disk.
 async fn lose_a_disk(cluster: &mut Cluster) {
     cluster.lead_coordinator(0).await;
-    cluster.ctl(&ANY_DISK).unwrap();
     let old = cluster.store_id(0).await;
     cluster.stores[0].kill();
     fs::remove_dir_all(&cluster.stores[0].data_dir).unwrap();
@@ -144,19 +141,18 @@ fn a_single_server_is_a_cluster_until_it_grows() {
         first.start_once_with(&["--single"]);
         first.ready().await;
         assert!(ctl(&["get", "fruit"]).unwrap().contains("apple"));
-        until("the cluster is healthy", async || health(ctl(&["health"]))).await;
+        until("the cluster is healthy", async || health(ctl)).await;
         refuses(&mut second, &[], "runs with --single").await;
 
         assert!(first.stop().await.status.success());
         first.start_once_with(&["--join", &seed]);
         second.start();
         second.ready().await;
-        ctl(&ANY_DISK).unwrap();
         ctl(&["config", "set", "max-replicas", "2"]).unwrap();
         until("both servers hold everything", async || {
             let regions = http::json(&second.status_address, "/regions").await?;
             if regions.as_array().is_some_and(|regions| regions.len() == 2) {
-                health(ctl(&["health"]))
+                health(ctl)
             } else {
                 Err(regions.to_string())
             }

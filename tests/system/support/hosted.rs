@@ -42,13 +42,14 @@ impl Cluster {
 
     /// Waits until `raftyard ctl health` finds no problem.
     pub async fn healthy(&self) {
-        until("the cluster is healthy", async || health(self.ctl(&["health"]))).await;
+        until("the cluster is healthy", async || health(|words| self.ctl(words))).await;
     }
 }
 
-/// Judges the outcome of `raftyard ctl health`. The disk is the machine's, and may be nearly full.
-pub fn health(outcome: Result<String, String>) -> Result<(), String> {
-    let Err(said) = outcome else { return Ok(()) };
+/// Whether `raftyard ctl health` finds no problem. The disk is the machine's, so the cluster is told to fill it.
+pub fn health(ctl: impl Fn(&[&str]) -> Result<String, String>) -> Result<(), String> {
+    ctl(&["config", "set", "low-space-ratio", "1"])?;
+    let Err(said) = ctl(&["health"]) else { return Ok(()) };
     let problems: Vec<_> = said.lines().filter(|line| line.starts_with(" !") || line.starts_with("!!")).collect();
     if !problems.is_empty() && problems.iter().all(|line| line.contains("is nearly full")) { Ok(()) } else { Err(said) }
 }
