@@ -15,7 +15,7 @@ use slog::Level;
 use store::{StoreConfig, StoreHandle};
 use tempfile::TempDir;
 use testkit::wait::until;
-use types::{ClusterId, ColumnFamily, KeyRange, RequestHeader, StoreId};
+use types::{ClusterId, ColumnFamily, KeyRange, RequestHeader, Responder, StoreId};
 
 const FOUNDERS: [u64; 3] = [1, 2, 3];
 
@@ -169,9 +169,16 @@ fn a_member_follows_splits_merges_and_elections_of_regions_that_it_lacks() {
         || keys.iter().fold(WriteBatch::new(), |batch, key| batch.put(ColumnFamily::Default, key.clone(), "new"));
     until("the refusal of a batch", || matches!(guest.batch(both()).wait(), Err(Error::AcrossRegions { .. })));
 
-    // The guest's cache still has the border.
-    until("merges", || yard.at(1).cluster().set("schedule.split-merge-interval", "1ms").wait());
-    until("the merge", || guest.cluster().routes().wait().is_ok_and(|routes| routes.len() == 1));
+    // By hand, because the coordinator would first wait for a minute's load. The guest's cache keeps the border.
+    until("the merge", || {
+        for store in yard.stores.values() {
+            if let [left, right] = &store.regions()[..] {
+                let (region, into) = (&right.descriptor, left.descriptor.id);
+                store.handle().merge(region.id, region.epoch, into, Responder::new(drop));
+            }
+        }
+        guest.cluster().routes().wait().is_ok_and(|routes| routes.len() == 1)
+    });
     let written = until("an answer", || {
         Some(guest.batch(both()).wait()).filter(|end| !matches!(end, Err(Error::TimedOut { .. })))
     });
