@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use embed::request::{RegionRequest, RegionResponder};
 use embed::{Config, Error, LocalNetwork, Member, MemberState, Network, ScanOptions, Sealed, Store, WriteBatch};
+use engine::StoreIdent;
 use futures::executor::block_on;
 use observe::closure_logger;
 use parking_lot::Mutex;
@@ -253,6 +254,28 @@ fn a_cluster_with_replicas_refuses_members_that_do_not_fit() {
     assert_eq!(yard.states(1).len(), 2);
     yard.open(3, &[1, 3], joins).unwrap();
     put(yard.at(3), &keys(1)[0], "new");
+}
+
+/// Most embedded clusters have the same cluster id. A meeting with a stranger would mix their rosters.
+#[test]
+fn a_member_answers_only_questions_between_the_disks_that_know_each_other() {
+    let yard = Yard::found(&[1], |config| config.replicas(1));
+    let own = yard.at(1).handle().ident();
+    let is_answered = |from: StoreIdent, question: &[u8]| {
+        let (sender, answer) = std::sync::mpsc::channel();
+        let responder = Responder::new(move |answer: Result<Bytes, _>| sender.send(answer.is_ok()).unwrap());
+        yard.network.ask(own.store, Sealed::received(from, Bytes::copy_from_slice(question)), responder);
+        answer.recv().unwrap()
+    };
+    // A `ClusterQuestion` with an empty `Meet`, for the member with this disk.
+    let meet = |instance: u64| [&[0x0a, 2, 0x12, 0, 0x11][..], &instance.to_le_bytes()].concat();
+    until("the registration", || yard.at(1).handle().instance_of(own.store));
+    let (right, wrong) = (meet(own.instance.0), own.instance.0 ^ 1);
+    assert!(is_answered(own, &right));
+    assert!(!is_answered(own, &meet(wrong)));
+    assert!(!is_answered(StoreIdent { instance: wrong.into(), ..own }, &right));
+    assert!(!is_answered(StoreIdent { cluster: ClusterId(9), ..own }, &right));
+    assert!(!is_answered(own, &right[..3]) && !is_answered(own, &[]));
 }
 
 #[test]
