@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::admin::{AskError, Cluster, Founding, Watch};
+use client::http::Method;
 use overview::hosting::{Hosting, Mode};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -12,7 +13,7 @@ use types::StoreId;
 use super::args::CoordinatorCommand;
 use super::confirm::confirm;
 use super::error::CtlError;
-use super::output::{Output, Side, list, table};
+use super::output::{Output, Side, list, printable, table};
 use crate::waiting::Waiting;
 
 /// The pause between two questions about the progress of a command.
@@ -45,8 +46,9 @@ pub async fn init(
     let hosting = hosting.await?;
     if !serves(&hosting) {
         let overview = Watch::new(cluster, Vec::new).overview().await;
-        if let Some(problem) = overview.problems.first() {
-            return Err(CtlError::NotReady { cluster: cluster_id, why: problem.text.clone() });
+        if !overview.problems.is_empty() {
+            let problems: Vec<&str> = overview.problems.iter().map(|problem| problem.text.as_str()).collect();
+            return Err(CtlError::NotReady { cluster: cluster_id, why: printable(&problems.join(" ")) });
         }
     }
     let did = if founded { "is founded, and serves" } else { "exists already; nothing was changed" };
@@ -65,6 +67,11 @@ pub async fn run(
     let shown = || Ok(output.show(&json!(hosting), || told(&hosting))?);
     match (command, hosting.mode) {
         (_, Mode::Empty) => Err(CtlError::NotFounded),
+        (None | Some(CoordinatorCommand::Show), Mode::Single) if hosting.store_id.is_none() => {
+            // Any other process may lack the path of a hosted coordinator too.
+            cluster.pd(Method::Get, "/cluster", None).await?;
+            shown()
+        }
         (None | Some(CoordinatorCommand::Show), _) | (Some(CoordinatorCommand::MoveIn), Mode::Hosted) => shown(),
         (Some(CoordinatorCommand::Transfer { .. }), Mode::Single) => Err(CtlError::NotHosted),
         (Some(CoordinatorCommand::Transfer { store }), Mode::Hosted) => {

@@ -90,7 +90,7 @@ pub enum CtlError {
     NotReady {
         /// The cluster's id.
         cluster: u64,
-        /// Its most severe problem.
+        /// Its problems, the most severe first.
         why: String,
     },
     /// The effect of a command has not come in time.

@@ -14,7 +14,7 @@ mod coordinator;
 mod data;
 pub mod error;
 mod everywhere;
-mod health;
+pub mod health;
 pub mod keys;
 mod locks;
 pub mod operator;
@@ -78,9 +78,11 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
 /// Where a process does not answer as a coordinator, the kind of that process says more than the failure of the protocol.
 async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlError {
     let is_silent = match &error {
+        // `init` is for a server without a cluster, and its refusals have other causes.
+        _ if matches!(args.command, CtlCommand::Init { .. }) => return error,
         CtlError::Ask(AskError::NoAnswer { who: Whom::Pd, .. }) => true,
         CtlError::Ask(
-            AskError::Stranger { who: Whom::Pd, .. } | AskError::Refused { who: Whom::Pd, status: 503, .. },
+            AskError::Stranger { who: Whom::Pd, .. } | AskError::Refused { who: Whom::Pd, status: 404 | 503, .. },
         ) => false,
         CtlError::Data(DataError::Client(ClientError::Pd(PdError::Unreachable { .. }))) => false,
         _ => return error,

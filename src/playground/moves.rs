@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{self, AskError, Borders, Whom, read};
+use client::admin::{self, AskError, Borders, Watch, Whom, read};
 use client::http::Method;
 use overview::answers::{Operator, OperatorState, Region};
 use overview::hosting::{Hosting, Mode};
@@ -18,6 +18,7 @@ use types::{ClusterKind, KeyRange, RegionId, StoreId};
 use super::cluster::Cluster;
 use super::error::PlaygroundError;
 use super::prompt::SchedulerRequest;
+use crate::ctl::health;
 use crate::ctl::operator::{merge, move_peer};
 use crate::ctl::scheduler::told;
 use crate::waiting::Waiting;
@@ -85,7 +86,13 @@ impl Cluster {
         };
         let _waiting = Waiting::begin(&self.around.runtime, "the coordinator and the copies of the first regions");
         self.wait(async {
+            let mut tell_at = Instant::now() + TIMEOUT;
             while !self.ctl().hosting().await.is_ok_and(serves) {
+                // The wait has no end when the disk is full, or when the data of most stores are missing.
+                if Instant::now() >= tell_at {
+                    eprintln!("{}", health::told(&*Watch::new(&self.ctl(), Vec::new).overview().await));
+                    tell_at = Instant::now() + TIMEOUT;
+                }
                 sleep(ELECTION_LOOK).await;
             }
             Ok(())

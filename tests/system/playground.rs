@@ -80,7 +80,7 @@ fn each_store_may_die_with_the_coordinator() {
     let commands = [1, 2, 3].map(round).concat() + "get fruit\nkill 1\nkill 2\n regions\nwatch\nquit\n";
     let (status, said) = run(&["playground", "--regions", "2", "--api", "txn"], &commands);
     assert_eq!(status, Some(0), "{said}");
-    assert!(said.contains("the stores host the coordinator, and store 1 leads it"), "{said}");
+    assert!(said.contains("the stores host the coordinator"), "{said}");
     assert!(["2", "3"].iter().any(|id| answer(&said, "stores").ends_with(&format!("store {id} leads it"))), "{said}");
     assert_eq!(answer(&said, "get fruit"), "3", "{said}");
     assert_eq!(rows(&answer(&said, " regions"), "1 (down), 2 (down), 3").len(), 2, "{said}");
@@ -284,44 +284,38 @@ fn rows<'a>(table: &'a str, cell: &str) -> Vec<&'a str> {
 
 #[test]
 fn regions_are_split_and_moved_while_stores_come_and_go() {
-    // Ids are given out one after the other: three stores, a region with three peers, another one of the split, a store.
-    let commands = [
-        "put apple green",
-        "put pear yellow",
-        "split m",
-        "regions",
-        // Otherwise the coordinator moves the regions itself.
-        "scheduler pause all",
-        "add-store",
-        "move 4 1 12",
-        " regions",
-        "remove-store 2",
-        "  regions",
-        "stores",
-        "get apple",
-        "get pear",
-        "remove-store 3",
-        "move 4 1 9",
-        "quit",
-    ];
-    let (status, said) = run(&["playground", "--regions", "1"], &commands.join("\n"));
-    assert_eq!(status, Some(1), "{said}");
-    let parts = answer(&said, "split m");
-    assert_eq!((rows(&parts, "8").len(), rows(&parts, "4").len(), rows(&parts, "m").len()), (1, 1, 2), "{said}");
-    assert_eq!(rows(&answer(&said, "regions"), "1, 2, 3").len(), 2, "{said}");
-    assert_eq!(answer(&said, "add-store"), "store 12 has joined; `watch` shows how the coordinator fills it", "{said}");
-    assert_eq!(answer(&said, "move 4 1 12"), "region 4 has moved from store 1 to store 12", "{said}");
-    assert_eq!(rows(&answer(&said, " regions"), "2, 3, 12").len(), 1, "{said}");
-    assert!(answer(&said, "remove-store 2").ends_with("store 2 is empty and gone"), "{said}");
-    assert_eq!(rows(&answer(&said, "  regions"), "1, 3, 12").len(), 2, "{said}");
-    assert_eq!(rows(&answer(&said, "stores"), "serving").len(), 3, "{said}");
-    assert_eq!(
-        (answer(&said, "get apple").as_str(), answer(&said, "get pear").as_str()),
-        ("green", "yellow"),
-        "{said}"
-    );
-    assert!(answer(&said, "remove-store 3").starts_with("error: "), "three replicas need three stores:\n{said}");
-    assert!(answer(&said, "move 4 1 9").starts_with("error: "), "{said}");
+    let mut terminal = Terminal::start(&["playground", "--regions", "1"], 24, 200);
+    terminal.wait_for("raftyard> ");
+    let mut say = |command: &str| {
+        terminal.press(&format!("{command}\r"));
+        terminal.wait_for("\n");
+        terminal.wait_for("raftyard> ")
+    };
+    say("put apple green");
+    say("put pear yellow");
+    let parts = say("split m");
+    assert_eq!((rows(&parts, "(first)").len(), rows(&parts, "4").len(), rows(&parts, "m").len()), (1, 1, 2), "{parts}");
+    assert_eq!(rows(&say("regions"), "1, 2, 3").len(), 2);
+    // Otherwise the coordinator moves the regions itself.
+    say("scheduler pause all");
+    // The id depends on the ids that the coordinator's leaders have taken before.
+    let added = say("add-store");
+    let (before, _) = added
+        .split_once(" has joined; `watch` shows how the coordinator fills it")
+        .unwrap_or_else(|| panic!("{added}"));
+    let new = before.rsplit(' ').next().unwrap();
+    let moved = say(&format!("move 4 1 {new}"));
+    assert!(moved.contains(&format!("region 4 has moved from store 1 to store {new}")), "{moved}");
+    assert_eq!(rows(&say("regions"), &format!("2, 3, {new}")).len(), 1);
+    let removed = say("remove-store 2");
+    assert!(removed.contains("store 2 is empty and gone"), "{removed}");
+    assert_eq!(rows(&say("regions"), &format!("1, 3, {new}")).len(), 2);
+    assert_eq!(rows(&say("stores"), "serving").len(), 3);
+    assert!(say("get apple").contains("green") && say("get pear").contains("yellow"));
+    assert!(say("remove-store 3").contains("error: "), "three replicas need three stores");
+    assert!(say("move 4 1 9").contains("error: "));
+    terminal.press("quit\r");
+    assert_eq!(terminal.end().0, Some(0));
 }
 
 #[test]

@@ -72,9 +72,8 @@ impl Cluster {
         let mut last = AskError::NoPd;
         for address in &self.pd {
             match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
-                // A process that runs says more about the failure than an address without a process.
-                Err(AskError::Unreachable { .. }) if !matches!(last, AskError::NoPd | AskError::Unreachable { .. }) => {
-                }
+                // The error names the first address, or else a process that runs.
+                Err(AskError::Unreachable { .. }) if !matches!(last, AskError::NoPd) => {}
                 // A server that has not joined yet knows none of the coordinator's paths.
                 Err(error @ (AskError::Unreachable { .. } | AskError::Stranger { .. })) => last = error,
                 // A command may have been carried out: another address must not get it, too.
