@@ -24,13 +24,16 @@ pub(super) struct Forecast {
     pub(super) cluster: Steady,
     /// By the coordinator's clock.
     pub(super) now: Instant,
+    /// The system region is no part of the steady cluster, because no score sees it.
+    system: Option<RegionReport>,
     swings: Swings,
     last_peer: u64,
 }
 
 impl Forecast {
     pub(super) fn new(placement: Placement, cluster: Steady, now: Instant, swings: Swings) -> Self {
-        Self { placement, cluster, now, swings, last_peer: FIRST_PEER }
+        let system = placement.cluster().system().cloned();
+        Self { placement, cluster, now, system, swings, last_peer: FIRST_PEER }
     }
 
     /// Gives the copy one input. Its commands are dropped, because the steps of its operators say the same.
@@ -64,9 +67,14 @@ impl Forecast {
     }
 
     fn report(&mut self, region: RegionId) -> Result<(), Wrong> {
-        let report = self.cluster.regions[&region].report.clone();
+        let report = self.report_of(region).expect("only the regions of the cluster report").clone();
         let taken = self.input(|placement, now, ids, commands| placement.region_heartbeat(now, report, ids, commands));
         taken.map(drop).map_err(|error| format!("rest: a true report of region {region} is refused: {error:?}"))
+    }
+
+    fn report_of(&mut self, region: RegionId) -> Option<&mut RegionReport> {
+        let system = self.system.as_mut().filter(|system| system.id() == region);
+        system.or_else(|| self.cluster.regions.get_mut(&region).map(|region| &mut region.report))
     }
 
     /// One tick. `swings` judges its moves.
@@ -85,8 +93,7 @@ impl Forecast {
                 if self.placement.operator(id).is_none_or(|running| running.id() != operator.id()) {
                     break;
                 }
-                let region = self.cluster.regions.get_mut(&id);
-                region.and_then(|region| carry_out(step, &mut region.report)).ok_or_else(|| {
+                self.report_of(id).and_then(|report| carry_out(step, report)).ok_or_else(|| {
                     format!("rest: region {id} of a steady cluster gets the operator {}", operator.name())
                 })?;
                 self.report(id)?;

@@ -52,8 +52,13 @@ impl Simulation {
             return Some(format!("the system region has members {:?}", system.peers));
         }
 
+        let (leader, evicted) = (self.nodes[self.coordinator_node()].store, &self.directives.evicted);
+        let may_lead = |store: StoreId| !evicted.contains(&store) && !self.scheduling.distrusted.contains(&store);
+        if evicted.contains(&leader) && system.peers.iter().any(|peer| may_lead(peer.store_id)) {
+            return Some(format!("store {leader} is evicted, and leads the system region"));
+        }
+
         // Embedded members have no addresses here.
-        let leader = self.nodes[self.coordinator_node()].store;
         homes.into_iter().filter(|_| self.hosting.is_on()).find_map(|store| {
             let node = &self.nodes[store.0 as usize - 1];
             let known = node.hosted().and_then(|hosted| hosted.leader()).map(|leader| leader.store);
