@@ -98,6 +98,9 @@ pub enum CtlError {
         "the wait for {0} has ended, and the command may still take effect: check the stores, and repeat the command"
     )]
     Unfinished(String),
+    /// The single coordinator is sealed.
+    #[error("this coordinator has moved into the stores: ask them with --pd {0}")]
+    Moved(String),
     /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
@@ -130,6 +133,7 @@ impl CtlError {
             Self::CannotMoveIn => "RY-CTL-026",
             Self::NotReady { .. } => "RY-CTL-027",
             Self::Unfinished(_) => "RY-CTL-028",
+            Self::Moved(_) => "RY-CTL-029",
         })
     }
 }
@@ -145,6 +149,7 @@ impl From<CtlError> for Failure {
             CtlError::Declined
             | CtlError::NotFounded
             | CtlError::NotHosted
+            | CtlError::Moved(_)
             | CtlError::CannotMoveIn
             | CtlError::NoTransactions(_)
             | CtlError::StillLeads { .. }

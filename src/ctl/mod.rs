@@ -87,7 +87,13 @@ async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlErr
         CtlError::Data(DataError::Client(ClientError::Pd(PdError::Unreachable { .. }))) => false,
         _ => return error,
     };
-    let hosting = cluster.with_timeout(STATUS_TIMEOUT).hosting().await.unwrap_or_default();
+    let quick = cluster.with_timeout(STATUS_TIMEOUT);
+    let (hosting, process) = tokio::join!(quick.hosting(), quick.coordinator());
+    let hosting = hosting.unwrap_or_default();
+    if let Some(addresses) = process.ok().and_then(|process| process.moved_to).filter(|_| hosting.mode == Mode::Single)
+    {
+        return CtlError::Moved(addresses.join(","));
+    }
     if hosting.mode == Mode::Empty {
         return CtlError::NotFounded;
     }

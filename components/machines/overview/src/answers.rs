@@ -197,6 +197,8 @@ pub struct Vitals {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct CoordinatorNow {
+    /// The addresses of the first voters, if this single coordinator has moved into the stores.
+    pub moved_to: Option<Vec<String>>,
     pub disk_full: bool,
     /// In seconds since the Unix epoch.
     pub certificate_expires_at: Option<u64>,

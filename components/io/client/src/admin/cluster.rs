@@ -143,7 +143,10 @@ impl Cluster {
     }
 
     /// How the coordinator's process is.
-    pub(super) async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
         match self.at_pd(Method::Get, "/status", None).await {
             // An earlier release does not tell that on this port.
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(CoordinatorNow::default()),

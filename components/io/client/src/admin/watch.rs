@@ -135,6 +135,7 @@ impl Watch {
             Err(error) => {
                 poll.pd_error = Some(error.cause());
                 poll.hosting = hosting.unwrap_or_default();
+                poll.coordinator = coordinator.unwrap_or_default();
                 // The coordinator's last state of these stores may be wrong by now.
                 let answers = &poll.probes.answers;
                 for store in poll.stores.iter_mut().filter(|store| answers.contains_key(&store.id())) {

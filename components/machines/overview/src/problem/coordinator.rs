@@ -32,6 +32,10 @@ fn outage(poll: &Poll, error: &str) -> Problem {
                     once. If the cluster exists, start its other stores, and check --join.";
         return Problem::new(Kind::NotFounded, text.to_owned());
     }
+    if let Some(addresses) = poll.coordinator.moved_to.as_ref().filter(|_| hosting.mode == Mode::Single) {
+        let text = format!("This coordinator has moved into the stores: ask them with --pd {}.", addresses.join(","));
+        return Problem::new(Kind::PdSilent, text);
+    }
     if hosting.mode == Mode::Single || hosting.serving.is_some() {
         let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
         return Problem::new(Kind::PdSilent, text);

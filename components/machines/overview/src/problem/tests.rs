@@ -639,6 +639,13 @@ fn a_new_cluster_says_what_it_waits_for() {
 }
 
 #[test]
+fn a_coordinator_that_has_moved_names_the_stores() {
+    let mut poll = Poll { pd_error: Some("not leader".to_owned()), ..Poll::default() };
+    poll.coordinator.moved_to = Some(vec!["a:1".to_owned(), "b:1".to_owned()]);
+    assert_eq!(texts(&poll), ["This coordinator has moved into the stores: ask them with --pd a:1,b:1."]);
+}
+
+#[test]
 fn a_clock_that_differs_is_named() {
     let mut poll = hosted();
     poll.hosting.serving.as_mut().unwrap().clocks = vec![Clock { store_id: 3, ahead_ms: -7400 }];
