@@ -30,8 +30,10 @@ pub async fn init(
         Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Err(CtlError::NotHosted),
         answer => Ok(answer?),
     };
+    // A repetition is harmless. A mapped port accepts connections before its server listens, and closes them.
     let may_pass = |error: &CtlError| {
-        matches!(error, CtlError::Ask(AskError::Unreachable { .. } | AskError::Refused { status: 503, .. }))
+        use AskError::{NoAnswer, Refused, Unreachable};
+        matches!(error, CtlError::Ask(Unreachable { .. } | NoAnswer { .. } | Refused { status: 503, .. }))
     };
     let founding = until("the seeds", patience, found, |answer| !answer.as_ref().is_err_and(may_pass)).await?;
     let Founding { cluster_id, founded } = founding;

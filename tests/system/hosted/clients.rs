@@ -130,7 +130,7 @@ fn loads_of_a_program(command: impl Fn(&[String], &str) -> Command) {
             if let Some(files) = &cluster.certificates {
                 command.arg("-ca").arg(&files.ca).arg("-cert").arg(&files.cert).arg("-key").arg(&files.key);
             }
-            foreign::under_load(command, async { drop(in_turn(cluster, fault).await) }).await;
+            foreign::under_load(command, in_turn(cluster, fault)).await;
         });
     }
 }

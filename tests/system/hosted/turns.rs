@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::support::Cluster;
 use crate::support::settings::is_long;
@@ -24,11 +24,11 @@ pub enum Fault {
     Pause,
 }
 
-/// Does it to each server. Gives the times until TiKV's client had a timestamp and an answer of every region again.
+/// Does it to each server. Prints the times until TiKV's client had a timestamp, and until it had an answer of every region.
 ///
 /// # Panics
 /// When timestamps go back.
-pub async fn in_turn(cluster: &mut Cluster, fault: Fault) -> Vec<Duration> {
+pub async fn in_turn(cluster: &mut Cluster, fault: Fault) {
     let timestamps = Timestamps::start(cluster, 2);
     let mut outages = Vec::new();
     for victim in 0..cluster.stores.len() {
@@ -36,6 +36,10 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) -> Vec<Duration> {
         let mut others = cluster.endpoints();
         others.remove(victim);
         let mut probe = Some(until("the cluster serves", async || Probe::served(None, cluster, &others).await).await);
+        if is_long() {
+            // A client that has just connected does not look for another leader.
+            sleep(Duration::from_millis(1100)).await;
+        }
         let begin = Instant::now();
         match fault {
             Fault::Kill => cluster.stores[victim].kill(),
@@ -44,8 +48,9 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) -> Vec<Duration> {
                 probe = None;
             }
         }
-        until("the other servers serve", async || Probe::served(probe.take(), cluster, &others).await).await;
-        outages.push(begin.elapsed());
+        let probe =
+            until("the other servers serve", async || Probe::served(probe.take(), cluster, &others).await).await;
+        outages.push((probe.stamped - begin, begin.elapsed()));
         if is_long() {
             sleep_until(begin + LONG_ABSENCE).await;
         }
@@ -55,7 +60,9 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) -> Vec<Duration> {
         }
     }
     let (given, failed) = timestamps.finish().await;
-    println!("{fault:?}: served again after {outages:.2?}; {given} timestamps, {failed} failed requests for one");
+    println!(
+        "{fault:?}: a timestamp and all regions after {outages:.2?}; {given} timestamps, {failed} failed requests for one"
+    );
     outages
 }
 
@@ -64,13 +71,15 @@ struct Probe {
     transactional: TransactionClient,
     /// Only in a raw cluster.
     raw: Option<RawClient>,
+    /// When the last timestamp came.
+    stamped: Instant,
 }
 
 impl Probe {
     /// Gives the clients back when they were served. Without `known` ones, new clients begin at `endpoints`.
     async fn served(known: Option<Self>, cluster: &Cluster, endpoints: &[String]) -> Result<Self, String> {
         let attempt = async {
-            let probe = match known {
+            let mut probe = match known {
                 Some(probe) => probe,
                 None => Self::connect(cluster, endpoints).await?,
             };
@@ -86,13 +95,14 @@ impl Probe {
             Some("txn") => None,
             _ => Some(RawClient::new_with_config(endpoints.to_vec(), cluster.tikv_config()).await?),
         };
-        Ok(Self { transactional, raw })
+        Ok(Self { transactional, raw, stamped: Instant::now() })
     }
 
     /// Key by key, because the client leaves keys without a route out of a batch.
-    async fn read(&self) -> tikv_client::Result<()> {
+    async fn read(&mut self) -> tikv_client::Result<()> {
         let options = TransactionOptions::new_optimistic().drop_check(CheckLevel::None);
         let mut snapshot = self.transactional.snapshot(self.transactional.current_timestamp().await?, options);
+        self.stamped = Instant::now();
         for key in KEYS.map(String::from) {
             match &self.raw {
                 Some(raw) => raw.get(key).await?,

@@ -81,7 +81,7 @@ impl Member {
 /// All members of the coordinator.
 pub(super) struct Members {
     pub(super) leader: Member,
-    followers: Vec<Member>,
+    pub(super) followers: Vec<Member>,
     /// The URLs of the seeds.
     seeds: Vec<String>,
 }

@@ -1,5 +1,7 @@
 //! The cluster, its members and its stores.
 
+use std::cmp::Reverse;
+
 use coordinator::{Change, CoordinatorError, Request, View};
 use proto::metapb;
 use proto::pdpb::*;
@@ -11,7 +13,14 @@ use super::refusal::Refusal;
 use coordinator::convert;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
-    let members = bridge.members()?;
+    let mut members = bridge.members()?;
+    // TiKV's client for Rust asks the first follower, and waits for a paused one without end. So silent stores come last.
+    let sort = move |view: View<'_>| {
+        let heard_ms = |id| view.store(StoreId(id)).map_or(0, |store| store.last_heartbeat_unix_ms);
+        members.followers.sort_by_key(|member| Reverse(heard_ms(member.id())));
+        Ok(members)
+    };
+    let members = bridge.query(sort).await?;
     Ok(GetMembersResponse {
         members: members.to_pd(),
         leader: Some(members.leader.to_pd()),
