@@ -213,6 +213,18 @@ fn a_split_is_done_when_the_version_has_grown() {
     assert_eq!(line(&command.unwrap()), "split by approximate");
 }
 
+#[test]
+fn a_split_under_way_hides_no_new_member_from_the_scores() {
+    let mut bench = bench(4);
+    bench.admin_request(1, &AdminRequest::Split { policy: SplitPolicy::Scan }).unwrap();
+    let descriptor = bench.descriptor_mut(1);
+    descriptor.peers[2] = types::Peer { id: 99.into(), store_id: StoreId(4), ..descriptor.peers[2] };
+    descriptor.epoch.conf_ver += 4;
+    assert!(bench.hear(1).is_some(), "the split goes on");
+    let has_fill = [3, 4].map(|store| bench.placement.scores(StoreId(store)).fill > 0.0);
+    assert_eq!(has_fill, [false, true]);
+}
+
 /// A leader that was elected a moment ago has heard from no member yet, and splits nevertheless.
 #[test]
 fn a_split_waits_for_no_follower() {

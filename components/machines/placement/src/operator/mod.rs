@@ -176,8 +176,16 @@ impl Operator {
             _ => None,
         });
         let leader = successors.last().unwrap_or(&region.leader).store_id;
-        let members = self.stages.last().into_iter().flat_map(|stage| stage.after.peers());
-        self.shifts = Shift::towards(region, rates, members.map(|peer| peer.store_id), leader);
+        // From the report, and not from the plan: a split goes on although others have changed the members.
+        let mut members: Vec<StoreId> = region.stores().collect();
+        for step in self.remaining() {
+            match step {
+                Step::AddLearner { peer } if !members.contains(&peer.store_id) => members.push(peer.store_id),
+                Step::RemovePeer { peer } => members.retain(|store| *store != peer.store_id),
+                _ => {}
+            }
+        }
+        self.shifts = Shift::towards(region, rates, members.into_iter(), leader);
     }
 
     /// Whether it only moves a leadership.
