@@ -30,6 +30,7 @@ pub async fn under_load(released: Option<&Path>) {
     // Also after a restart the old process gives no timestamp by itself, and still leads new clients to the stores.
     let before = cluster.timestamps().await;
     replace(&mut cluster.coordinator, &this_version()).await;
+    cluster.leaders_known().await;
     let after = cluster.timestamps().await;
     assert!(before.1 < after.0, "timestamps went back: {before:?}, then {after:?}");
     let status = http::json(&cluster.coordinator.status_address, "/status").await.unwrap();
