@@ -120,7 +120,7 @@ impl Cluster {
         while cluster.members.len() < numbers.len() {
             cluster.take_started(&started)?;
         }
-        cluster.wait_serving(true)?;
+        cluster.wait_serving()?;
         cluster.hurry()?;
         let kind = cluster.kind()?;
         match plan.api.map(Api::kind).filter(|wanted| *wanted != kind) {
@@ -141,9 +141,7 @@ impl Cluster {
             (ident.store, ident.instance) = (StoreId(*number as u64), runtime::entropy_seed().into());
             intent::write(&store_dir(&self.data_dir, *number), ident).map_err(NodeError::from)?;
         }
-        // Before the others join: on a disk that is nearly full, they would get no copy.
-        self.wait_serving(false)?;
-        self.hurry()
+        Ok(())
     }
 
     /// Starts one more store, which joins the cluster; gives its id. Blocks.

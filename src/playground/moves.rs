@@ -75,15 +75,13 @@ impl Cluster {
         })
     }
 
-    /// Waits until a hosted coordinator has a leader. With `is_whole`, also until a new cluster has all copies of its regions,
-    /// so that any store may be killed.
+    /// Waits until a hosted coordinator has a leader, and a new cluster has all copies of its regions. Any store may die then.
     ///
     /// # Errors
     /// When the process shall end.
-    pub(super) fn wait_serving(&self, is_whole: bool) -> Result<(), PlaygroundError> {
-        let serves = |hosting: Hosting| {
-            hosting.mode == Mode::Single || hosting.serving.is_some_and(|serving| serving.is_ready || !is_whole)
-        };
+    pub(super) fn wait_serving(&self) -> Result<(), PlaygroundError> {
+        let serves =
+            |hosting: Hosting| hosting.mode == Mode::Single || hosting.serving.is_some_and(|serving| serving.is_ready);
         let _waiting = Waiting::begin(&self.around.runtime, "the coordinator and the copies of the first regions");
         self.wait(async {
             let mut tell_at = Instant::now() + TIMEOUT;
