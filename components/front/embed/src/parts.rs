@@ -5,6 +5,6 @@
 //! version.
 
 pub use {
-    apply, bytes, coordinator, engine, engine_rocks, layer, lease, node, observe, proto, region, routes, runtime, slog,
-    snapshot, store, txn, types,
+    apply, bytes, coordinator, engine, engine_rocks, layer, lease, node, observe, placement, proto, region, routes,
+    runtime, slog, snapshot, store, txn, types,
 };
