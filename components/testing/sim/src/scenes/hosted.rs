@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use engine::Reserve;
-use region::Role;
+
 use types::StoreId;
 
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::chance::Dice;
 use crate::directives::Directive;
+use crate::faults::Fault;
 use crate::run::LIVENESS_BOUND;
 
 use crate::static_mode::Growth;
@@ -17,16 +18,15 @@ use crate::static_mode::Growth;
 /// A coordinator leads for so long before it hands over by itself (C6).
 const FIRST_LEAD: Duration = Duration::from_secs(10);
 
-/// The leader hands over, and hears nothing more. Clients ask its successor, and then the old leader.
+/// The leader hears no other store, and hands over. Clients ask its successor, and then the old leader.
 pub(super) fn a_deposed_coordinator_is_asked(stage: &mut Stage<'_>) -> Played {
     stage.open_hosted()?;
     stage.advance_at(0)?;
-    stage.simulation.transfer_coordinator(1)?;
-    stage.until("the successor campaigns", |simulation| {
-        let peer = simulation.nodes[1].running().and_then(|running| running.stepper.handle().system_region());
-        peer.is_some_and(|peer| peer.role != Role::Follower)
-    })?;
-    stage.isolate(Duration::from_secs(5))?;
+    // The other voters must have the whole log, because the leader hears no later acknowledgement.
+    stage.pass(MOMENT)?;
+    let lasts = Duration::from_secs(5);
+    stage.simulation.carry_out(Fault::CutOff { node: 0, from_all: false, incoming: true, outgoing: false, lasts })?;
+    stage.host_at(1)?;
     stage.advance_at(1)?;
     // Both questions must arrive before the old leader misses its quorum.
     stage.simulation.hosting.entrance = Some(0);
