@@ -40,6 +40,9 @@ const STORE_DIR: &str = "store-";
 /// How long a transfer of a leader may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How often a transfer is begun while its target does not take over. Each attempt lasts for an election timeout.
+const TRANSFER_ATTEMPTS: usize = 4;
+
 /// What the cluster shall be.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
@@ -305,6 +308,17 @@ impl Cluster {
     /// When the region is not led, or refuses.
     pub fn transfer(&mut self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
         self.member(to)?;
+        // A peer refuses to lead for a moment after its start, and until it has learned that it is a voter.
+        for _ in 1..TRANSFER_ATTEMPTS {
+            match self.transfer_once(region, to) {
+                Err(PlaygroundError::Request(RequestError::ServerIsBusy { .. })) => self.around.interrupt.check()?,
+                outcome => return outcome,
+            }
+        }
+        self.transfer_once(region, to)
+    }
+
+    fn transfer_once(&self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
         let views = self.nodes().filter_map(|node| Some((node, node.handle().region(region)?)));
         let views: Vec<_> = views.collect();
         if views.is_empty() {

@@ -44,8 +44,7 @@ pub(super) async fn request(State(bridge): State<Bridge>, request: Request, next
         Some(cluster) if sender.is_none_or(|sender| *sender == HeaderValue::from(cluster.0)) => cluster,
         _ if sender.is_some() => return decline(&head),
         _ if relay.hosted.ident().is_some() => {
-            let sentence = "this store does not host the coordinator: give the coordinator's address";
-            return failure(&head.headers, &Status::unimplemented(sentence));
+            return failure(&head.headers, &Status::unimplemented(client::admin::NOT_HOSTED));
         }
         _ => {
             let sentence = "this server is in no cluster yet: a new cluster needs `raftyard ctl init`";

@@ -30,6 +30,9 @@ const PAGE_REGIONS: usize = 1024;
 /// The error for an unknown path. A known path with an unknown id has another one.
 const NO_PATH: &str = "no such path";
 
+/// The answer of a store whose coordinator is a process of its own, for each of the coordinator's paths.
+pub const NOT_HOSTED: &str = "this store does not host the coordinator: give the coordinator's address";
+
 /// Longest text of a refusal that is shown.
 const MAX_MESSAGE_BYTES: usize = 2048;
 
@@ -69,23 +72,26 @@ impl Cluster {
     }
 
     pub(super) async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let mut last = AskError::NoPd;
+        let (mut failure, mut of_store) = (None, None);
         for address in &self.pd {
             match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
-                // The error names the first address, or else a process that runs.
-                Err(AskError::Unreachable { .. }) if !matches!(last, AskError::NoPd) => {}
-                // A server that has not joined yet knows none of the coordinator's paths.
-                Err(error @ (AskError::Unreachable { .. } | AskError::Stranger { .. })) => last = error,
+                Err(AskError::Refused { who, status, message }) if message == NOT_HOSTED => {
+                    of_store = Some(AskError::Refused { who, status, message });
+                }
+                // A store lacks some paths that a single coordinator at a later address has.
+                Err(error @ AskError::Stranger { .. }) => failure = Some(error),
+                Err(error @ AskError::Unreachable { .. }) => failure = failure.or(Some(error)),
                 // A command may have been carried out: another address must not get it, too.
                 Err(error @ (AskError::NoAnswer { .. } | AskError::Refused { status: 503, .. }))
                     if method == Method::Get =>
                 {
-                    last = error
+                    // A process that runs says more than an address without a process.
+                    failure = failure.filter(|first| !matches!(first, AskError::Unreachable { .. })).or(Some(error));
                 }
                 answer => return answer,
             }
         }
-        Err(last)
+        Err(failure.or(of_store).unwrap_or(AskError::NoPd))
     }
 
     /// Asks a store's status port.

@@ -18,7 +18,7 @@ mod probe;
 mod watch;
 
 pub use borders::Borders;
-pub use cluster::{Cluster, read};
+pub use cluster::{Cluster, NOT_HOSTED, read};
 pub use error::{AskError, Whom};
 pub use gathered::{Gathered, signed};
 pub use hosting::{Founding, MoveIn};
