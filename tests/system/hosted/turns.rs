@@ -63,7 +63,6 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) {
     println!(
         "{fault:?}: a timestamp and all regions after {outages:.2?}; {given} timestamps, {failed} failed requests for one"
     );
-    outages
 }
 
 /// TiKV's clients, with their connections and routes.
