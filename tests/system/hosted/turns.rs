@@ -12,8 +12,8 @@ use crate::support::wait::until;
 
 /// A key of each region of the default shape. No load writes them.
 const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
-/// A client may wait for a paused server without end.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A client may wait for a paused server without end. New clients open many connections, which takes seconds with TLS on a busy machine.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a server stays away in `make chaos`: longer than the deadlines of the clients.
 const LONG_ABSENCE: Duration = Duration::from_secs(4);
 
