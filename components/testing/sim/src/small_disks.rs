@@ -13,7 +13,8 @@ impl Shape {
     /// The same cluster, in one run out of three with small disks.
     pub(crate) fn with_small_disks(mut self, topic: Option<Topic>, dice: &mut Dice) -> Self {
         let is_topic = topic == Some(Topic::SmallDisks);
-        if is_topic || dice.one_in(3) {
+        // The data of thirty small disks would not fit on the three that stay.
+        if is_topic || topic != Some(Topic::Growth) && dice.one_in(3) {
             self.disk_bytes = dice.within(128 << 10, if is_topic { 192 << 10 } else { 768 << 10 });
             // On a disk of production the reserve lasts for many seconds of writes, while the state engine stands still, too.
             self.store.reserve = Reserve { percent: dice.within(55, 80), ..Reserve::default() };
