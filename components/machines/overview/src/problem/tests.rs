@@ -590,7 +590,8 @@ fn text(poll: &Poll, kind: Kind) -> String {
 
 #[test]
 fn a_hosted_coordinator_needs_all_of_its_voters() {
-    let changes: [(fn(&mut Poll), &str); 5] = [
+    type Change = fn(&mut Poll);
+    let changes: [(Change, &str); 5] = [
         (|poll| silence(poll, &[3]), "2 of 3 voters: store 3 is out of reach"),
         (|poll| _ = vitals(poll, 1).leaderless.insert(SYSTEM), "2 of 3 voters: store 1 is out of reach"),
         (|poll| _ = vitals(poll, 1).behind.insert(SYSTEM), "2 of 3 voters: store 1 is out of reach"),
