@@ -1,25 +1,63 @@
 //! The one task that a store runs for the hosted coordinator, and the observer that feeds it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use futures::future::join3;
+use futures::future::join4;
 use layer::BoxFuture;
 use slog::{error, warn};
 use store::{RegionView, StoreError, StoreHandle, StoreObserver};
-use types::{InstanceId, RegionId};
+use types::{InstanceId, RegionId, StoreId};
 
 use super::clock::ClusterClock;
 use super::leading::lead;
 use super::meeting::keep_in_touch;
-use super::roster::Roster;
+use super::roster::{Entry, Roster};
 use super::shared::Shared;
+use crate::record::Record;
 use crate::{Coordinator, HandOver, Hosting, SystemJournal};
+
+/// The shortest time between two reads of the store's own records.
+const READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs until the executor drops it.
 pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        join3(keep_in_touch(&shared), keep_on_disk(&shared), host(&shared)).await;
+        join4(keep_in_touch(&shared), complete_roster(&shared), keep_on_disk(&shared), host(&shared)).await;
     })
+}
+
+/// Adds the stores in the records of the store's own system peer, while the roster lacks a member of that region (C8).
+/// This must not need a coordinator, because a coordinator serves only after it has met its voters (C13).
+async fn complete_roster(shared: &Shared) {
+    loop {
+        let roster = shared
+            .until(&|state| {
+                let roster = state.store.as_ref().and(state.known.roster())?;
+                let lacks_one = roster.system.peers.iter().any(|peer| !roster.stores.contains_key(&peer.store_id));
+                lacks_one.then(|| Arc::clone(roster))
+            })
+            .await;
+        let Some(store) = shared.store() else { return };
+        if let Some(Some(stores)) = shared.job(move || recorded_stores(&store)).await {
+            let roster = Roster { stores, ..Roster::clone(&roster) };
+            shared.change(|state| state.known.merge(&roster));
+        }
+        shared.sleep(READ_PAUSE).await;
+    }
+}
+
+/// All applied records are committed. A store's record comes before its peer in the log.
+fn recorded_stores(store: &StoreHandle) -> Option<BTreeMap<StoreId, Entry>> {
+    let region = store.system_region()?.descriptor.id;
+    let mut stores = BTreeMap::new();
+    for (key, value) in engine::meta::read_records(&*store.engines().state, region).ok()? {
+        if let Ok(Record::Store(record)) = Record::decode(&key, &value) {
+            stores.insert(record.description.id, Entry::of_record(&record));
+        }
+    }
+    Some(stores)
 }
 
 /// Writes each new roster to the log engine, with its instances (C8). A roster on disk makes its store a member at the next
