@@ -67,7 +67,9 @@ pub fn write(data_dir: &Path, ident: StoreIdent) -> Result<(), IntentError> {
 pub fn remove(data_dir: &Path) -> Result<(), IntentError> {
     remove_first(data_dir)?;
     let path = data_dir.join(NAME);
-    fs::remove_file(&path).map_err(|source| IntentError::Io { path, source })
+    // Durably: a store with an intent and no roster waits for a coordinator, which may need this store's vote.
+    let removed = fs::remove_file(&path).and_then(|()| fs::File::open(data_dir)).and_then(|dir| dir.sync_all());
+    removed.map_err(|source| IntentError::Io { path, source })
 }
 
 /// The region that the store in this directory set out to give its cluster, if it did.
