@@ -78,6 +78,11 @@ impl Life {
             if self.member.is_refused() {
                 return false;
             }
+            if !is_guest && !self.belongs() {
+                link.waits("the cluster does not know this member: a new member needs Config::joins".to_owned());
+                link.sleep(pauses.pause()).await;
+                continue;
+            }
             let Err(error) = link.call(Asked::PutStore(self.description.clone())).await else { return true };
             let id = self.member.id();
             match error.kind {
@@ -88,6 +93,13 @@ impl Life {
             }
             link.sleep(pauses.pause()).await;
         }
+    }
+
+    /// Whether the member has begun, or is in the roster. Any other member that does not join has first regions of its
+    /// own, under the ids of the cluster's regions. The coordinator would admit it.
+    fn belongs(&self) -> bool {
+        let id = self.member.id();
+        self.member.has_begun() || self.link.hosted.roster().is_some_and(|roster| roster.stores.contains_key(&id))
     }
 
     /// Refuses a guest that the answers of its seeds rule out.

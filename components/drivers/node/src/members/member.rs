@@ -393,8 +393,9 @@ impl Member {
         })
     }
 
+    /// Any caller gets a roster. So a founder goes on with its cards until it has begun: only they can refuse it.
     fn goes_by_roster(&self) -> bool {
-        self.awaits_admission() || self.0.status.coordinator().is_some()
+        self.awaits_admission() || (self.has_begun() && self.0.status.coordinator().is_some())
     }
 }
 
