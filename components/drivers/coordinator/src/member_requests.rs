@@ -43,9 +43,20 @@ pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request)
         }
         Err(error) => {
             let refusal = convert::header_type(&error).filter(|_| error != CoordinatorError::RangeNotCovered);
-            response(Told::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: error.to_string() }))
+            response(Told::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: in_words(&error) }))
         }
     }))
+}
+
+/// The text of an error for an embedding program, which cannot use `raftyard ctl`.
+fn in_words(error: &CoordinatorError) -> String {
+    match error {
+        CoordinatorError::TooFewStores { store, up, replicas } => format!(
+            "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; add a \
+             store first, also if this one is lost, or lower replication.max-replicas"
+        ),
+        other => other.to_string(),
+    }
 }
 
 pub(crate) fn response(told: Told) -> Answer {

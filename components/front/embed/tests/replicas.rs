@@ -123,6 +123,7 @@ fn a_cluster_grows_and_outlives_its_founders() {
     let first = timestamp(yard.at(2));
     let refused = yard.at(1).cluster().remove(StoreId(3)).wait().unwrap_err();
     assert!(matches!(&refused, Error::Refused(_)) && refused.to_string().contains("add a store first"), "{refused}");
+    assert!(!refused.to_string().contains("raftyard ctl"), "{refused}");
 
     // A seed need not be a founder.
     (4..=6).for_each(|id| yard.join(id, id - 1));
