@@ -108,7 +108,8 @@ fn a_member_that_knows_only_its_seed_reaches_the_leaders_over_tcp() {
         .map_or_else(|error| error.to_string(), |guest| until("the refusal", || guest.failure()).to_string());
     assert!(said.contains("add Config::replicas"), "{said}");
 
-    let guest = join(|config| config.replicas(3)).unwrap();
+    // The network's threads may hold the refused store for a moment.
+    let guest = until("the directory is free", || join(|config| config.replicas(3)));
     let host = guest.host::<Queues>().unwrap();
     let mut numbers = vec![push(&host, "zebras")];
     until("the split", || guest.split(["m\0"]).wait());

@@ -90,14 +90,15 @@ fn an_error_of_the_program_rolls_back() {
 fn old_versions_are_collected() {
     let data = tempfile::tempdir().unwrap();
     let store = Store::open(lone(data.path()).transactions().life_time(Duration::from_secs(1))).unwrap();
-    (0..5).for_each(|_| store.transact(count).wait().unwrap());
+    // On a busy machine a transaction may outlast this life time, and is aborted.
+    (0..5).for_each(|_| until("a count", || store.transact(count).wait()));
     let forgotten = begin(&store);
     until("a sweep of four versions of two keys", || {
         store.metrics().gather_text().lines().any(|line| line == "raftyard_txn_swept_keys_total{store=\"1\"} 8")
     });
     until("the safe point passes", || store.gc_status().unwrap().safe_points.gc > forgotten.start_ts().unwrap());
     assert!(matches!(forgotten.get("a").wait(), Err(TxnError::Aborted { .. })));
-    assert_eq!(begin(&store).get("a").wait(), Ok(Some(vec![5].into())));
+    assert_eq!(until("a read", || begin(&store).get("a").wait()), Some(Bytes::from(vec![5])));
 }
 
 #[test]

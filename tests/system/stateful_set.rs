@@ -42,7 +42,10 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
     let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let (first, all) = (&addresses[0], &addresses.join(","));
     let mut pods = vec![start_pod(0, &addresses, volume.path()), start_pod(1, &addresses, volume.path())];
-    health_says(first, "run `raftyard ctl init` once");
+    // Both, because `init` names only the first seed that is silent.
+    for address in &addresses[..2] {
+        health_says(address, "run `raftyard ctl init` once");
+    }
     ctl(first, "store", 4, "RY-CTL-024");
     ctl(first, "init --timeout 1", 4, &addresses[2]);
 
@@ -64,6 +67,7 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
     drop(pods.pop());
     health_says(all, &format!("2 of 3 voters: store {} is out of reach", id(2)));
     drop(pods.pop());
-    let said = health_says(first, "The coordinator has no leader");
-    assert!(said.contains("no-quorum: 16 of 16 regions"), "the system region is no user region:\n{said}");
+    health_says(first, "The coordinator has no leader");
+    // The system region is no user region.
+    health_says(first, "no-quorum: 16 of 16 regions");
 }
