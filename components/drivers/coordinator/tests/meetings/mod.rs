@@ -4,14 +4,14 @@ mod bench;
 
 use coordinator::first_records::{Member, for_members};
 use coordinator::hosted::{Decision, Founding, HostedError, Leader};
-use coordinator::{CoordinatorConfig, Reply, Request, StoreDescription};
+use coordinator::{Change, CoordinatorConfig, Reply, Request, StoreDescription};
 use engine::StoreIdent;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::BoxFuture;
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Question, answer, question};
-use types::{ClusterId, ClusterKind, InstanceId, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, MemberChange, PeerId, Responder, StoreId};
 
 use self::bench::{BEGIN_MS, Bench};
 use crate::common::description;
@@ -209,6 +209,26 @@ fn a_successor_tells_the_stores_that_wait_for_a_vanished_leader() {
     let question = bench.hosted(4).ask_leader(Question::default());
     assert!(matches!(bench.finish(question), Err(types::RequestError::Undetermined { .. })));
     assert!(bench.hosted(4).leader().is_some_and(|leader| leader.term > old.term), "the wait ends before its timeout");
+}
+
+/// A coordinator serves only after it has met its voters, so their addresses must not need a coordinator.
+#[test]
+fn a_new_member_of_the_system_region_enters_the_roster_without_a_coordinator() {
+    let mut bench = Bench::new(1).cluster();
+    let (leader, (done, registered)) = (bench.leader(0).store.0, oneshot::channel());
+    let store = Box::new(StoreDescription { instance: Some(InstanceId(5)), ..description(5) });
+    let reply = Reply::new(move |result| drop(done.send(result)));
+    bench.hosted(leader).coordinator().unwrap().request(Change::PutStore { store, kind: ClusterKind::Raw, reply });
+    bench.finish(registered.boxed()).unwrap().unwrap();
+    let store = bench.processes[&leader].stepper.as_ref().unwrap().handle();
+    let (system, learner) = (store.system_region().unwrap().descriptor, MemberChange::learn(PeerId(9999), StoreId(5)));
+    store.change_members(system.id, system.epoch, vec![learner], Responder::new(drop));
+    drop(store);
+
+    let follower = leader % 3 + 1;
+    bench.within(1, |bench| bench.hosted(follower).roster().unwrap().system.peer_on(StoreId(5)).map(drop));
+    (1..=3).filter(|disk| *disk != follower).for_each(|disk| drop(bench.kill(disk)));
+    assert_eq!(bench.within(2, |bench| bench.hosted(follower).address_of(StoreId(5))), description(5).address);
 }
 
 #[test]
