@@ -67,6 +67,10 @@ impl SurveyService {
 #[tonic::async_trait]
 impl Witness for SurveyService {
     async fn testify(&self, _: Request<TestifyRequest>) -> Result<Response<TestifyResponse>, Status> {
+        // Before the survey, which would refuse with an error that the caller cannot tell from others.
+        if self.hosted.ident().is_some() && self.hosted.roster().is_some() {
+            return Err(Status::new(HAS_COORDINATOR, "its cluster has the coordinator in the stores"));
+        }
         let turn = Arc::clone(&self.turn).acquire_owned().await;
         let engines = self.engines.clone();
         let read = move || {
@@ -76,9 +80,6 @@ impl Witness for SurveyService {
         let survey = tokio::task::spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.ok_or_else(|| Status::failed_precondition("no store was made here yet"))?;
-        if self.hosted.roster().is_some() {
-            return Err(Status::new(HAS_COORDINATOR, "its cluster has the coordinator in the stores"));
-        }
         Ok(Response::new(self.response(survey)))
     }
 }
