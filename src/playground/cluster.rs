@@ -15,6 +15,7 @@ use server::node::{CoordinatorNode, NodeError, StoreNode, intent};
 use slog::{Logger, info};
 use store::StopProgress;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 use types::{ClusterKind, RegionId, RequestError, Responder, StoreId};
 
 use super::entrance::Entrance;
@@ -28,7 +29,7 @@ use crate::commands::api::Api;
 /// Replicas of each region where there are as many stores.
 const REPLICAS: usize = 3;
 
-/// How often a start checks whether it was interrupted, and whether the store before has its id.
+/// How often a wait checks its condition.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The directory of a single coordinator.
@@ -311,14 +312,20 @@ impl Cluster {
         // A peer refuses to lead for a moment after its start, and until it has learned that it is a voter.
         for _ in 1..TRANSFER_ATTEMPTS {
             match self.transfer_once(region, to) {
-                Err(PlaygroundError::Request(RequestError::ServerIsBusy { .. })) => self.around.interrupt.check()?,
+                Err(PlaygroundError::Request(RequestError::ServerIsBusy { .. } | RequestError::NotLeader { .. })) => {}
                 outcome => return outcome,
             }
+            // An election may follow a transfer that has failed.
+            let deadline = Instant::now() + TRANSFER_TIMEOUT;
+            while self.leader_of(region).is_err() && Instant::now() < deadline {
+                self.around.runtime.block_on(async { sleep(LOOK_INTERVAL).await });
+            }
+            self.around.interrupt.check()?;
         }
         self.transfer_once(region, to)
     }
 
-    fn transfer_once(&self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
+    fn leader_of(&self, region: RegionId) -> Result<&StoreNode, PlaygroundError> {
         let views = self.nodes().filter_map(|node| Some((node, node.handle().region(region)?)));
         let views: Vec<_> = views.collect();
         if views.is_empty() {
@@ -326,6 +333,11 @@ impl Cluster {
         }
         let leaders = views.iter().filter(|(_, view)| view.role == region::Role::Leader);
         let (leader, _) = leaders.max_by_key(|(_, view)| view.term).ok_or(PlaygroundError::NoLeader(region))?;
+        Ok(leader)
+    }
+
+    fn transfer_once(&self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
+        let leader = self.leader_of(region)?;
         let (sender, answer) = sync_channel(1);
         let responder = Responder::new(move |result: Result<(), RequestError>| {
             // A late answer is dropped.
