@@ -12,8 +12,10 @@ use crate::support::wait::until;
 
 /// A key of each region of the default shape. No load writes them.
 const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
-/// A client may wait for a paused server without end. New clients open many connections, which takes seconds with TLS on a busy machine.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+/// A client may wait for a paused server without end. Each further attempt gets twice the time: new clients open many connections,
+/// which takes seconds with TLS on a busy machine.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a server stays away in `make chaos`: longer than the deadlines of the clients.
 const LONG_ABSENCE: Duration = Duration::from_secs(4);
 
@@ -35,7 +37,7 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) {
         cluster.lead_coordinator(victim).await;
         let mut others = cluster.endpoints();
         others.remove(victim);
-        let mut probe = Some(until("the cluster serves", async || Probe::served(None, cluster, &others).await).await);
+        let mut probe = Some(Probe::served(None, cluster, &others).await);
         if is_long() {
             // A client that has just connected does not look for another leader.
             sleep(Duration::from_millis(1100)).await;
@@ -48,8 +50,7 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) {
                 probe = None;
             }
         }
-        let probe =
-            until("the other servers serve", async || Probe::served(probe.take(), cluster, &others).await).await;
+        let probe = Probe::served(probe, cluster, &others).await;
         outages.push((probe.stamped - begin, begin.elapsed()));
         if is_long() {
             sleep_until(begin + LONG_ABSENCE).await;
@@ -76,16 +77,23 @@ struct Probe {
 
 impl Probe {
     /// Gives the clients back when they were served. Without `known` ones, new clients begin at `endpoints`.
-    async fn served(known: Option<Self>, cluster: &Cluster, endpoints: &[String]) -> Result<Self, String> {
-        let attempt = async {
-            let mut probe = match known {
-                Some(probe) => probe,
-                None => Self::connect(cluster, endpoints).await?,
+    async fn served(mut known: Option<Self>, cluster: &Cluster, endpoints: &[String]) -> Self {
+        let mut limit = FIRST_TIMEOUT;
+        until("the servers serve", async || {
+            let attempt = async {
+                let mut probe = match known.take() {
+                    Some(probe) => probe,
+                    None => Self::connect(cluster, endpoints).await?,
+                };
+                probe.read().await.map(|()| probe)
             };
-            probe.read().await.map(|()| probe)
-        };
-        let answer = timeout(ATTEMPT_TIMEOUT, attempt).await.map_err(|_| "there is no answer".to_owned())?;
-        answer.map_err(|error| error.to_string())
+            let Ok(answer) = timeout(limit, attempt).await else {
+                limit = LONGEST_TIMEOUT.min(2 * limit);
+                return Err("there is no answer".to_owned());
+            };
+            answer.map_err(|error| error.to_string())
+        })
+        .await
     }
 
     async fn connect(cluster: &Cluster, endpoints: &[String]) -> tikv_client::Result<Self> {
