@@ -114,10 +114,15 @@ fn run(jobs: Vec<Job>, show_output: bool) -> Report {
     let mut report = Report::new(show_output);
     std::thread::scope(|scope| {
         for (lane, queue) in &queues {
-            for _ in 0..lane.workers(cores) {
+            for worker in 0..lane.workers(cores) {
+                // The clusters take longest, and leave CPU time unused once all computing has ended.
+                let helps = *lane == Lane::Computing && worker == 0;
+                let later = queues.iter().filter(move |(other, _)| helps && *other == Lane::Processes);
+                let jobs = std::iter::once(queue).chain(later.map(|(_, queue)| queue)).flat_map(|queue| {
+                    std::iter::from_fn(|| queue.lock().expect("no worker panics with the lock").next())
+                });
                 let sender = sender.clone();
-                let next = || queue.lock().expect("no worker panics with the lock").next();
-                scope.spawn(move || std::iter::from_fn(next).try_for_each(|job| sender.send(job.run())));
+                scope.spawn(move || jobs.map(Job::run).try_for_each(|outcome| sender.send(outcome)));
             }
         }
         drop(sender);
