@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::operator::controller::MAX_RECORDS;
-use placement::{AdminRequest, CommandKind, Ending, PlacementConfig, PlacementError, SplitPolicy, StoreLoad};
+use placement::{
+    AdminRequest, CommandKind, Ending, PlacementConfig, PlacementError, SplitPolicy, StoreLoad, StoreMerges,
+};
 use types::{Peer, PeerRole, StoreId};
 
 use crate::common::{Bench, GIB, line, region};
@@ -211,6 +213,21 @@ fn a_split_is_done_when_the_version_has_grown() {
     }
     let (_, command) = bench.admin_request(1, &AdminRequest::Split { policy: SplitPolicy::Approximate }).unwrap();
     assert_eq!(line(&command.unwrap()), "split by approximate");
+}
+
+#[test]
+fn regions_with_a_learner_do_not_merge() {
+    for with_learner in [1, 2] {
+        let mut bench = bench(4);
+        bench.set(region(2, &[1, 2, 4]));
+        let (_, command) =
+            bench.admin_request(with_learner, &AdminRequest::AddPeer { to: StoreId(5 - with_learner) }).unwrap();
+        bench.obey(&command.unwrap());
+        bench.hear(with_learner);
+        bench.placement.set_merges(bench.now, StoreMerges { are_understood: true, ..StoreMerges::default() });
+        let refused = bench.admin_request(1, &AdminRequest::Merge { into: 2.into() }).unwrap_err();
+        assert!(refused.to_string().contains("members of one of them are changing"), "{refused}");
+    }
 }
 
 #[test]

@@ -212,7 +212,9 @@ fn merge(
     if !context.policy.rules.may_merge(&region.descriptor.range, &target.descriptor.range) {
         return Err(refused("the border of a rule lies between them"));
     }
-    if target.is_joint() || region.is_joint() {
+    // The plan moves only voters. Beside a learner it would end with other members than the neighbour has.
+    let is_changing = |region: &RegionReport| region.descriptor.peers.iter().any(|peer| peer.role != PeerRole::Voter);
+    if is_changing(target) || is_changing(region) {
         return Err(refused("the members of one of them are changing"));
     }
     if context.controller.occupant(into).is_some() {
