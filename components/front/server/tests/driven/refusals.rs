@@ -118,7 +118,13 @@ fn a_split_at_keys_outside_of_the_region_is_refused_whole() {
 
 #[test]
 fn a_merge_is_refused_so_that_nobody_waits_for_it() {
+    refuse_a_merge(false);
+    refuse_a_merge(true);
+}
+
+fn refuse_a_merge(is_ours: bool) {
     let cluster = Cluster::with(1, on_news_only);
+    cluster.pd.with(|state| state.bounds = is_ours.then(Default::default));
     let region = cluster.first_region();
     let target = cluster.pd.region(region).region;
     let order = RegionHeartbeatResponse { merge: Some(pdpb::Merge { target }), ..Default::default() };

@@ -256,6 +256,9 @@ impl Pd for Member {
     ) -> Result<Response<AskBatchSplitResponse>, Status> {
         let request = request.into_inner();
         self.answer("AskBatchSplit", request.header.clone(), |state, header| {
+            let refusal = (ErrorType::InvalidValue, "our coordinator refuses a request for no ids".to_owned());
+            let is_refused = state.bounds.is_some() && request.split_count == 0;
+            let header = if is_refused { header_of(state, Some(refusal)) } else { header };
             let peers = request.region.as_ref().map_or(0, |region| region.peers.len());
             let mut ids = Vec::new();
             for _ in 0..request.split_count {

@@ -19,7 +19,7 @@ use types::request::Unanswered;
 use types::{Instant, PeerId, PeerRole, RegionDescriptor, RegionEpoch, RegionId, RequestError, Responder, StoreId};
 
 use self::decode::{Step, decode};
-use super::call::{Call, Caller, Outcome};
+use super::call::{Call, CallErrorKind, Caller, Outcome};
 use super::contract::{CoordinatorKind, Output, Surroundings};
 use super::inbox::Event;
 use super::splits::{RequestedSplit, SplitRequests};
@@ -188,8 +188,10 @@ impl Operators {
         out: &mut Vec<Output>,
     ) {
         let cancellation = self.cancellations.get_mut(&region).expect("only a cancellation makes calls");
+        // Our coordinator refuses a request for no ids, and must cancel the operator all the same.
+        let is_answered = outcome.as_ref().err().is_none_or(|error| matches!(error.kind, CallErrorKind::Refused(_)));
         let result = match outcome {
-            Ok(_) if !cancellation.is_held_off => {
+            _ if is_answered && !cancellation.is_held_off => {
                 cancellation.is_held_off = true;
                 return out.push(Output::call(Caller::Operators(region), Call::CancelOperator(region)));
             }
