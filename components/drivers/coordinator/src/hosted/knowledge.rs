@@ -57,6 +57,8 @@ pub(super) struct Knowledge {
     roster: Option<(Arc<Roster>, u32)>,
     /// The leader with the highest term.
     newest: Option<cluster::Leader>,
+    /// The store of the last leader before that one.
+    pub(super) former: Option<StoreId>,
     /// The term in which the store's own peer leads.
     leads: Option<Term>,
 }
@@ -64,7 +66,7 @@ pub(super) struct Knowledge {
 impl Knowledge {
     pub(super) fn new(stage: Stage, address: String, status_address: String) -> Self {
         let own = Entry { address, status_address, ..Entry::default() };
-        Self { stage, has_founded: false, searches: false, own, roster: None, newest: None, leads: None }
+        Self { stage, has_founded: false, searches: false, own, roster: None, newest: None, former: None, leads: None }
     }
 
     pub(super) fn ident(&self) -> Option<StoreIdent> {
@@ -196,7 +198,8 @@ impl Knowledge {
         }
         let term = self.newest_term().0;
         if leader.store_id != 0 && (leader.term > term || leader.term == term && is_witness) {
-            self.newest = Some(leader);
+            let replaced = self.newest.replace(leader).filter(|replaced| replaced.store_id != leader.store_id);
+            self.former = replaced.map(|replaced| StoreId(replaced.store_id)).or(self.former);
         }
     }
 

@@ -203,6 +203,11 @@ impl Hosted {
         self.0.read(|state| state.known.leader())
     }
 
+    /// The store that has led before the newest known leader. It may have died.
+    pub fn former_leader(&self) -> Option<StoreId> {
+        self.0.read(|state| state.known.former)
+    }
+
     /// Ends when there is a leader that differs from `known` in store, term or address.
     pub fn next_leader(&self, known: Option<Leader>) -> BoxFuture<'static, Leader> {
         self.until(move |state| state.known.leader().filter(|leader| Some(leader) != known.as_ref()))

@@ -209,6 +209,7 @@ fn a_successor_tells_the_stores_that_wait_for_a_vanished_leader() {
     let question = bench.hosted(4).ask_leader(Question::default());
     assert!(matches!(bench.finish(question), Err(types::RequestError::Undetermined { .. })));
     assert!(bench.hosted(4).leader().is_some_and(|leader| leader.term > old.term), "the wait ends before its timeout");
+    assert_eq!(bench.hosted(4).former_leader(), Some(old.store));
 }
 
 /// A coordinator serves only after it has met its voters, so their addresses must not need a coordinator.
