@@ -23,6 +23,7 @@ mod network;
 mod plan;
 mod probes;
 mod proxies;
+mod sockets;
 mod transactions;
 
 use std::env;

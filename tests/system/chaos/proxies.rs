@@ -1,7 +1,7 @@
 //! A network of TCP proxies on the loopback interface, one in front of each process of the cluster.
 //!
 //! Others are told the proxy's address, so every connection passes the proxy of the one who is called. The proxy finds
-//! out who calls by looking up in `/proc` whose socket is at the other end. So each direction of each pair can be
+//! out who calls by asking the kernel whose socket is at the other end. So each direction of each pair can be
 //! treated by itself.
 //!
 //! A cut direction is not read any more: like a network that loses packets, it neither delivers nor tells, and what was
@@ -9,7 +9,6 @@
 //! kernel does that before the proxy is asked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -23,6 +22,7 @@ use tokio::sync::watch;
 
 use super::network::Network;
 use super::plan::{Abilities, Party};
+use super::sockets::{has_socket, inode};
 use crate::support::process::Process;
 
 /// How late each piece of a slow party comes. It sends this many pieces of [`PIECE_BYTES`] in a second at most.
@@ -179,24 +179,6 @@ async fn pump(
         condition.wait_for(|condition| condition.is_open(link)).await.map_err(gone)?;
         to.write_all(&piece[..length]).await?;
     }
-}
-
-/// The inode of the socket at the `own` end of a connection over the loopback interface. Both ends are compared: the
-/// kernel gives one port to several connections when they lead to different places.
-fn inode(own: SocketAddr, other: SocketAddr) -> Option<u64> {
-    let wanted = [own, other].map(|address| format!("0100007F:{:04X}", address.port()));
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    table.lines().find_map(|line| {
-        let columns: Vec<_> = line.split_whitespace().collect();
-        (columns.get(1..3)? == wanted).then(|| columns.get(9)?.parse().ok()).flatten()
-    })
-}
-
-/// Whether a process has the socket open.
-fn has_socket(process: u32, inode: u64) -> bool {
-    let Ok(files) = fs::read_dir(format!("/proc/{process}/fd")) else { return false };
-    let name = format!("socket:[{inode}]");
-    files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == name.as_str()))
 }
 
 #[cfg(test)]
