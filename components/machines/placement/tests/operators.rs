@@ -220,9 +220,9 @@ fn regions_with_a_learner_do_not_merge() {
     for with_learner in [1, 2] {
         let mut bench = bench(4);
         bench.set(region(2, &[1, 2, 4]));
-        let (_, command) =
-            bench.admin_request(with_learner, &AdminRequest::AddPeer { to: StoreId(5 - with_learner) }).unwrap();
-        bench.obey(&command.unwrap());
+        let descriptor = bench.descriptor_mut(with_learner);
+        descriptor.peers.push(Peer { id: 99.into(), store_id: StoreId(5 - with_learner), role: PeerRole::Learner });
+        descriptor.epoch.conf_ver += 1;
         bench.hear(with_learner);
         bench.placement.set_merges(bench.now, StoreMerges { are_understood: true, ..StoreMerges::default() });
         let refused = bench.admin_request(1, &AdminRequest::Merge { into: 2.into() }).unwrap_err();
@@ -235,7 +235,7 @@ fn a_split_under_way_hides_no_new_member_from_the_scores() {
     let mut bench = bench(4);
     bench.admin_request(1, &AdminRequest::Split { policy: SplitPolicy::Scan }).unwrap();
     let descriptor = bench.descriptor_mut(1);
-    descriptor.peers[2] = types::Peer { id: 99.into(), store_id: StoreId(4), ..descriptor.peers[2] };
+    descriptor.peers[2] = Peer { id: 99.into(), store_id: StoreId(4), ..descriptor.peers[2] };
     descriptor.epoch.conf_ver += 4;
     assert!(bench.hear(1).is_some(), "the split goes on");
     let has_fill = [3, 4].map(|store| bench.placement.scores(StoreId(store)).fill > 0.0);
