@@ -28,9 +28,9 @@ pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Byte
             Some(lock) => changes.commit(row, &lock, commit_ts),
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
-                Some(Outcome::RolledBack) => return Err(errors::lock_not_found(key, start_ts).into()),
-                None => {
+                Some(Outcome::RolledBack) | None => {
                     // The version may be swept, and "not found" would make the client run its transaction again (T18).
+                    // A rollback record proves no more: a status check writes one where the version was.
                     // After the recovery of a coordinator only the txn safe point bounds the earlier sweeps.
                     context.await_sync()?;
                     let safe_point = context.mvcc.safe_points().txn;

@@ -119,6 +119,17 @@ fn a_rollback_and_a_version_may_share_a_timestamp() {
     assert_eq!(region.value("a", 11).as_deref(), Some("1"));
 }
 
+/// The version of a committed transaction may be swept before somebody writes the rollback record.
+#[test]
+fn a_rollback_record_below_the_safe_point_makes_no_transaction_run_again() {
+    let mut region = Region::new();
+    region.learn(20);
+    region.call(BatchRollbackRequest { start_version: 10, keys: all(&["a"]), ..Default::default() });
+    let error = region.commit(&["a"], 10, 12).unwrap();
+    assert!(error.abort.contains("too old") && error.retryable.is_empty(), "{error:?}");
+    assert_eq!(error.txn_lock_not_found, None);
+}
+
 #[test]
 fn the_safe_point_refuses_old_reads_and_new_locks_also_at_the_next_leader() {
     let mut region = Region::new();
