@@ -313,5 +313,5 @@ async fn calls_of_our_own_pass_the_same_checks() {
         assert!(invalid.contains(cause), "{invalid}");
     }
     let context = Some(Context { cluster_id: CLUSTER + 1, ..Default::default() });
-    assert_eq!(layers.call(LayerRequest { context, ..get }).await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(layers.call(LayerRequest { context, ..get }).await.unwrap_err().code(), Code::FailedPrecondition);
 }

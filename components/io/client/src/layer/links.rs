@@ -74,13 +74,15 @@ impl GrpcLinks {
             let mut stub = LayersClient::new(store.channel()).max_decoding_message_size(usize::MAX);
             let (status, error) = match stub.call(request).await.map_err(SendError::from) {
                 Ok(response) => return wire::outcome(header.region_id, response.into_inner()),
+                // A store of another cluster has taken the address.
+                Err(SendError::Refused(status)) if status.code() == Code::FailedPrecondition => (status, not_sent),
                 Err(SendError::Refused(status)) => return Err(refused(to, &status)),
                 Err(SendError::NotSent(status)) => (status, not_sent),
                 Err(SendError::Broken(status)) => {
                     (status, RequestError::Undetermined { reason: "the connection to the store broke" })
                 }
             };
-            if status.code() == Code::Unavailable {
+            if matches!(status.code(), Code::Unavailable | Code::FailedPrecondition) {
                 stores.forget(&store);
             }
             Err(error)

@@ -31,7 +31,9 @@ impl Layers for LayersService {
     async fn call(&self, request: Request<LayerRequest>) -> Result<Response<LayerResponse>, Status> {
         let left = deadline::left(request.extensions())?;
         let request = request.into_inner();
-        let mut conditions = self.evaluator.conditions(request.context.as_ref(), left)?;
+        // Our callers take the cluster and the address from one coordinator, so the address is out of date.
+        let conditions = self.evaluator.conditions(request.context.as_ref(), left);
+        let mut conditions = conditions.map_err(|error| Status::failed_precondition(error.to_string()))?;
         conditions.is_background = request.is_background;
         let request = match decode(request) {
             Ok(request) => request,
