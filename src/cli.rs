@@ -17,11 +17,11 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a store.
+    /// Run a server: a store, and its part of the coordinator.
     Server(server::ServerArgs),
     /// Run a coordinator (PD in TiKV): it places regions, and tells clients where they are.
     Coordinator(coordinator::CoordinatorArgs),
-    /// Run a coordinator and stores in this process, with a prompt for experiments.
+    /// Run a whole cluster in this process, with a prompt for experiments.
     Playground(playground::PlaygroundArgs),
     /// Inspect and manage a running cluster.
     Ctl(ctl::CtlArgs),

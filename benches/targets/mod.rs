@@ -1,6 +1,7 @@
 //! What is measured, id by id.
 
 mod bytes_written;
+mod embedded;
 mod garbage;
 mod idle;
 mod latency;
@@ -12,6 +13,7 @@ mod regions;
 mod restart;
 mod snapshots;
 mod storm;
+mod timestamps;
 mod transactions;
 mod turns;
 mod unavailability;
@@ -55,6 +57,12 @@ pub const ALL: &[Target] = &[
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "TXN", what: "transactions against raw requests, and against etcd", measure: transactions::measure },
+    Target {
+        id: "TSO",
+        what: "timestamps of a hosted coordinator against the single one",
+        measure: timestamps::measure,
+    },
+    Target { id: "EMBEDDED", what: "transactions of embedded stores against raw puts", measure: embedded::measure },
     Target { id: "SWEEPS", what: "updates with sweeps against updates without", measure: transactions::sweeps },
     Target { id: "WALKS", what: "regions that a walk wakes", measure: walks::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },

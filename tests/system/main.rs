@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod balance;
+mod bank;
 mod chaos;
 mod client_go;
 mod client_java;
@@ -13,6 +14,7 @@ mod embedding;
 mod failpoints;
 mod faults;
 mod full_disk;
+mod hosted;
 mod hostile;
 mod lost_coordinator;
 mod moves;
@@ -21,5 +23,6 @@ mod playground;
 mod power_cuts;
 mod released;
 mod restarts;
+mod stateful_set;
 mod support;
 mod tikv_client;

@@ -1,8 +1,12 @@
-//! A replicated multi-region store as a library, with no coordinator.
+//! A replicated multi-region store as a library, without any other process.
 //!
 //! In **static mode** a fixed set of members and a list of split keys are the whole layout. Each member opens a [`Store`] with
 //! the same [`Config`] and its own store id, and the regions elect their leaders. Every member accepts requests and forwards
 //! them to the leader of their region.
+//!
+//! With [`Config::replicas`], the members also host a coordinator. Each region then lies on some of the members, members join and
+//! leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves [`Store::transact`] in place of the
+//! raw operations.
 //!
 //! Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking callers.
 //!
@@ -18,13 +22,14 @@
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Static mode itself is in the crate [`node`]. This crate adds RocksDB, the real clock and threads.
+//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::remote`]. This crate adds RocksDB, the real clock and threads.
 //!
 //! Reading order: [`config`] with [`settings`], [`store`], [`network`], [`layer`](mod@crate::layer).
 
 pub mod config;
 #[doc(hidden)]
 pub mod engines;
+mod job_thread;
 pub mod layer;
 pub mod network;
 pub mod parts;
@@ -33,6 +38,9 @@ mod snapshot_sender;
 pub mod store;
 mod task_thread;
 mod timer_thread;
+mod transact;
+#[doc(hidden)]
+pub mod transactions;
 
 /// Requests to one region as values, so that a [`Network`] can carry them to the store that leads the region.
 pub mod request {
@@ -42,9 +50,13 @@ pub mod request {
 }
 
 pub use config::Config;
+// Under another name, because programs import this crate and `raftyard::testing` with `*`.
+pub use coordinator::remote::{Cluster as ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
 pub use node::route::{Operation, Reader, Snapshot, Timers, operation, snapshot};
 pub use node::{Error, StoreFailure, error, failure};
 pub use settings::Settings;
 pub use store::{Attached, ScanOptions, Store, Swap, WriteBatch};
+pub use txn::{Error as TxnError, GcStatus, Isolation, Pending, Transaction, TxnOperation, TxnOptions};
+pub use types::{SafePoints, Timestamp};

@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 use parking_lot::RwLock;
 use routes::{RegionCache, Route, Seek};
 use types::backoff::Backoff;
-use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId};
+use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 
@@ -52,6 +52,8 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
 pub struct Led {
     /// The region.
     pub region: Arc<RegionDescriptor>,
+    /// The term of the leadership.
+    pub term: Term,
     /// About how many stored keys the region has; zero before the first measurement.
     pub keys: u64,
     /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with the peer's start.
@@ -136,7 +138,7 @@ impl<L: Layer> Host<L> {
                     return Ok((route.region, Some(answer)));
                 }
                 Err(error) => {
-                    self.correct(&route, &error);
+                    self.cache.write().correct(&route, &error);
                     self.pause(&mut pauses, &to, error).await?;
                 }
             }
@@ -202,21 +204,6 @@ impl<L: Layer> Host<L> {
             }
             self.pause(&mut pauses, to, RequestError::ServerIsBusy { reason: "no region is known to hold the key" })
                 .await?;
-        }
-    }
-
-    /// Learns from a failed try.
-    fn correct(&self, route: &Route, error: &RequestError) {
-        let mut cache = self.cache.write();
-        match error {
-            RequestError::NotLeader { leader: Some(leader), .. } => cache.redirect(route, *leader),
-            RequestError::NotLeader { leader: None, .. } | RequestError::Undetermined { .. } => cache.failed(route),
-            RequestError::EpochNotMatch { current, .. } => cache.replace(route, current.clone()),
-            RequestError::StoreNotMatch { .. }
-            | RequestError::RegionNotFound { .. }
-            | RequestError::MismatchPeerId { .. }
-            | RequestError::KeyNotInRegion { .. } => cache.invalidate(route),
-            _ => {}
         }
     }
 

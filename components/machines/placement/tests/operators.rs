@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::operator::controller::MAX_RECORDS;
-use placement::{AdminRequest, CommandKind, Ending, PlacementConfig, PlacementError, SplitPolicy, StoreLoad};
+use placement::{
+    AdminRequest, CommandKind, Ending, PlacementConfig, PlacementError, SplitPolicy, StoreLoad, StoreMerges,
+};
 use types::{Peer, PeerRole, StoreId};
 
 use crate::common::{Bench, GIB, line, region};
@@ -211,6 +213,33 @@ fn a_split_is_done_when_the_version_has_grown() {
     }
     let (_, command) = bench.admin_request(1, &AdminRequest::Split { policy: SplitPolicy::Approximate }).unwrap();
     assert_eq!(line(&command.unwrap()), "split by approximate");
+}
+
+#[test]
+fn regions_with_a_learner_do_not_merge() {
+    for with_learner in [1, 2] {
+        let mut bench = bench(4);
+        bench.set(region(2, &[1, 2, 4]));
+        let descriptor = bench.descriptor_mut(with_learner);
+        descriptor.peers.push(Peer { id: 99.into(), store_id: StoreId(5 - with_learner), role: PeerRole::Learner });
+        descriptor.epoch.conf_ver += 1;
+        bench.hear(with_learner);
+        bench.placement.set_merges(bench.now, StoreMerges { are_understood: true, ..StoreMerges::default() });
+        let refused = bench.admin_request(1, &AdminRequest::Merge { into: 2.into() }).unwrap_err();
+        assert!(refused.to_string().contains("members of one of them are changing"), "{refused}");
+    }
+}
+
+#[test]
+fn a_split_under_way_hides_no_new_member_from_the_scores() {
+    let mut bench = bench(4);
+    bench.admin_request(1, &AdminRequest::Split { policy: SplitPolicy::Scan }).unwrap();
+    let descriptor = bench.descriptor_mut(1);
+    descriptor.peers[2] = Peer { id: 99.into(), store_id: StoreId(4), ..descriptor.peers[2] };
+    descriptor.epoch.conf_ver += 4;
+    assert!(bench.hear(1).is_some(), "the split goes on");
+    let has_fill = [3, 4].map(|store| bench.placement.scores(StoreId(store)).fill > 0.0);
+    assert_eq!(has_fill, [false, true]);
 }
 
 /// A leader that was elected a moment ago has heard from no member yet, and splits nevertheless.

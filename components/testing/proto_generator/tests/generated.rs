@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 19] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
@@ -19,9 +19,11 @@ const FILES: [&str; 17] = [
     "metapb.proto",
     "pdpb.proto",
     "raft_serverpb.proto",
+    "raftyard/cluster.proto",
     "raftyard/coordinator.proto",
     "raftyard/log.proto",
     "raftyard/members.proto",
+    "raftyard/remote.proto",
     "raftyard/transport.proto",
     "raftyard/txn.proto",
     "tikvpb.proto",

@@ -30,6 +30,9 @@ const PAGE_REGIONS: usize = 1024;
 /// The error for an unknown path. A known path with an unknown id has another one.
 const NO_PATH: &str = "no such path";
 
+/// The answer of a store whose coordinator is a process of its own, for each of the coordinator's paths.
+pub const NOT_HOSTED: &str = "this store does not host the coordinator: give the coordinator's address";
+
 /// Longest text of a refusal that is shown.
 const MAX_MESSAGE_BYTES: usize = 2048;
 
@@ -37,7 +40,7 @@ const MAX_MESSAGE_BYTES: usize = 2048;
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The coordinator's addresses; the first that answers is asked.
-    pd: Vec<String>,
+    pub(super) pd: Vec<String>,
     timeout: Duration,
     security: Security,
 }
@@ -68,17 +71,27 @@ impl Cluster {
         self.at_pd(method, &format!("{PD_PREFIX}{path}"), body).await
     }
 
-    async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let mut last = AskError::NoPd;
+    pub(super) async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
+        let (mut failure, mut of_store) = (None, None);
         for address in &self.pd {
             match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
-                Err(error @ AskError::Unreachable { .. }) => last = error,
+                Err(AskError::Refused { who, status, message }) if message == NOT_HOSTED => {
+                    of_store = Some(AskError::Refused { who, status, message });
+                }
+                // A store lacks some paths that a single coordinator at a later address has.
+                Err(error @ AskError::Stranger { .. }) => failure = Some(error),
+                Err(error @ AskError::Unreachable { .. }) => failure = failure.or(Some(error)),
                 // A command may have been carried out: another address must not get it, too.
-                Err(error @ AskError::NoAnswer { .. }) if method == Method::Get => last = error,
+                Err(error @ (AskError::NoAnswer { .. } | AskError::Refused { status: 503, .. }))
+                    if method == Method::Get =>
+                {
+                    // A process that runs says more than an address without a process.
+                    failure = failure.filter(|first| !matches!(first, AskError::Unreachable { .. })).or(Some(error));
+                }
                 answer => return answer,
             }
         }
-        Err(last)
+        Err(failure.or(of_store).unwrap_or(AskError::NoPd))
     }
 
     /// Asks a store's status port.
@@ -99,7 +112,7 @@ impl Cluster {
         self.ask(Whom::Store(store.id()), address, method, path, body).await
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         who: Whom,
         address: &str,
@@ -136,7 +149,10 @@ impl Cluster {
     }
 
     /// How the coordinator's process is.
-    pub(super) async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn coordinator(&self) -> Result<CoordinatorNow, AskError> {
         match self.at_pd(Method::Get, "/status", None).await {
             // An earlier release does not tell that on this port.
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(CoordinatorNow::default()),

@@ -12,13 +12,15 @@ mod borders;
 mod cluster;
 mod error;
 mod gathered;
+mod hosting;
 mod kind;
 mod probe;
 mod watch;
 
 pub use borders::Borders;
-pub use cluster::{Cluster, read};
+pub use cluster::{Cluster, NOT_HOSTED, read};
 pub use error::{AskError, Whom};
 pub use gathered::{Gathered, signed};
+pub use hosting::{Founding, MoveIn};
 pub use probe::{STATUS_TIMEOUT, annotate, mark_regions, mark_stores};
 pub use watch::Watch;

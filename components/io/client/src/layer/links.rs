@@ -74,13 +74,15 @@ impl GrpcLinks {
             let mut stub = LayersClient::new(store.channel()).max_decoding_message_size(usize::MAX);
             let (status, error) = match stub.call(request).await.map_err(SendError::from) {
                 Ok(response) => return wire::outcome(header.region_id, response.into_inner()),
+                // A store of another cluster has taken the address.
+                Err(SendError::Refused(status)) if status.code() == Code::FailedPrecondition => (status, not_sent),
                 Err(SendError::Refused(status)) => return Err(refused(to, &status)),
                 Err(SendError::NotSent(status)) => (status, not_sent),
                 Err(SendError::Broken(status)) => {
                     (status, RequestError::Undetermined { reason: "the connection to the store broke" })
                 }
             };
-            if status.code() == Code::Unavailable {
+            if matches!(status.code(), Code::Unavailable | Code::FailedPrecondition) {
                 stores.forget(&store);
             }
             Err(error)
@@ -102,9 +104,7 @@ impl<L: Layer> Links<L> for GrpcLinks {
     }
 
     fn send(&self, to: StoreId, call: Call<L::Request>) -> Reply<L::Answer> {
-        let Call { header, deadline, is_background, request } = call;
-        let answer =
-            self.send_encoded(to, L::NAME, Call { header, deadline, is_background, request: request.encode() });
+        let answer = self.send_encoded(to, L::NAME, call.map(|request| request.encode()));
         Box::pin(async move {
             // The request was served, so a plain refusal would be a false promise.
             let unreadable = |_| RequestError::Undetermined { reason: "the store's answer does not decode" };

@@ -83,6 +83,21 @@ impl AdminRequest {
     }
 }
 
+/// Refuses the requests that the system region cannot follow.
+pub(crate) fn check_system(region: &RegionReport, admin_request: &AdminRequest) -> Result<(), PlacementError> {
+    let why = match admin_request {
+        _ if !region.is_system() => return Ok(()),
+        AdminRequest::Split { .. } | AdminRequest::Merge { .. } | AdminRequest::Scatter { .. } => {
+            "it does not split, merge or scatter; its peers and its leader can move"
+        }
+        AdminRequest::RemovePeer { from } | AdminRequest::MovePeer { from, .. } if *from == region.leader.store_id => {
+            "the coordinator runs beside this peer; move it first, with `raftyard ctl coordinator transfer`"
+        }
+        _ => return Ok(()),
+    };
+    Err(PlacementError::System { region: region.id(), why })
+}
+
 /// An operator for an admin request, all but for `Scatter`, which needs to know the region's group.
 pub(crate) fn propose(
     context: Context<'_>,
@@ -197,7 +212,9 @@ fn merge(
     if !context.policy.rules.may_merge(&region.descriptor.range, &target.descriptor.range) {
         return Err(refused("the border of a rule lies between them"));
     }
-    if target.is_joint() || region.is_joint() {
+    // The plan moves only voters. Beside a learner it would end with other members than the neighbour has.
+    let is_changing = |region: &RegionReport| region.descriptor.peers.iter().any(|peer| peer.role != PeerRole::Voter);
+    if is_changing(target) || is_changing(region) {
         return Err(refused("the members of one of them are changing"));
     }
     if context.controller.occupant(into).is_some() {

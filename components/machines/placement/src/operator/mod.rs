@@ -167,13 +167,25 @@ impl Operator {
 
     /// Works out its `shifts` from a report that the table has already.
     fn count_shifts(&mut self, region: &RegionReport, rates: Rates) {
+        // No score sees the system region (C1).
+        if region.is_system() {
+            return;
+        }
         let successors = self.remaining().filter_map(|step| match step {
             Step::TransferLeader { to } => to.first(),
             _ => None,
         });
         let leader = successors.last().unwrap_or(&region.leader).store_id;
-        let members = self.stages.last().into_iter().flat_map(|stage| stage.after.peers());
-        self.shifts = Shift::towards(region, rates, members.map(|peer| peer.store_id), leader);
+        // From the report, and not from the plan: a split goes on although others have changed the members.
+        let mut members: Vec<StoreId> = region.stores().collect();
+        for step in self.remaining() {
+            match step {
+                Step::AddLearner { peer } if !members.contains(&peer.store_id) => members.push(peer.store_id),
+                Step::RemovePeer { peer } => members.retain(|store| *store != peer.store_id),
+                _ => {}
+            }
+        }
+        self.shifts = Shift::towards(region, rates, members.into_iter(), leader);
     }
 
     /// Whether it only moves a leadership.

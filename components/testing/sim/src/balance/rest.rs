@@ -28,7 +28,7 @@ const JITTER_PERCENT: u64 = 25;
 impl Simulation {
     /// Runs on a settled cluster, and changes nothing in it. A static cluster has no placement.
     pub(crate) fn check_rest(&self) -> Result<(), Wrong> {
-        if self.static_cluster.is_some() {
+        if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
             return Ok(());
         }
         let copy = self.ask_coordinator(|view| (view.placement().clone(), view.now()));
@@ -42,7 +42,7 @@ impl Simulation {
             config.merge_schedule_limit = 0;
         }
         placement.set_config(config);
-        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.clone());
+        let mut forecast = Forecast::new(placement, cluster, now, self.balance.swings.lock().clone());
         catch_up(&mut forecast)?;
         stay_at_rest(&mut forecast)
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{EntryType, Family};
+use engine::{EntryType, Family, meta};
 use layer::Mutation;
 use prost::Message as _;
 use proto::log::{
@@ -104,7 +104,8 @@ impl Replay {
     }
 
     fn execute_all(&mut self, version: u64, commands: Vec<Command>, outcome: &mut Outcome) {
-        outcome.commands.extend(commands.iter().map(command_hash));
+        // No client asks for the commands of the system region.
+        outcome.commands.extend(commands.iter().filter(|_| !self.descriptor.is_system()).map(command_hash));
         if version == self.descriptor.epoch.version && self.frozen.is_none() {
             commands.into_iter().for_each(|command| self.execute(command, outcome));
         }
@@ -218,8 +219,22 @@ impl Replay {
                 changes.into_iter().flatten().for_each(|change| self.make(change));
             }
             Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
-            None => {}
+            Some(command::Kind::Records(write)) if self.descriptor.is_system() => {
+                for change in write.changes {
+                    self.set_record(meta::record_key(self.descriptor.id, &change.key), change.value);
+                }
+            }
+            Some(command::Kind::Records(_)) | None => {}
         }
+    }
+
+    /// Sets or deletes a record of the system region, by its key in `meta`.
+    pub(super) fn set_record(&mut self, key: Bytes, value: Option<Bytes>) {
+        let place = (Family::Meta, key);
+        self.make(match value {
+            Some(value) => Change::Set(place, value),
+            None => Change::Remove(place),
+        });
     }
 
     fn compare_and_swap(&mut self, swap: CompareAndSwap) {

@@ -6,16 +6,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use node::route::ScanOptions;
 use node::serve::{Request, Response};
 use node::{Error, StaticNode};
 use store::{Found, Query, ReadAnswer, Scan};
-use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError};
+use txn::Oracle;
+use types::{Peer, PeerId, RegionDescriptor, RegionId, RequestError, Timestamp};
 
+use super::process::Processes;
 use crate::call::{Call, CallId, Reply, Route};
 use crate::cell::Outgoing;
+use crate::check::oracle::Given;
 use crate::guests::RemoteCall;
-use crate::simulation::Simulation;
+use crate::simulation::{Simulation, Wrong};
 use crate::trace::Kind;
 use crate::wire::{Cargo, Endpoint, Packet};
 
@@ -28,19 +32,41 @@ const TRY_AGAIN: RequestError = RequestError::NotLeader { region: WHOLE, leader:
 const CALLED: Kind = Kind { name: "call", numbers: "id" };
 
 impl Simulation {
+    /// The oracle that the transactions of a running member would have.
+    pub(crate) fn oracle_of(&mut self, at: usize) -> Option<Arc<dyn Oracle>> {
+        let store = self.nodes[at].store;
+        Some(self.cluster().processes.get(store)?.cluster.oracle())
+    }
+
+    /// A program at a member asks its oracle for a timestamp. The checker `answers` sees the answer.
+    pub(crate) fn ask_oracle(&mut self, at: usize, oracle: &dyn Oracle) -> Result<oneshot::Receiver<Timestamp>, Wrong> {
+        let (store, (sender, receiver)) = (self.nodes[at].store, oneshot::channel());
+        if let Some(network) = self.cluster().processes.get(store).map(|process| process.network) {
+            let (witness, reply) = (network.life.witness(), oracle.timestamps(1));
+            network.spawn(async move {
+                let Ok(last) = reply.await else { return };
+                witness(Given::Timestamps { last, count: 1 });
+                _ = sender.send(last);
+            });
+        }
+        self.run(at, true, |_, _| {}).map(|()| receiver)
+    }
+
     /// Sends a client's call to a member, or answers it in place of the coordinator.
     pub(crate) fn call_member(&mut self, id: CallId, call: Call) {
         let from = self.clients_endpoint();
         let answer = |reply| (from, Cargo::Reply { id, reply: Box::new(reply) });
         let (to, cargo) = match call {
             Call::Region { to, request, replica_read, .. } => {
-                let processes = self.cluster().processes.clone();
+                let (processes, may_grow) = (self.cluster().processes.clone(), self.cluster().growth.is_some());
                 let operation = RemoteCall::new(move |host| {
                     let Some(process) = processes.get(host.id()) else { return };
                     let (node, life) = (process.node, process.network.life.clone());
                     life.note(CALLED, &[id.0]);
                     process.network.spawn(async move {
-                        let result = operate(&node, request, replica_read).await.map_err(for_client);
+                        let result = operate(&node, may_grow.then_some(&processes), request, replica_read)
+                            .await
+                            .map_err(for_client);
                         life.give(Outgoing::Reply(id, Reply::Region(result)));
                     });
                 });
@@ -60,7 +86,13 @@ impl Simulation {
     }
 }
 
-async fn operate(node: &StaticNode, request: Request, replica_read: bool) -> Result<Response, Error> {
+/// `others` are all members, if this one may lack regions.
+async fn operate(
+    node: &StaticNode,
+    others: Option<&Processes>,
+    request: Request,
+    replica_read: bool,
+) -> Result<Response, Error> {
     let reader = if replica_read { node.replica() } else { node.reader() };
     match request {
         Request::Write(command) => node.writer().command(command).await.map(Response::Written),
@@ -71,11 +103,16 @@ async fn operate(node: &StaticNode, request: Request, replica_read: bool) -> Res
         Request::Read(Query::Scan(Scan { family, ranges, limit, .. })) => {
             let range = &ranges[0];
             // The client expects the pairs of one moment. A scan gives that if it stays within one region.
-            let find = || node.store().region_at(&range.start).map(|view| view.descriptor);
-            let region = find().ok_or(Error::Refused(TRY_AGAIN))?;
+            let find = |at_leaders| match others {
+                Some(others) => others.region_at(&range.start, at_leaders),
+                None => node.store().region_at(&range.start).map(|view| view.descriptor),
+            };
+            // A merge counts only when the leader has applied it, and a split as soon as any member has.
+            let region = find(true).ok_or(Error::Refused(TRY_AGAIN))?;
             let options = ScanOptions { family, limit, ..ScanOptions::default() };
             let pairs = reader.scan(range.intersect(&region.range), options).await?;
-            let is_same = find().is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
+            let is_same =
+                find(false).is_some_and(|now| (now.id, now.epoch.version) == (region.id, region.epoch.version));
             let found = Found::Pairs { exhausted: pairs.len() < limit, pairs };
             if is_same { Ok(Response::Read(ReadAnswer { region, found })) } else { Err(Error::Refused(TRY_AGAIN)) }
         }
