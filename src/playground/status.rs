@@ -62,13 +62,11 @@ pub struct RegionRow {
 /// What one store tells of itself.
 pub fn store_row(node: &StoreNode) -> RunningStoreRow {
     let store = node.handle();
-    let (counts, engines) = (store.counts(), store.engines());
-    // The store counts the system region too, which holds no keys (C1).
-    let system = store.system_region();
+    let (counts, engines) = (store.user_counts(), store.engines());
     RunningStoreRow {
         state: store.state(),
-        regions: counts.regions.saturating_sub(usize::from(system.is_some())),
-        leaders: counts.leaders.saturating_sub(usize::from(system.is_some_and(|view| view.role == Role::Leader))),
+        regions: counts.regions,
+        leaders: counts.leaders,
         disk_bytes: engines.log.statistics().disk_bytes + engines.state.statistics().disk_bytes,
         failure: node.failure(),
     }

@@ -15,15 +15,13 @@ use types::{KeyRange, NewRegionIds, RegionDescriptor, SafePoints, Timestamp};
 
 use crate::error::CoordinatorError;
 use crate::request::{Change, Reply, Request};
+use crate::routing::PAGE_REGIONS;
 use crate::store_info::{StoreHealth, StoreView};
 use crate::view::View;
 use crate::{Coordinator, ROUTE_PATIENCE, convert};
 
 /// Most region reports in one request (C6).
 pub(crate) const MAX_REPORTS: usize = 256;
-
-/// Most regions in one answer, so that a long list keeps no timestamp waiting (C6).
-const PAGE_REGIONS: usize = 256;
 
 type Outcome = Result<Told, CoordinatorError>;
 type Pending = BoxFuture<'static, Outcome>;

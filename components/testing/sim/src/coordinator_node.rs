@@ -1,4 +1,4 @@
-//! The process of a coordinator, single or hosted: what stores and clients say to it, and what it answers.
+//! The process of a coordinator, single or hosted: the requests of stores and clients, and its answers.
 //!
 //! Stores speak pdpb as in production, through the coordinator's own conversions.
 

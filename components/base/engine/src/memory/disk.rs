@@ -218,11 +218,6 @@ impl MemDisk {
         self.shared.log.lock().content().told()
     }
 
-    /// The roster in the log engine.
-    pub fn peek_roster(&self) -> Option<Bytes> {
-        self.shared.log.lock().content().roster()
-    }
-
     /// Whether releases without system regions would refuse the disk.
     pub fn is_format_raised(&self) -> bool {
         self.shared.log.lock().is_format_raised

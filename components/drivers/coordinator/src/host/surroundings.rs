@@ -24,7 +24,7 @@ pub struct Surroundings {
     pub logger: Logger,
 }
 
-/// Takes commands to stores. Must be short and must not block; what it cannot deliver is lost, and given again later.
+/// Takes commands to stores. Must be short and must not block. A command that is not delivered is given again later.
 pub trait CommandSink: Send + Sync + 'static {
     /// Takes a command for the store of its leader.
     fn command(&self, command: RegionCommand);

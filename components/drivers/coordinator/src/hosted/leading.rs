@@ -55,8 +55,9 @@ async fn announce(shared: &Shared, coordinator: &Coordinator) {
     let (mut recorded, mut digests, mut cursor) = (Recorded::default(), BTreeMap::new(), StoreId(0));
     let mut meetings = FuturesUnordered::new();
     loop {
-        let (id, roster) = shared.until(&|state| state.known.id().zip(state.known.roster().cloned())).await;
-        let digest = Some(roster.digest());
+        let (id, roster, digest) = shared
+            .until(&|state| Some((state.known.id()?, state.known.roster().cloned()?, state.known.digest())))
+            .await;
         let others = roster.live().map(|(store, _)| store).filter(|store| *store != id);
         let (mut outdated, mut due): (Vec<_>, Vec<_>) = others.partition(|store| recorded.reported.contains(store));
         outdated.retain(|store| digests.get(store) != Some(&digest));

@@ -228,11 +228,6 @@ impl Hosted {
         self.0.read(|state| state.known.roster().cloned())
     }
 
-    /// Ends as soon as there is a roster.
-    pub fn next_roster(&self) -> BoxFuture<'static, Arc<Roster>> {
-        self.until(|state| state.known.roster().cloned())
-    }
-
     /// The address of a store, by the roster.
     pub fn address_of(&self, store: StoreId) -> Option<String> {
         self.0.read(|state| state.known.roster()?.address_of(store).map(str::to_owned))

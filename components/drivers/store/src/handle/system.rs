@@ -1,19 +1,29 @@
 //! The functions of a store's handle for the system region, and for the coordinator that lives beside its leader.
 
-use region::{Proposal, Request};
+use region::{Proposal, Request, Role};
 use types::system::check_birth;
 use types::{
     Growth, KeyRange, RecordChanges, Records, RegionDescriptor, RegionId, RequestError, RequestHeader, Responder, Term,
     WriteResponder,
 };
 
-use super::{RegionView, StoreHandle};
+use super::{RegionView, StoreCounts, StoreHandle};
 use crate::error::StoreError;
 
 impl StoreHandle {
     /// The system region, if the store has a peer of it.
     pub fn system_region(&self) -> Option<RegionView> {
         self.shared.regions.table().system()
+    }
+
+    /// [`counts`](Self::counts) for people: `regions` and `leaders` are without the system region, which holds no keys (C1).
+    pub fn user_counts(&self) -> StoreCounts {
+        let mut counts = self.counts();
+        if let Some(system) = self.system_region() {
+            counts.regions = counts.regions.saturating_sub(1);
+            counts.leaders = counts.leaders.saturating_sub(usize::from(system.role == Role::Leader));
+        }
+        counts
     }
 
     /// [`regions`](Self::regions), and behind them the system region.

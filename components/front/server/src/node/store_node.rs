@@ -269,7 +269,7 @@ async fn start(
     let forwarder = Forwarder::new(security.clone(), {
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
         move |address| match hosted.roster() {
-            Some(roster) => roster.stores.values().any(|store| !store.is_removed && store.address == address),
+            Some(roster) => roster.live().any(|(_, store)| store.address == address),
             None => addresses.is_store(address),
         }
     });

@@ -130,10 +130,7 @@ impl StatusSource for StoreStatus {
     }
 
     fn status(&self) -> Value {
-        let (ident, counts, leaderless) = (self.store.ident(), self.store.counts(), self.store.leaderless());
-        // People count the regions with their keys (C1).
-        let system = self.store.system_region();
-        let leads_system = system.as_ref().is_some_and(|view| view.role == ::region::Role::Leader);
+        let (ident, counts, leaderless) = (self.store.ident(), self.store.user_counts(), self.store.leaderless());
         let mut status = json!({
             "version": self.version,
             "cluster_id": ident.cluster.0,
@@ -141,8 +138,8 @@ impl StatusSource for StoreStatus {
             "kind": self.store.kind().name(),
             "state": if self.store.is_removed() { "removed" } else { state_name(self.store.state()) },
             "start_timestamp": self.start_timestamp,
-            "regions": counts.regions.saturating_sub(system.is_some().into()),
-            "leaders": counts.leaders.saturating_sub(leads_system.into()),
+            "regions": counts.regions,
+            "leaders": counts.leaders,
             "replaying": counts.replaying,
             "disk_full": self.store.disk().is_full,
             super::LEADERLESS: super::first_ids(&leaderless),

@@ -148,7 +148,7 @@ impl RegionReport {
         let RegionDescriptor { id, range, epoch, peers } = &*self.descriptor;
         let checks = [
             (*id == RegionId(0), "its id must not be 0"),
-            (range.is_empty() && !self.is_system(), "its range must hold a key"),
+            (!range.fits_a_region(), "its range must hold a key"),
             (epoch.version == 0 || epoch.conf_ver == 0, "its epoch must begin at 1"),
             (self.stores().collect::<BTreeSet<_>>().len() != peers.len(), "it must have one peer on a store at most"),
             (

@@ -40,8 +40,8 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {
 }
 
 fn addresses(roster: &Roster) -> Vec<Address> {
-    let stores = roster.stores.iter().filter(|(_, entry)| !entry.is_removed);
-    stores
+    roster
+        .live()
         .map(|(store, entry)| Address {
             id: store.0,
             address: entry.address.clone(),
