@@ -10,6 +10,8 @@ use bytes::Bytes;
 use tikv_client::{ColumnFamily, RawClient};
 use tokio::task::JoinSet;
 
+use super::errors::Errors;
+
 /// Keys begin with one of these, so that they lie in all regions of the default shape.
 const REGIONS: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
 /// Keys that are read by one request.
@@ -23,6 +25,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
 pub struct Ledger {
     writers: JoinSet<Page>,
     is_over: Arc<AtomicBool>,
+    errors: Arc<Errors>,
 }
 
 /// What was written, and which of it was acknowledged.
@@ -35,12 +38,18 @@ pub struct Page {
 impl Ledger {
     /// Starts writers that make a pause after each write.
     pub fn start(client: &RawClient, writers: u64, pause: Duration) -> Self {
-        let is_over = Arc::new(AtomicBool::new(false));
+        let (is_over, errors) = Default::default();
         let mut set = JoinSet::new();
         for writer in 0..writers {
-            set.spawn(write(client.with_cf(ColumnFamily::Write), writer, pause, Arc::clone(&is_over)));
+            set.spawn(write(
+                client.with_cf(ColumnFamily::Write),
+                writer,
+                pause,
+                Arc::clone(&is_over),
+                Arc::clone(&errors),
+            ));
         }
-        Self { writers: set, is_over }
+        Self { writers: set, is_over, errors }
     }
 
     /// Ends the writers.
@@ -52,11 +61,12 @@ impl Ledger {
             page.acknowledged.extend(written.acknowledged);
             page.unknown.extend(written.unknown);
         }
+        println!("errors of the ledger's writers:{}", self.errors);
         page
     }
 }
 
-async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<AtomicBool>) -> Page {
+async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<AtomicBool>, errors: Arc<Errors>) -> Page {
     let mut page = Page::default();
     for number in 0_u64.. {
         if is_over.load(Ordering::Relaxed) {
@@ -66,7 +76,8 @@ async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<Ato
         let (key, value) = (format!("{region}/{writer}/{number}"), value(writer, number));
         match client.put(key.clone(), value.clone()).await {
             Ok(()) => drop(page.acknowledged.insert(key, value)),
-            Err(_) => {
+            Err(error) => {
+                errors.add(&error);
                 page.unknown.insert(key, value);
                 tokio::time::sleep(PAUSE_AFTER_ERROR).await;
             }

@@ -15,8 +15,8 @@
 // Each of the tests that share this uses a part of it.
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 use types::KeyRange;
 use types::seed::Rng;
 
+use crate::support::errors::Errors;
 use crate::support::history::{History, Operations};
 use crate::support::settings;
 use crate::support::wait::until;
@@ -73,7 +74,7 @@ struct Shared {
     history: History,
     counts: Counts,
     is_over: AtomicBool,
-    errors: Mutex<BTreeMap<String, u64>>,
+    errors: Errors,
 }
 
 impl Load {
@@ -101,7 +102,7 @@ impl Load {
             history: History::default(),
             counts: Counts::default(),
             is_over: AtomicBool::new(false),
-            errors: Mutex::default(),
+            errors: Errors::default(),
         });
         let mut set = JoinSet::new();
         for (number, client) in clients.iter().enumerate() {
@@ -129,7 +130,7 @@ impl Load {
         until("requests are answered", async || {
             let answered = self.answered();
             let last =
-                || format!("{answered} of {target} were ({}); errors: {}", self.shared.counts, self.shared.errors());
+                || format!("{answered} of {target} were ({}); errors: {}", self.shared.counts, self.shared.errors);
             (answered >= target).then_some(()).ok_or_else(last)
         })
         .await;
@@ -151,7 +152,7 @@ impl Load {
             let value = fresh.get(register.clone()).await.expect("the cluster serves at the end");
             self.shared.history.read(begin, [(register, value.map(text))]);
         }
-        let errors = self.shared.errors();
+        let errors = self.shared.errors.to_string();
         let shared = Arc::into_inner(self.shared).expect("the workers have ended");
         Finished { operations: shared.history.into_operations(), counts: shared.counts, errors }
     }
@@ -171,16 +172,9 @@ impl Shared {
         PREFIXES.iter().flat_map(move |prefix| (0..owners).map(move |owner| register(prefix, owner)))
     }
 
-    fn errors(&self) -> String {
-        let errors = self.errors.lock().unwrap();
-        errors.iter().map(|(error, count)| format!("\n  {count} × {error}")).collect()
-    }
-
     async fn failed(&self, count: &AtomicU64, error: &impl fmt::Display) {
         count.fetch_add(1, Ordering::Relaxed);
-        // The first line's beginning tells kinds apart; whole messages hold keys and addresses.
-        let kind: String = error.to_string().chars().take(80).collect();
-        *self.errors.lock().unwrap().entry(kind).or_default() += 1;
+        self.errors.add(error);
         tokio::time::sleep(PAUSE_AFTER_ERROR).await;
     }
 }

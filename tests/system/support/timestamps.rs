@@ -1,7 +1,7 @@
 //! Timestamps from the coordinator: each is above all that were known when it was asked for, and none is given twice.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Cluster;
+use super::errors::Errors;
 
 /// A client whose coordinator is gone may wait for it without end; a fresh one finds the next.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,7 +27,7 @@ struct Shared {
     endpoints: Vec<String>,
     config: tikv_client::Config,
     seen: Mutex<Seen>,
-    failed: AtomicUsize,
+    errors: Errors,
     is_over: AtomicBool,
 }
 
@@ -58,7 +59,7 @@ impl Timestamps {
             endpoints: cluster.endpoints(),
             config: cluster.tikv_config(),
             seen: Mutex::default(),
-            failed: AtomicUsize::new(0),
+            errors: Errors::default(),
             is_over: AtomicBool::new(false),
         });
         let mut set = JoinSet::new();
@@ -77,7 +78,8 @@ impl Timestamps {
         while let Some(ended) = self.askers.join_next().await {
             ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         }
-        (self.shared.seen.lock().unwrap().0.len(), self.shared.failed.load(Ordering::Relaxed))
+        println!("errors of the requests for timestamps:{}", self.shared.errors);
+        (self.shared.seen.lock().unwrap().0.len(), self.shared.errors.count())
     }
 }
 
@@ -98,8 +100,9 @@ impl Shared {
     async fn ask(&self, client: &TransactionClient) -> bool {
         let newest = self.seen.lock().unwrap().newest();
         let answer = timeout(ANSWER_TIMEOUT, client.current_timestamp()).await;
-        self.failed.fetch_add(matches!(answer, Ok(Err(_))).into(), Ordering::Relaxed);
-        let Ok(Ok(timestamp)) = answer else { return false };
+        let Ok(Ok(timestamp)) = answer.map(|answer| answer.inspect_err(|error| self.errors.add(error))) else {
+            return false;
+        };
         let timestamp = ((timestamp.physical as u64) << 18) | timestamp.logical as u64;
         let added = self.seen.lock().unwrap().add(timestamp, newest);
         added.unwrap_or_else(|found| panic!("{found}"));
