@@ -45,6 +45,7 @@ pub(super) struct Hosting {
     pub(super) hosted: Hosted,
     /// For the main port, before the store has an ident and afterwards: the coordinator's services, `Cluster`, and `init`.
     pub(super) routes: Routes,
+    pub(super) services: PdServices,
     pub(super) metrics: HostedMetrics,
 }
 
@@ -91,7 +92,7 @@ impl Hosting {
         let metrics = HostedMetrics::new(hosted.clone(), Arc::clone(&machine.metrics), registry, watch);
         let services = PdServices::hosted(hosted.clone(), seeds, security.clone(), machine).guarded(guard.clone());
         let routes = services.routes().add_service(ClusterService::server(hosted.clone())).into_axum_router();
-        Ok(Self { hosted, routes: routes.merge(founder.routes(guard)).into(), metrics })
+        Ok(Self { hosted, routes: routes.merge(founder.routes(guard)).into(), services, metrics })
     }
 }
 

@@ -39,6 +39,7 @@ use crate::config::{Config, RaftstoreConfig, ServerConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, KvConfig, TikvService};
 use crate::moves::Splits;
+use crate::pd::PdServices;
 use crate::status::{CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
@@ -53,6 +54,7 @@ pub struct StoreNode {
     serving: Serving,
     store: StoreHandle,
     hosted: Hosted,
+    services: PdServices,
 }
 
 impl StoreNode {
@@ -81,9 +83,9 @@ impl StoreNode {
     ) -> Result<Self, NodeError> {
         config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let (started, hosted) = runtime.block_on(start(config, registry, logger, &runtime, through))?;
+        let (started, hosted, services) = runtime.block_on(start(config, registry, logger, &runtime, through))?;
         let store = started.running.handle();
-        Ok(Self { serving: Serving::new(runtime, started), store, hosted })
+        Ok(Self { serving: Serving::new(runtime, started), store, hosted, services })
     }
 
     /// The store.
@@ -123,7 +125,13 @@ impl StoreNode {
     /// When the last flush fails; nothing that was acknowledged is lost by that.
     pub fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
         // First: clients find the next leaders of the other regions through the coordinator (C6).
-        self.serving.block_on(async { self.hosted.hand_over().await });
+        self.serving.block_on(async {
+            self.hosted.hand_over().await;
+            // Before the port closes, because it forwards the requests of the clients that have just chosen this server.
+            if self.hosted.leader().is_none_or(|leader| leader.store != self.store_id()) {
+                self.services.let_clients_search().await;
+            }
+        });
         self.serving.stop(progress)
     }
 
@@ -139,7 +147,7 @@ async fn start(
     logger: &Logger,
     runtime: &NodeRuntime,
     through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
-) -> Result<(Started, Hosted), NodeError> {
+) -> Result<(Started, Hosted, PdServices), NodeError> {
     let server = &config.server;
     let started = unix_seconds();
     let security = config.security.open(server.advertised(), logger)?;
@@ -180,7 +188,7 @@ async fn start(
         watch,
         logger,
     };
-    let Hosting { hosted, routes, metrics: hosted_metrics } = Hosting::open(parts).await?;
+    let Hosting { hosted, routes, services, metrics: hosted_metrics } = Hosting::open(parts).await?;
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
@@ -301,7 +309,11 @@ async fn start(
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
-    Ok((Started { running, address: main.advertised, status_address: side.advertised, failed, logger }, hosted))
+    Ok((
+        Started { running, address: main.advertised, status_address: side.advertised, failed, logger },
+        hosted,
+        services,
+    ))
 }
 
 fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {

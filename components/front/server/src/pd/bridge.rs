@@ -37,7 +37,7 @@ struct Shared {
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
     around: Surroundings,
-    /// When the single coordinator has last named itself as the leader.
+    /// When a client may last have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
     /// Becomes true when the streams must end.
     closing: watch::Sender<bool>,
@@ -73,13 +73,16 @@ impl Bridge {
 
     /// The members of the coordinator, with this process as their leader.
     pub(super) fn members(&self) -> Result<Members, CoordinatorError> {
+        self.note_search();
         match &self.0.home {
-            Home::Single(_, member) => {
-                *self.0.named_at.lock() = Some(self.now());
-                Ok(Members::alone(member.clone()))
-            }
+            Home::Single(_, member) => Ok(Members::alone(member.clone())),
             Home::Store(relay) => Members::of_store(relay).ok_or(CoordinatorError::NotLeader),
         }
+    }
+
+    /// Notes an answer to `GetMembers`. The client may keep its connection to this process, even if the answer names another leader.
+    pub(super) fn note_search(&self) {
+        *self.0.named_at.lock() = Some(self.now());
     }
 
     fn coordinator(&self) -> Result<&Coordinator, CoordinatorError> {
@@ -123,11 +126,7 @@ impl Bridge {
         // The receiver is gone when the client went away.
         let reply = Reply::new(move |outcome| drop(tell.send(outcome)));
         self.coordinator()?.request(make(reply));
-        let outcome = told.await.unwrap_or(Err(CoordinatorError::Undetermined));
-        if matches!(outcome, Err(CoordinatorError::NotLeader)) {
-            self.let_clients_search().await;
-        }
-        outcome
+        self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::Undetermined))).await
     }
 
     /// Looks at the coordinator's state. `look` runs while the coordinator stands still: it takes what it needs, and
@@ -139,15 +138,19 @@ impl Bridge {
         let (tell, told) = oneshot::channel();
         self.coordinator()?.query(move |view| drop(tell.send(view.and_then(query))));
         // A coordinator that is lost drops the question.
-        let outcome = told.await.unwrap_or(Err(CoordinatorError::NotLeader));
-        if matches!(outcome, Err(CoordinatorError::NotLeader)) {
+        self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
+    }
+
+    /// Delays the refusal of a single coordinator that has just been sealed. A store forwards the request instead.
+    async fn delay_refusal<T>(&self, outcome: Result<T, CoordinatorError>) -> Result<T, CoordinatorError> {
+        if matches!(outcome, Err(CoordinatorError::NotLeader)) && self.relay().is_none() {
             self.let_clients_search().await;
         }
         outcome
     }
 
-    /// Delays a refusal of a coordinator that has just been sealed, until every client is willing to look for its successor.
-    async fn let_clients_search(&self) {
+    /// Waits until every client of this process is willing to look for another leader.
+    pub(super) async fn let_clients_search(&self) {
         let named_at = *self.0.named_at.lock();
         if let Some(at) = named_at {
             Box::pin(tokio::time::sleep((at + SEARCH_PAUSE).since(self.now()))).await;

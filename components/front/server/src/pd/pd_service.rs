@@ -77,6 +77,7 @@ impl Pd for PdService {
         // Idle clients know only this address.
         if let Some(successor) = (self.successor)() {
             let members = successor.get_members().await;
+            self.bridge.note_search();
             return members.map(Response::new).map_err(|error| Status::unavailable(format!("not leader: {error}")));
         }
         self.bridge.call(CoordinatorRequest::Members, request, stores::members).await

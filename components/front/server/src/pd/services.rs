@@ -131,6 +131,11 @@ impl PdServices {
         self.bridge.commands()
     }
 
+    /// Waits until every client of this process is willing to look for another leader; at most 1.2 s.
+    pub async fn let_clients_search(&self) {
+        self.bridge.let_clients_search().await;
+    }
+
     /// Ends all streams, now and in future: a server that stops gently waits for them. Other calls are still answered.
     pub fn close(&self) {
         self.bridge.close();

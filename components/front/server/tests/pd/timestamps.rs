@@ -1,10 +1,12 @@
 //! Timestamps only grow, whoever asks, on however many streams, across restarts.
 
+use std::time::{Duration, Instant};
+
 use proto::pdpb::*;
 use testkit::wait::eventually;
 use tonic::Code;
 
-use super::common::{Port, START_MS, Talk, header, soon, talk};
+use super::common::{MemJournal, Port, START_MS, Talk, header, soon, talk};
 
 fn request(count: u32) -> TsoRequest {
     TsoRequest { header: header(), count, dc_location: "global".to_owned() }
@@ -134,4 +136,18 @@ async fn the_minimum_is_a_timestamp_of_its_own() {
     let answer = soon(client.get_min_ts(GetMinTsRequest { header: header() })).await.unwrap().into_inner();
     let timestamp = answer.timestamp.unwrap();
     assert!((timestamp.physical as u64) << 18 | timestamp.logical as u64 > before);
+}
+
+/// TiKV's client for Rust keeps its connection although the answer names a successor, and searches at most once a second.
+#[tokio::test]
+async fn a_sealed_coordinator_refuses_no_client_that_has_just_searched() {
+    let successor = Port::start().await;
+    let pd = client::PdClient::connect(client::PdConfig::new([successor.address.clone()]), observe::discard_logger());
+    let pd = soon(pd).await.unwrap();
+    let sealed = Port::idle(MemJournal::default(), |services| services.succeeded_by(move || Some(pd.clone()))).await;
+    let mut client = sealed.client().await;
+    soon(client.get_members(GetMembersRequest::default())).await.unwrap();
+    let searched = Instant::now();
+    let refusal = soon(client.tso(futures::stream::iter([request(1)]))).await.unwrap_err();
+    assert!(refusal.code() == Code::Unavailable && searched.elapsed() > Duration::from_secs(1), "{refusal}");
 }
