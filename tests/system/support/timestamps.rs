@@ -100,9 +100,10 @@ impl Shared {
     async fn ask(&self, client: &TransactionClient) -> bool {
         let newest = self.seen.lock().unwrap().newest();
         let answer = timeout(ANSWER_TIMEOUT, client.current_timestamp()).await;
-        let Ok(Ok(timestamp)) = answer.map(|answer| answer.inspect_err(|error| self.errors.add(error))) else {
-            return false;
-        };
+        if let Ok(Err(error)) = &answer {
+            self.errors.add(error);
+        }
+        let Ok(Ok(timestamp)) = answer else { return false };
         let timestamp = ((timestamp.physical as u64) << 18) | timestamp.logical as u64;
         let added = self.seen.lock().unwrap().add(timestamp, newest);
         added.unwrap_or_else(|found| panic!("{found}"));
