@@ -116,7 +116,7 @@ fn run(jobs: Vec<Job>, show_output: bool) -> Report {
         for (lane, queue) in &queues {
             for worker in 0..lane.workers(cores) {
                 // The clusters take longest, and leave CPU time unused once all computing has ended.
-                let helps = *lane == Lane::Computing && worker == 0;
+                let helps = *lane == Lane::Computing && worker < 2;
                 let later = queues.iter().filter(move |(other, _)| helps && *other == Lane::Processes);
                 let jobs = std::iter::once(queue).chain(later.map(|(_, queue)| queue)).flat_map(|queue| {
                     std::iter::from_fn(|| queue.lock().expect("no worker panics with the lock").next())
