@@ -22,13 +22,13 @@ endif
 RELEASE :=
 CARGO := scripts/cargo
 
-.PHONY: help run dashboards test chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards test s3 chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
   | sed -nE 's/.*"executable":"([^"]+)".*/\1/p' | tail -n 1
 # The program needs neither the simulator nor what embedded stores have between processes.
-PROGRAM = program=$$($(call executable,$(RELEASE) --bin raftyard --no-default-features --features cli))
+PROGRAM = program=$$($(call executable,$(RELEASE) --bin raftyard --no-default-features --features cli$(if $(RELEASE), --features s3)))
 # Tools and tests select the whole workspace. Their crates then have the same features, and are built once.
 SIMULATOR = simulator=$$($(call executable,--workspace --example raftyard-sim)); "$$simulator"
 RUNNER = runner=$$($(call executable,--workspace --example run-tests)); "$$runner"
@@ -62,14 +62,19 @@ endif
 test: setup ## run all tests, or those of CRATE=region; ARGS has parts of tests' names, --show-output, --list or --no-run
 	@$(RUNNER) $(ARGS) -- $(CARGO_FLAGS) $(FEATURES) $(if $(CRATE),$(SELECTION),--workspace)
 
+s3: setup ## lint and test the folders in S3, against a server on loopback; only builds for production have them
+	$(CARGO) clippy $(CARGO_FLAGS) --package raftyard-folders --features s3 --all-targets -- -D warnings
+	$(CARGO) test $(CARGO_FLAGS) --package raftyard-folders --features s3
+
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh seeds; CHAOS_SEED and CHAOS_NETWORK choose what exactly
 	CHAOS_MINUTES=$(if $(CHAOS_NETWORK),$(MINUTES),$$(( $(MINUTES) - $(MINUTES) / 3 ))) $(SYSTEM_TESTS) chaos:: $(ARGS)
 	@# Then stores come and go, and the other tests with a seed or a large load run once; a network is a wish for the test above.
 	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member --example bank; \
-	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: embedding:: bank:: regions_split_and_move a_transaction_of_100_mb $(ARGS))
+	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: backups:: embedding:: bank:: regions_split_and_move a_transaction_of_100_mb $(ARGS))
 	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members)
+	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- backups::)
 
 balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
@@ -111,7 +116,7 @@ lint: setup ## check formatting and lints; changes nothing
 	cargo fmt --all --check
 	$(CARGO) clippy $(CARGO_FLAGS) $(FEATURES) --workspace --all-targets -- -D warnings
 
-verify: lint ## the same, and check documentation, layers and dependencies
+verify: lint s3 ## the same, and check S3, documentation, layers and dependencies
 	@# With an example, the dependencies have the features of the tests, and clippy has checked them already.
 	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(CARGO_FLAGS) $(FEATURES) --workspace --lib --example run-tests --no-deps --document-private-items
 	$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test tools

@@ -178,6 +178,11 @@ impl Service {
         (0..REPLICAS).map(|at| self.directory.join(format!("store-{at}")))
     }
 
+    /// Where clients begin.
+    pub fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
     /// The stores and the coordinator.
     pub fn processes(&self) -> &[Process] {
         &self.processes

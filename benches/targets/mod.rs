@@ -1,5 +1,6 @@
 //! What is measured, id by id.
 
+mod backups;
 mod bytes_written;
 mod embedded;
 mod garbage;
@@ -56,6 +57,7 @@ pub const ALL: &[Target] = &[
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
+    Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },
     Target { id: "TXN", what: "transactions against raw requests, and against etcd", measure: transactions::measure },
     Target {
         id: "TSO",

@@ -131,7 +131,7 @@ fn send(snapshot: Arc<BuiltSnapshot>, transfer: Transfer, to: &Receptions) -> Re
 }
 
 /// Copies every file of a folder, and syncs each copy.
-fn copy(from: &Path, to: &Path) -> Result<(), String> {
+pub(super) fn copy(from: &Path, to: &Path) -> Result<(), String> {
     std::fs::create_dir_all(to).map_err(words)?;
     for entry in std::fs::read_dir(from).map_err(words)? {
         let entry = entry.map_err(words)?;

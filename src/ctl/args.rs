@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use net::{CertificateFiles, Security};
 use overview::Ailment;
 
+use super::backup::BulkCommand;
 use super::data::DataCommand;
 use super::error::CtlError;
 
@@ -92,7 +93,7 @@ const NOTES: &str = "\
 Keys and values: printable ASCII stands for itself; \\xHH is a byte in hex, \\ooo one in octal; \\n, \\r, \\t, \\\", \\' and \\\\ are \
 what they are in C. With --hex they are two digits a byte.
 
-Exit status: 0 success, 1 invalid answer, 2 invalid arguments, 3 the coordinator or a store cannot be reached, 4 refused, 5 no such key, \
+Exit status: 0 success, 1 invalid answer or damaged file, 2 invalid arguments, 3 the coordinator or a store cannot be reached, 4 refused, 5 no such key, \
 6 `health` found problems.";
 
 /// The commands.
@@ -166,6 +167,8 @@ pub enum CtlCommand {
     },
     /// Show or change the settings of placement.
     Config(ConfigArgs),
+    #[command(flatten)]
+    Bulk(BulkCommand),
 }
 
 impl CtlCommand {

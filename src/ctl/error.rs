@@ -2,6 +2,7 @@
 
 use std::io;
 
+use backup::BackupError;
 use client::admin::AskError;
 pub use client::admin::Whom;
 use types::{ClusterKind, ErrorCode, StoreId};
@@ -31,6 +32,9 @@ pub enum CtlError {
     /// A key was not read or written.
     #[error(transparent)]
     Data(#[from] DataError),
+    /// A backup, a restore, an import or an export has failed.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
@@ -118,6 +122,7 @@ impl CtlError {
         ErrorCode(match self {
             Self::Ask(error) => return error.code(),
             Self::Data(error) => return error.code(),
+            Self::Backup(error) => return error.code(),
             Self::Key(_) => "RY-CTL-001",
             Self::Usage(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
@@ -144,7 +149,17 @@ impl From<CtlError> for Failure {
         match &error {
             CtlError::Key(_) | CtlError::Usage(_) | CtlError::RuleFile(_) => Self::configuration(&error, code),
             CtlError::Data(error) => error.failure(),
-            CtlError::Io(_) => Self::failed(&error, code),
+            CtlError::Backup(BackupError::Usage(_) | BackupError::Line { .. } | BackupError::NoBackup(_)) => {
+                Self::configuration(&error, code)
+            }
+            CtlError::Backup(BackupError::NotServed(_)) => Self::with_status(&error, code, STATUS_UNREACHABLE),
+            CtlError::Backup(
+                BackupError::NotEmpty(_)
+                | BackupError::WrongKind { .. }
+                | BackupError::HasData { .. }
+                | BackupError::Refused(_),
+            ) => Self::with_status(&error, code, STATUS_REFUSED),
+            CtlError::Backup(_) | CtlError::Io(_) => Self::failed(&error, code),
             CtlError::NotReady { .. } | CtlError::Unfinished(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Declined
             | CtlError::NotFounded

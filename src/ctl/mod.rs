@@ -8,6 +8,7 @@
 //! written and what the program ends with.
 
 mod args;
+mod backup;
 mod config;
 mod confirm;
 mod coordinator;
@@ -127,6 +128,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
+        CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,

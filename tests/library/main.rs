@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod backups;
 #[expect(dead_code, reason = "only the example's tests run here")]
 #[path = "../../examples/bank.rs"]
 mod bank;

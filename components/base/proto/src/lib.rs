@@ -45,10 +45,15 @@ mod raftyard {
         remote = "raftyard.remote";
         /// Requests of transactions beyond `kvrpcpb`, and the service that carries the calls of a layer.
         txn = "raftyard.txn";
+        /// How a backup reads a region.
+        backup = "raftyard.backup";
     }
 }
 
-pub use raftyard::{cluster, coordinator, log, members, remote, transport, txn};
+pub use raftyard::{backup, cluster, coordinator, log, members, remote, transport, txn};
+
+/// The generator derives this for no message with a list of messages.
+impl Eq for backup::Page {}
 
 packages! {
     /// Stores, regions and peers.

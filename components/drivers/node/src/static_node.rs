@@ -18,7 +18,7 @@ use crate::members::agreement::layer_in_words;
 use crate::members::{
     Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox,
 };
-use crate::route::{DistantRegions, Reader, Routing, Timers, Writer};
+use crate::route::{DistantRegions, OneRegion, Reader, Routing, Timers, Writer};
 
 /// What a member gets from the program that opens it.
 pub struct Environment {
@@ -210,6 +210,11 @@ impl StaticNode {
     /// Writes, splits and changes of members.
     pub fn writer(&self) -> &Writer {
         &self.writer
+    }
+
+    /// Requests to single regions, for backups and restores.
+    pub fn one_region(&self) -> OneRegion {
+        OneRegion(self.routing.clone())
     }
 
     /// Why the store has stopped by itself, or why the other members refuse it.

@@ -15,6 +15,7 @@ use crate::env::Env;
 use crate::error::StoreError;
 use crate::lifecycle::Lifecycle;
 use crate::peer::Router;
+use crate::reads::Reads;
 use crate::regions::Regions;
 use crate::shared::Shared;
 use crate::snapshots::Snapshots;
@@ -31,6 +32,7 @@ pub(crate) struct Upkeep {
     disk: Arc<DiskWatch>,
     watermark: Arc<Watermark>,
     snapshots: Arc<Snapshots>,
+    reads: Arc<Reads>,
     lifecycle: Arc<Lifecycle>,
     /// What the log engine had written when the state engine was last flushed.
     log_bytes_at_flush: u64,
@@ -38,8 +40,8 @@ pub(crate) struct Upkeep {
 
 impl Upkeep {
     pub(crate) fn new(shared: &Shared) -> Self {
-        let Shared { env, regions, router, disk, watermark, snapshots, lifecycle, .. } = shared.clone();
-        Self { env, regions, router, disk, watermark, snapshots, lifecycle, log_bytes_at_flush: 0 }
+        let Shared { env, regions, router, disk, watermark, snapshots, reads, lifecycle, .. } = shared.clone();
+        Self { env, regions, router, disk, watermark, snapshots, reads, lifecycle, log_bytes_at_flush: 0 }
     }
 
     /// One pass: forces a flush when too much is behind the watermark, then deletes what it has passed.
@@ -51,6 +53,7 @@ impl Upkeep {
         self.env.engines.log.set_low_on_space(is_short);
         self.env.engines.state.set_low_on_space(is_short);
         self.snapshots.expire(now);
+        self.reads.expire_exports(now);
         if self.must_flush(now) {
             self.flush()?;
         }

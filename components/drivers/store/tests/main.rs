@@ -5,6 +5,7 @@
 mod bootstrap;
 mod catch_up;
 mod entry_size;
+mod exports;
 mod faults;
 mod full_disk;
 mod idle_logs;

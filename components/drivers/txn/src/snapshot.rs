@@ -16,6 +16,8 @@ use crate::resolver::resolve;
 const FIRST_PAGE_PAIRS: usize = 128;
 const MAX_PAGE_PAIRS: usize = 4096;
 const PAGE_BYTES: usize = 4 << 20;
+/// A few short pairs say little about the next ones, so a page is at most so many times as long as the last one.
+const GROWTH: usize = 32;
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 
@@ -27,6 +29,13 @@ pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 pub struct Snapshot {
     cluster: Cluster,
     timestamp: Timestamp,
+}
+
+/// A scan ends with the page that reaches `pairs` or `bytes`.
+struct Limits {
+    first_page: usize,
+    pairs: usize,
+    bytes: usize,
 }
 
 /// The locks that one read has met.
@@ -74,6 +83,13 @@ impl Snapshot {
     /// The last `limit` pairs of a range, from the largest key down.
     pub async fn scan_back(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         self.read_range(range, limit, Direction::Backward).await
+    }
+
+    /// The first pairs of a range, as a rule a few megabytes of them, and the rest of the range.
+    pub async fn scan_page(&self, range: KeyRange) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), Error> {
+        // The first request only learns the sizes, because the values may be large.
+        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_PAIRS, bytes: PAGE_BYTES / 4 };
+        self.read_pages(range, limits, Direction::Forward).await
     }
 
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
@@ -128,10 +144,23 @@ impl Snapshot {
         limit: usize,
         direction: Direction,
     ) -> BoxFuture<'_, Result<Pairs, Error>> {
+        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: limit, bytes: usize::MAX };
+        Box::pin(async move { Ok(self.read_pages(range, limits, direction).await?.0) })
+    }
+
+    /// Gives the rest of the range too.
+    fn read_pages(
+        &self,
+        range: KeyRange,
+        Limits { first_page, pairs: limit, bytes: max_bytes }: Limits,
+        direction: Direction,
+    ) -> BoxFuture<'_, Result<(Pairs, Option<KeyRange>), Error>> {
         Box::pin(async move {
             let (mut obstacles, mut rest) = (Obstacles::new(self), Some(range));
-            let (mut pairs, mut next_page) = (Pairs::new(), FIRST_PAGE_PAIRS);
-            while let Some(range) = rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit) {
+            let (mut pairs, mut bytes, mut next_page) = (Pairs::new(), 0, first_page);
+            while let Some(range) =
+                rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit && bytes < max_bytes)
+            {
                 let (page, context) = (next_page.min(limit - pairs.len()), obstacles.context());
                 let request = |part: KeyRange| self.page(part, page, direction, context.clone());
                 let (response, beyond) = match self.cluster.call_range::<ScanRequest>(&range, direction, &request).await
@@ -152,15 +181,16 @@ impl Snapshot {
                     None => Some(range),
                 };
                 if let Some(largest) = read.iter().map(|(key, value)| 1 + key.len() + value.len()).max() {
-                    next_page = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_PAIRS);
+                    next_page = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_PAIRS.min(GROWTH * next_page));
                 }
                 if !read.is_empty() || locks.is_empty() {
                     obstacles.renew();
                 }
+                bytes += read.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
                 pairs.extend(read);
                 obstacles.clear(locks).await?;
             }
-            Ok(pairs)
+            Ok((pairs, rest.filter(|rest| !rest.is_empty())))
         })
     }
 

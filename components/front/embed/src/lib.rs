@@ -26,6 +26,7 @@
 //!
 //! Reading order: [`config`] with [`settings`], [`store`], [`network`], [`layer`](mod@crate::layer).
 
+mod backups;
 pub mod config;
 #[doc(hidden)]
 pub mod engines;
@@ -42,11 +43,25 @@ mod transact;
 #[doc(hidden)]
 pub mod transactions;
 
+/// The folders, options and errors of [`Store::backup`], [`Store::restore`] and [`Store::import`].
+pub mod backup {
+    pub use backup::{
+        Backup, BackupError, BackupOptions, Contents, Folder, Header, MemoryFolder, OnProgress, Progress, Record,
+        RestoreOptions, Stage, Stored,
+    };
+    #[cfg(feature = "s3")]
+    pub use folders::S3;
+    pub use folders::{Directory, S3Options, open};
+
+    pub use crate::backups::BackupOperation;
+}
+
 /// Requests to one region as values, so that a [`Network`] can carry them to the store that leads the region.
 pub mod request {
     pub use node::serve::request::{
         MAX_SCAN_BYTES, Pair, RegionRequest, RegionResponder, RegionResponse, execute, get, scan,
     };
+    pub use proto::backup::{Export, Page};
 }
 
 pub use config::Config;

@@ -66,7 +66,7 @@ pub struct Store {
     jobs: Option<JobThread>,
     running: Option<RunningStore>,
     /// The simulator has a share in it.
-    node: Arc<StaticNode>,
+    pub(crate) node: Arc<StaticNode>,
     cluster: Cluster,
     pub(crate) transactions: Option<Transactions>,
     metrics: Registry,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
@@ -19,6 +19,7 @@ const FILES: [&str; 19] = [
     "metapb.proto",
     "pdpb.proto",
     "raft_serverpb.proto",
+    "raftyard/backup.proto",
     "raftyard/cluster.proto",
     "raftyard/coordinator.proto",
     "raftyard/log.proto",

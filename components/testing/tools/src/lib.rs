@@ -25,6 +25,7 @@ pub const DETERMINISTIC: &[&str] = &[
     "layer",
     "mvcc",
     "txn",
+    "backup",
 ];
 
 /// The directory of the workspace.

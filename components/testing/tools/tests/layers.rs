@@ -18,8 +18,8 @@ use tools::{DETERMINISTIC, FOLDERS, directory_of, root};
 const LAYERS: &[(&str, &[&[&str]])] = &[
     ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
     ("machines", &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"]]),
-    ("drivers", &[&["snapshot", "txn"], &["store"], &["node"], &["coordinator"]]),
-    ("io", &[&["net", "engine_rocks"], &["transport", "client"]]),
+    ("drivers", &[&["snapshot", "txn"], &["store", "backup"], &["node"], &["coordinator"]]),
+    ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
     ("front", &[&["embed"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
     (ROOT, &[&["raftyard"]]),
@@ -60,7 +60,7 @@ const RESERVED: &[Reserved] = &[
     },
     Reserved {
         dependencies: &["tokio", "tokio-stream", "tokio-util", "async-std", "smol", "rayon", "threadpool"],
-        only: &["runtime", "net", "client", "transport", "server", "raftyard", "testkit"],
+        only: &["runtime", "net", "client", "transport", "server", "folders", "raftyard", "testkit"],
         in_tests: false,
         why: "these start threads; `client` runs on its caller's runtime",
     },
@@ -105,7 +105,7 @@ const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "ru
 
 /// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of the store's
 /// inner crates.
-const ON_THE_SEAM: &[&str] = &["mvcc", "txn"];
+const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup"];
 const BEHIND_THE_SEAM: &[&str] = &["region", "apply", "snapshot", "store"];
 
 /// Crates in which threads start.

@@ -105,7 +105,7 @@ pub struct RegionCall {
     pub peer_id: u64,
     #[prost(message, optional, tag = "3")]
     pub epoch: ::core::option::Option<super::super::metapb::RegionEpoch>,
-    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
     pub request: ::core::option::Option<region_call::Request>,
 }
 /// Nested message and enum types in `RegionCall`.
@@ -126,6 +126,8 @@ pub mod region_call {
         Scan(super::Scan),
         #[prost(message, tag = "10")]
         Layer(super::LayerCall),
+        #[prost(message, tag = "11")]
+        Export(super::super::backup::Export),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -184,7 +186,7 @@ pub struct Scan {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -215,6 +217,8 @@ pub mod answer {
         /// In place of a card: why the guest cannot join.
         #[prost(string, tag = "10")]
         TurnedAway(::prost::alloc::string::String),
+        #[prost(message, tag = "11")]
+        Page(super::super::backup::Page),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

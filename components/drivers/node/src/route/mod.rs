@@ -3,6 +3,7 @@
 //! Invariant: an operation is tried again only if the last try had no effect, or if a second effect is harmless.
 
 mod distant;
+mod one_region;
 pub mod operation;
 mod reader;
 mod routing;
@@ -11,6 +12,7 @@ mod timers;
 mod writer;
 
 pub(crate) use distant::DistantRegions;
+pub use one_region::OneRegion;
 pub use operation::Operation;
 pub use reader::{Reader, ScanOptions};
 pub(crate) use routing::{Routing, find};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::{IterRange, RegionSnapshot};
+use proto::backup::{Export, Page};
 use proto::log::Command;
 use store::{Found, Query, RegionView, Scan, StoreHandle};
 use types::{
@@ -68,6 +69,8 @@ pub enum RegionRequest {
         /// Whether the call is upkeep.
         is_background: bool,
     },
+    /// Read a page of a backup.
+    Export(Export),
 }
 
 /// What a region answers.
@@ -90,6 +93,8 @@ pub enum RegionResponse {
     },
     /// The layer's answer, in its encoding.
     Layer(Bytes),
+    /// A page of a backup.
+    Page(Page),
 }
 
 /// Bytes of keys and values with which the answer to a [`RegionRequest::Scan`] ends; one pair comes at least.
@@ -127,6 +132,7 @@ impl From<RegionRequest> for Request {
                 let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
                 Self::Read(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
             }
+            RegionRequest::Export(export) => Self::Read(Query::Export(export)),
             RegionRequest::Split { keys } => Self::Admin(Admin::Split { keys }),
             RegionRequest::Replace { from, to } => Self::Admin(Admin::Replace { from, to }),
             RegionRequest::SwapReserved { expected, value } => Self::Admin(Admin::SwapReserved { expected, value }),
@@ -141,6 +147,7 @@ fn region_response(response: Response) -> RegionResponse {
         Response::Read(read) => match read.found {
             Found::Value(value) => RegionResponse::Value(value),
             Found::Pairs { pairs, exhausted } => RegionResponse::Pairs { pairs, exhausted },
+            Found::Page(page) => RegionResponse::Page(page),
             Found::Checksum(_) | Found::Snapshot(_) => unreachable!("a `RegionRequest` reads only values and pairs"),
         },
         Response::Split(regions) => RegionResponse::Split(regions),

@@ -59,7 +59,7 @@ impl Reads {
             Query::Get { .. } => self.may_read_here(1),
             Query::MultiGet { keys, .. } => self.may_read_here(keys.len()),
             // The responder of a snapshot may read for as long as it likes.
-            Query::Scan(_) | Query::Checksum { .. } | Query::Snapshot => false,
+            Query::Scan(_) | Query::Checksum { .. } | Query::Export(_) | Query::Snapshot => false,
         }
     }
 

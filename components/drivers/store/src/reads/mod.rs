@@ -19,10 +19,11 @@
 //! - Both kinds of workers have a bounded queue. When it is full, the answer is "busy".
 //!
 //! Reading order: [`query`], `unchecked`, `local` with `read_leases`, `fast`, `worker`, `cursor` with `pairs`, `scanner`. The
-//! reads of a hosted coordinator are in `system`.
+//! reads of a hosted coordinator are in `system`, and the snapshots of backups in `exports`.
 
 mod checksum;
 mod cursor;
+mod exports;
 mod fast;
 mod local;
 mod pairs;
@@ -41,9 +42,10 @@ use observe::QueueMetrics;
 use observe::metrics::store::Queue;
 use region::{Completion, ReadLog};
 use runtime::jobs::{Jobs, PushError};
-use types::{ColumnFamily, RegionId, RequestError};
+use types::{ColumnFamily, Instant, RegionId, RequestError};
 
 use self::cursor::Cursor;
+use self::exports::Exports;
 use self::local::Detour;
 use self::pairs::AnswerBudget;
 use self::query::{AnswerResponder, Pair, ReadRequest, Scan};
@@ -94,6 +96,7 @@ pub(crate) struct Reads {
     /// A read in a mailbox holds the queues alone, so it does not keep the store open.
     queues: Arc<Queues>,
     detour: Detour,
+    exports: Exports,
 }
 
 impl Reads {
@@ -105,7 +108,14 @@ impl Reads {
         let quick = Jobs::new(env.config.reads.max_quick, metrics(Queue::QuickRead));
         let long = Jobs::new(env.config.reads.max_long, metrics(Queue::LongRead));
         let (env, regions, router) = (Arc::clone(env), Arc::clone(regions), Arc::clone(router));
-        Self { env, regions, router, queues: Arc::new(Queues { quick, long }), detour: Detour::default() }
+        Self {
+            env,
+            regions,
+            router,
+            queues: Arc::new(Queues { quick, long }),
+            detour: Detour::default(),
+            exports: Exports::default(),
+        }
     }
 
     /// See [`StoreHandle::query`](crate::StoreHandle::query).
@@ -154,6 +164,11 @@ impl Reads {
         } else {
             self.run_soon(Box::new(job));
         }
+    }
+
+    /// Ends the snapshots that no backup reads.
+    pub(crate) fn expire_exports(&self, now: Instant) {
+        self.exports.expire(now);
     }
 
     /// How many reads wait.

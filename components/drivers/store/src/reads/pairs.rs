@@ -11,6 +11,8 @@ use super::query::{MemoryBudget, Pair};
 /// Most bytes of keys and values in an answer without a shared memory budget.
 const MAX_OWN_BYTES: usize = 64 << 20;
 
+/// The same for a layer. Its answer must fit a message between members, where a larger one would end as an unknown outcome.
+const MAX_LAYER_BYTES: usize = 24 << 20;
 /// Most bytes in any other. No message of gRPC holds more than four times as many.
 const MAX_SHARED_BYTES: usize = 1 << 30;
 
@@ -27,6 +29,8 @@ pub(super) enum AnswerBudget {
     Endless,
     /// The client's.
     Own,
+    /// That of a layer's caller.
+    Layer,
     /// Shared with other answers.
     Shared(Arc<dyn MemoryBudget>),
 }
@@ -37,6 +41,7 @@ impl AnswerBudget {
         match self {
             Self::Endless => usize::MAX,
             Self::Own => MAX_OWN_BYTES,
+            Self::Layer => MAX_LAYER_BYTES,
             Self::Shared(_) => MAX_SHARED_BYTES,
         }
     }
@@ -60,9 +65,9 @@ pub(crate) struct AnswerRoom {
 }
 
 impl AnswerRoom {
-    /// An empty answer within a shared budget, or within the client's own.
+    /// An empty answer of a layer, within a shared budget or within its caller's own.
     pub(crate) fn new(budget: Option<Arc<dyn MemoryBudget>>) -> Self {
-        Self::within(budget.map_or(AnswerBudget::Own, AnswerBudget::Shared))
+        Self::within(budget.map_or(AnswerBudget::Layer, AnswerBudget::Shared))
     }
 
     fn within(budget: AnswerBudget) -> Self {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::RegionSnapshot;
+use proto::backup::{Export, Page};
 use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder};
 
 use super::checksum::Checksum;
@@ -67,17 +68,19 @@ pub enum Query {
         /// Which keys; what lies outside of the region is left out.
         ranges: Vec<KeyRange>,
     },
+    /// A page of a backup (K1).
+    Export(Export),
     /// Everything, to be read by the caller.
     Snapshot,
 }
 
 impl Query {
-    /// The kind under which the query is counted. `None` for a snapshot, because the caller reads it, and not the store.
+    /// The kind under which the query is counted. `None` for a snapshot, because the caller reads it, and for a backup.
     pub(super) fn kind(&self) -> Option<RequestKind> {
         match self {
             Self::Get { .. } | Self::MultiGet { .. } => Some(RequestKind::Get),
             Self::Scan(_) | Self::Checksum { .. } => Some(RequestKind::Scan),
-            Self::Snapshot => None,
+            Self::Export(_) | Self::Snapshot => None,
         }
     }
 }
@@ -124,6 +127,8 @@ pub enum Found {
     },
     /// By [`Query::Checksum`].
     Checksum(Checksum),
+    /// By [`Query::Export`].
+    Page(Page),
     /// By [`Query::Snapshot`].
     Snapshot(RegionSnapshot),
 }
@@ -165,6 +170,17 @@ impl Found {
         match self {
             Self::Checksum(checksum) => checksum,
             other => other.confused("a checksum"),
+        }
+    }
+
+    /// A page of a backup.
+    ///
+    /// # Panics
+    /// See [`into_value`](Self::into_value).
+    pub fn into_page(self) -> Page {
+        match self {
+            Self::Page(page) => page,
+            other => other.confused("a page"),
         }
     }
 

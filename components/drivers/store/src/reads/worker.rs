@@ -7,6 +7,7 @@ use engine::RegionSnapshot;
 use layer::ReadError;
 use observe::StoreMetrics;
 use observe::metrics::store::ProposalKind;
+use proto::backup::Page;
 use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
@@ -14,6 +15,7 @@ use slog::error;
 use types::{Instant, RegionDescriptor, RequestError, RequestHeader};
 
 use super::cursor::{Cursor, ReadStats, check_key, stats_of_key};
+use super::exports::OpenPage;
 use super::pairs::AnswerBudget;
 use super::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer};
 use super::scanner::Slice;
@@ -98,6 +100,11 @@ impl PendingRead {
         self.respond(Ok(ReadAnswer { region, found }));
     }
 
+    /// A backup is no load of its region: it must not make the coordinator move or split the region.
+    fn answer_page(self, region: Arc<RegionDescriptor>, page: Page) {
+        self.respond(Ok(ReadAnswer { region, found: Found::Page(page) }));
+    }
+
     fn answer_get(self, reads: &Reads, region: Arc<RegionDescriptor>, key: &Bytes, value: Value) {
         let value = check_key(&region, key).and_then(|()| {
             let value = value?;
@@ -167,7 +174,8 @@ impl Granted {
         let Some((grant, data)) = unchecked::snapshot(grant, state).check() else {
             return pending.ask_again(reads, query);
         };
-        let region = RegionSnapshot { descriptor: grant.range_guard.descriptor, applied: grant.applied, data };
+        let mut region = RegionSnapshot { descriptor: grant.range_guard.descriptor, applied: grant.applied, data };
+        let mut page = None;
         let cursor = match query {
             Query::Get { .. } => unreachable!("a get is answered above"),
             Query::Snapshot => {
@@ -179,8 +187,18 @@ impl Granted {
             Query::MultiGet { family, keys } => Cursor::multi_get(family, keys, pending.budget.clone()),
             Query::Scan(scan) => Cursor::scan(scan, pending.budget.clone()),
             Query::Checksum { ranges } => Cursor::checksum(ranges),
+            Query::Export(export) => match reads.exports.open(export, region.clone(), pending.clock.now()) {
+                Ok(Some((snapshot, scan, open))) => {
+                    (region, page) = (snapshot, Some(open));
+                    Cursor::scan(scan, pending.budget.clone())
+                }
+                Ok(None) => return pending.answer_page(region.descriptor, Page { is_lost: true, ..Page::default() }),
+                Err(error) => return pending.fail(reads, error),
+            },
         };
-        let Some(unfinished) = (Unfinished { pending, region, cursor }).advance(reads, Slice::QUICK) else { return };
+        let Some(unfinished) = (Unfinished { pending, region, cursor, page }).advance(reads, Slice::QUICK) else {
+            return;
+        };
         match reads.queues.long.push(Long::Data(unfinished)) {
             Err(PushError::Full(Long::Data(read))) => read.pending.refuse_as_busy("too many long reads wait"),
             Err(PushError::Stopped(Long::Data(read))) => read.pending.refuse_as_busy(STOPPED),
@@ -194,6 +212,8 @@ pub(super) struct Unfinished {
     pending: PendingRead,
     region: RegionSnapshot,
     cursor: Cursor,
+    /// Only for a backup.
+    page: Option<OpenPage>,
 }
 
 impl Unfinished {
@@ -203,7 +223,10 @@ impl Unfinished {
             Ok(false) => return Some(self),
             Ok(true) => {
                 let (found, stats) = self.cursor.end();
-                self.pending.answer(reads, self.region.descriptor, found, &stats);
+                match self.page {
+                    Some(page) => self.pending.answer_page(self.region.descriptor, reads.exports.close(page, found)),
+                    None => self.pending.answer(reads, self.region.descriptor, found, &stats),
+                }
             }
             Err(error) => self.pending.fail(reads, error),
         }

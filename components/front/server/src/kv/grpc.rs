@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, FutureExt};
+use proto::backup::exports_server::ExportsServer;
 use proto::tikvpb::tikv_server::TikvServer;
 use proto::txn::layers_server::LayersServer;
 use tonic::Status;
@@ -14,6 +15,7 @@ use tonic::server::NamedService;
 
 use super::answers::Answers;
 use super::deadline;
+use super::export::ExportsService;
 use super::forward::{self, Forwarder};
 use super::intake::Intake;
 use super::outgoing::Outgoing;
@@ -25,6 +27,9 @@ pub type TikvGrpc = Guarded<TikvServer<TikvService>>;
 
 /// `raftyard.txn.Layers`, ready to be added to a gRPC server.
 pub type LayersGrpc = Guarded<LayersServer<LayersService>>;
+
+/// `raftyard.backup.Exports`, ready to be added to a gRPC server.
+pub type ExportsGrpc = Guarded<ExportsServer<ExportsService>>;
 
 /// A service whose messages count against the store's bounds on memory.
 #[derive(Clone)]

@@ -12,7 +12,7 @@
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`, `transactions`; then `intake`, `answers` with
+//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`, `export`, `transactions`; then `intake`, `answers` with
 //! `outgoing`, `forward`.
 
 mod admission;
@@ -22,6 +22,7 @@ mod config;
 mod deadline;
 mod entry;
 mod evaluate;
+mod export;
 mod forward;
 mod grpc;
 mod header;
@@ -37,7 +38,8 @@ mod transactions;
 mod write;
 
 pub use config::KvConfig;
+pub use export::ExportsService;
 pub use forward::Forwarder;
-pub use grpc::{Guarded, LayersGrpc, TikvGrpc};
+pub use grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
 pub use service::TikvService;
 pub use transactions::{LayersService, Surroundings, Transactions};

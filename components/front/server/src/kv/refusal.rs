@@ -1,5 +1,6 @@
 //! How each answer says that its request was not served.
 
+use proto::backup::ExportResponse;
 use proto::convert::Refusal;
 use proto::errorpb;
 use proto::kvrpcpb::{
@@ -50,7 +51,7 @@ macro_rules! without_text {
 
 with_text! {
     RawGetResponse RawPutResponse RawBatchPutResponse RawDeleteResponse RawBatchDeleteResponse RawDeleteRangeResponse
-    RawGetKeyTtlResponse RawCasResponse RawChecksumResponse RawCoprocessorResponse
+    RawGetKeyTtlResponse RawCasResponse RawChecksumResponse RawCoprocessorResponse ExportResponse
 }
 
 without_text! { RawBatchGetResponse RawScanResponse RawBatchScanResponse }

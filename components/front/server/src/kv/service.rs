@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use observe::ServerMetrics;
+use proto::backup::exports_server::ExportsServer;
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
@@ -17,7 +18,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::batch::BatchStream;
 use super::evaluate::Evaluator;
-use super::grpc::{Guarded, LayersGrpc, TikvGrpc};
+use super::export::ExportsService;
+use super::grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
 use super::header::WrongCluster;
 use super::intake::Intake;
 use super::outgoing::{Reservations, with_reservations};
@@ -63,22 +65,15 @@ impl TikvService {
         Guarded::new(service, Arc::clone(&self.intake), Arc::clone(&self.evaluator.answers))
     }
 
+    /// The service for backups, with the same bounds.
+    pub fn exports_server(&self) -> ExportsGrpc {
+        let service = ExportsServer::new(ExportsService(Arc::clone(&self.evaluator)));
+        Guarded::new(service, Arc::clone(&self.intake), Arc::clone(&self.evaluator.answers))
+    }
+
     /// A stream of answers to the requests of `inbound`.
     pub(super) fn open_stream<S>(&self, inbound: S) -> BatchStream<S> {
         BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound)
-    }
-
-    async fn serve<C: RawRequest>(&self, request: Request<C>) -> Result<Response<C::Response>, Status> {
-        let left = deadline::left(request.extensions())?;
-        let (sender, receiver) = oneshot::channel();
-        self.evaluator.evaluate(request.into_inner(), left, identity, move |response, reservation| {
-            // The call may have been cancelled: then the answer is dropped.
-            let _ = sender.send((response, reservation));
-        })?;
-        let answered = receiver.await;
-        let (response, reservation) =
-            answered.expect("the store answers every request, with `undetermined` if need be");
-        Ok(with_reservations(response, Reservations::of(reservation)))
     }
 
     /// Not generic, so that it is compiled once for all requests of transactions.
@@ -96,6 +91,25 @@ impl TikvService {
         let (answer, reservation) = answered.expect("the store answers every request, with `undetermined` if need be");
         let answer = answer.map_err(|unknown| Status::unavailable(unknown.to_string()))?;
         Ok((answer, Reservations::of(reservation)))
+    }
+}
+
+impl Evaluator {
+    /// Serves a raw request that has a call of its own.
+    pub(super) async fn serve<C: RawRequest>(
+        self: &Arc<Self>,
+        request: Request<C>,
+    ) -> Result<Response<C::Response>, Status> {
+        let left = deadline::left(request.extensions())?;
+        let (sender, receiver) = oneshot::channel();
+        self.evaluate(request.into_inner(), left, identity, move |response, reservation| {
+            // The call may have been cancelled: then the answer is dropped.
+            let _ = sender.send((response, reservation));
+        })?;
+        let answered = receiver.await;
+        let (response, reservation) =
+            answered.expect("the store answers every request, with `undetermined` if need be");
+        Ok(with_reservations(response, Reservations::of(reservation)))
     }
 }
 
@@ -132,7 +146,7 @@ macro_rules! tikv {
         impl Tikv for TikvService {
             $(
                 async fn $served(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
-                    self.serve(request).await
+                    self.evaluator.serve(request).await
                 }
             )*
 

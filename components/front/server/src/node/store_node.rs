@@ -285,6 +285,7 @@ async fn start(
         .accept_http1(true)
         .add_routes(routes)
         .add_service(kv.layers_server())
+        .add_service(kv.exports_server())
         .add_service(kv.into_server().forwarding(forwarder))
         .add_service(health::service(handle.clone()))
         .add_service(transport.service())

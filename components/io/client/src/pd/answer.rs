@@ -35,6 +35,7 @@ answers!(
     RegionHeartbeatResponse,
     ReportBatchSplitResponse,
     ScanRegionsResponse,
+    ScatterRegionResponse,
     SetGcBarrierResponse,
     StoreHeartbeatResponse,
     TsoResponse,

@@ -1,13 +1,27 @@
-//! Ids for the regions that a split makes.
+//! Ids and places for the regions that a split makes.
 
 use proto::pdpb;
 pub use proto::pdpb::SplitReason;
-use types::{NewRegionIds, PeerId, RegionDescriptor};
+use types::{NewRegionIds, PeerId, RegionDescriptor, RegionId};
 
 use crate::pd::client::PdClient;
 use crate::pd::error::PdError;
 
 impl PdClient {
+    /// Asks the coordinator to move a new region to other stores than its neighbours have. Does not wait for the move.
+    ///
+    /// # Errors
+    /// [`PdError::Refused`] when the region cannot move now.
+    pub async fn scatter(&self, region: RegionId) -> Result<(), PdError> {
+        self.call("ScatterRegion", |mut pd, header| async move {
+            let request =
+                pdpb::ScatterRegionRequest { header: Some(header), regions_id: vec![region.0], ..Default::default() };
+            pd.scatter_region(request).await
+        })
+        .await?;
+        Ok(())
+    }
+
     /// Takes ids for the regions that a split of `region` makes: `count` of them.
     ///
     /// # Errors

@@ -1,12 +1,16 @@
 //! What all raw requests have in common.
 
+use proto::backup::exports_client::ExportsClient;
+use proto::backup::{ExportRequest, ExportResponse};
 use proto::errorpb;
 use proto::kvrpcpb::{self, Context, KvPair};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
+
+use crate::MAX_ANSWER_BYTES;
 
 /// What repeating a request means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +38,7 @@ pub(crate) trait Call: prost::Message + Clone + 'static {
     /// Sends it by itself.
     fn send(
         request: Request<Self>,
-        stub: TikvClient<Channel>,
+        channel: Channel,
     ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
 
     /// The answer in a reply on such a stream; `None` when it is another command's.
@@ -69,9 +73,9 @@ macro_rules! call {
 
             async fn send(
                 request: Request<Self>,
-                mut stub: TikvClient<Channel>,
+                channel: Channel,
             ) -> Result<Response<Self::Answer>, Status> {
-                stub.$method(request).await
+                TikvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES).$method(request).await
             }
 
             fn from_reply(reply: Reply) -> Option<Self::Answer> {
@@ -124,3 +128,40 @@ call!(
 );
 call!(RawCasRequest, RawCasResponse, Kind::Swap, raw_compare_and_swap, |answer| text(&answer.error));
 call!(RawChecksumRequest, RawChecksumResponse, Kind::Read, raw_checksum, |answer| text(&answer.error));
+// A second split at the same key changes nothing.
+call!(SplitRegionRequest, SplitRegionResponse, Kind::Read, split_region, |answer| {
+    answer.errors.first().map(|error| error.abort.clone())
+});
+
+impl Call for ExportRequest {
+    type Answer = ExportResponse;
+
+    const KIND: Kind = Kind::Read;
+    const INTO_COMMAND: Option<fn(Self) -> Command> = None;
+
+    fn set_context(&mut self, context: Context) {
+        self.context = Some(context);
+    }
+
+    async fn send(request: Request<Self>, channel: Channel) -> Result<Response<ExportResponse>, Status> {
+        let answer = ExportsClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES).export(request).await;
+        answer.map_err(|status| match status.code() {
+            Code::Unimplemented => Status::unimplemented(
+                "it serves no backups: upgrade all stores, or copy the data with `raftyard ctl export`",
+            ),
+            _ => status,
+        })
+    }
+
+    fn from_reply(_: Reply) -> Option<ExportResponse> {
+        None
+    }
+
+    fn take_region_error(answer: &mut ExportResponse) -> Option<errorpb::Error> {
+        answer.region_error.take()
+    }
+
+    fn refusal(answer: &ExportResponse) -> Option<String> {
+        text(&answer.error)
+    }
+}

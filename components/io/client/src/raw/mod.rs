@@ -1,6 +1,6 @@
 //! The client that reads and writes keys.
 //!
-//! Reading order: [`client`] has the calls for one key, `many` those for many keys, and `pieces` those for ranges. `retry` decides
+//! Reading order: [`client`] has the calls for one key, `many` those for many keys, `pieces` those for ranges, and `one_region` those of backups. `retry` decides
 //! whether a request is sent again. `router` makes one attempt, and updates the [cache of regions](routes::RegionCache) and
 //! `stores` with the answer. `batch_stream` multiplexes requests on few streams.
 
@@ -11,6 +11,7 @@ pub mod error;
 mod batch_stream;
 mod call;
 mod many;
+mod one_region;
 mod pieces;
 pub(crate) mod retry;
 mod router;
@@ -19,4 +20,5 @@ pub(crate) mod stores;
 pub use client::{RawClient, Swap};
 pub use config::ClientConfig;
 pub use error::ClientError;
+pub use one_region::RegionWrite;
 pub use pieces::{Checksum, ScanOptions};

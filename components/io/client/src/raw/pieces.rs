@@ -52,7 +52,7 @@ impl RawClient {
     }
 
     /// One page's request. In reverse the protocol's start key is the upper bound.
-    fn page(&self, piece: KeyRange, limit: u32, options: ScanOptions) -> kvrpcpb::RawScanRequest {
+    pub(super) fn page(&self, piece: KeyRange, limit: u32, options: ScanOptions) -> kvrpcpb::RawScanRequest {
         let (start_key, end_key) = if options.reverse { (piece.end, piece.start) } else { (piece.start, piece.end) };
         let ScanOptions { reverse, key_only } = options;
         kvrpcpb::RawScanRequest { context: None, start_key, limit, key_only, cf: self.cf(), reverse, end_key }

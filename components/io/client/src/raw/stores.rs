@@ -7,13 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use net::{Security, grpc};
 use parking_lot::RwLock;
-use proto::tikvpb::tikv_client::TikvClient;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use types::StoreId;
 
-use crate::MAX_ANSWER_BYTES;
 use crate::pd::PdClient;
 use crate::raw::batch_stream::BatchStream;
 use crate::raw::call::Call;
@@ -152,7 +150,6 @@ pub(crate) struct Store {
 
 struct Connection {
     channel: Channel,
-    stub: TikvClient<Channel>,
     batch: Option<BatchStream>,
 }
 
@@ -162,8 +159,7 @@ impl Store {
         let connect = || {
             let channel = grpc::connect_lazily(address, config.connect_timeout, security)?;
             let batch = config.batch_commands.then(|| BatchStream::open(channel.clone(), config));
-            let stub = TikvClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES);
-            Some(Connection { channel, stub, batch })
+            Some(Connection { channel, batch })
         };
         let connections = (0..config.connections_per_store.max(1)).map(|_| connect()).collect::<Option<_>>()?;
         Some(Self { id, connections, next: AtomicUsize::new(0) })
@@ -192,7 +188,7 @@ impl Store {
             let mut request = Request::new(call);
             // Told to the store too, which may then drop the request instead of doing it too late.
             request.set_timeout(limit.saturating_duration_since(Instant::now()));
-            Ok(Box::pin(C::send(request, connection.stub.clone())).await?.into_inner())
+            Ok(Box::pin(C::send(request, connection.channel.clone())).await?.into_inner())
         };
         let no_answer = |_| Err(SendError::Broken(Box::new(Status::deadline_exceeded("no answer in time"))));
         timeout_at(limit, answering).await.unwrap_or_else(no_answer)

@@ -55,6 +55,7 @@ pub(crate) fn meet(card: &Card, setup: &Setup, address: &str) -> Bytes {
 pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Bytes {
     let request = match request {
         RegionRequest::Write(command) => Request::Write(command),
+        RegionRequest::Export(export) => Request::Export(export),
         RegionRequest::Split { keys } => Request::Split(wire::Keys { keys }),
         RegionRequest::Replace { from, to } => Request::Replace(wire::Replace { from: from.0, to: to.0 }),
         RegionRequest::SwapReserved { expected, value } => {
@@ -108,6 +109,7 @@ fn decode_request(request: Request) -> Result<RegionRequest, Unknown> {
     let family = |number| ColumnFamily::from_number(number).ok_or(Unknown);
     Ok(match request {
         Request::Write(command) => RegionRequest::Write(command),
+        Request::Export(export) => RegionRequest::Export(export),
         Request::Split(wire::Keys { keys }) => RegionRequest::Split { keys },
         Request::Replace(wire::Replace { from, to }) => RegionRequest::Replace { from: from.into(), to: to.into() },
         Request::SwapReserved(wire::SwapReserved { expected, value }) => {
@@ -149,6 +151,7 @@ pub(crate) fn region_answer(answered: Answered) -> Bytes {
             AnswerKind::Pairs(wire::Pairs { pairs, exhausted })
         }
         Ok(RegionResponse::Layer(answer)) => AnswerKind::Layer(answer),
+        Ok(RegionResponse::Page(page)) => AnswerKind::Page(page),
         Err(error) => AnswerKind::Failure(encode_error(error)),
     })
 }
@@ -206,6 +209,7 @@ pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
             RegionResponse::Pairs { pairs, exhausted }
         }
         AnswerKind::Layer(answer) => RegionResponse::Layer(answer),
+        AnswerKind::Page(page) => RegionResponse::Page(page),
         AnswerKind::Failure(failure) => return Ok(Err(decode_error(failure)?)),
         AnswerKind::Card(_) | AnswerKind::Cluster(_) | AnswerKind::TurnedAway(_) => return Err(Unknown),
     }))

@@ -1,0 +1,169 @@
+//! A chunk: sorted pairs of one column family, packed with Zstandard (K3, K5).
+
+use bytes::{Buf, BufMut, Bytes};
+use ring::digest::{SHA256, digest};
+use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use types::range::HexKey;
+use types::{ClusterKind, KeyRange};
+
+use crate::cluster::Pair;
+
+/// A chunk ends with the pair that reaches this size.
+pub(crate) const FULL_BYTES: usize = 16 << 20;
+/// No chunk is larger, packed or plain.
+pub(crate) const MAX_BYTES: u64 = 32 << 20;
+/// The lengths of a key and of its value.
+pub(crate) const LENGTH_BYTES: usize = 6;
+/// Higher levels would make the program slower than the network.
+const LEVEL: i32 = 1;
+
+/// The longest key and the largest value that a cluster takes.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) key: usize,
+    pub(crate) value: usize,
+}
+
+impl Limits {
+    pub(crate) fn of(kind: ClusterKind) -> Self {
+        match kind {
+            ClusterKind::Raw => Self { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES },
+            _ => Self { key: mvcc::MAX_KEY_BYTES, value: mvcc::MAX_VALUE_BYTES },
+        }
+    }
+}
+
+pub(crate) type Hash = [u8; 32];
+
+pub(crate) fn sha256(bytes: &[u8]) -> Hash {
+    digest(&SHA256, bytes).as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// What the manifest says of a chunk's file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Chunk {
+    pub(crate) number: u64,
+    pub(crate) pairs: u64,
+    pub(crate) plain_bytes: u64,
+    pub(crate) packed_bytes: u64,
+    /// Of the file.
+    pub(crate) sha256: Hash,
+}
+
+/// A chunk that grows.
+#[derive(Default)]
+pub(crate) struct ChunkWriter {
+    plain: Vec<u8>,
+    pairs: u64,
+}
+
+impl ChunkWriter {
+    pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
+        let (used, needed) = (self.plain.len(), LENGTH_BYTES + key.len() + value.len());
+        // The last pair must not double a full buffer.
+        if used + needed > self.plain.capacity() {
+            self.plain.reserve_exact(needed.max(used.min(FULL_BYTES.saturating_sub(used))));
+        }
+        // A length past the limits would be cut here, and the chunk would then fail its verification.
+        self.plain.put_u16(key.len() as u16);
+        self.plain.put_u32(value.len() as u32);
+        self.plain.extend_from_slice(key);
+        self.plain.extend_from_slice(value);
+        self.pairs += 1;
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.plain.len()
+    }
+
+    /// The chunk and its file.
+    pub(crate) fn pack(self, number: u64) -> (Chunk, Bytes) {
+        let mut packed = Vec::with_capacity(zstd_safe::compress_bound(self.plain.len()));
+        zstd_safe::compress(&mut packed, &self.plain, LEVEL).expect("the buffer is large enough for any input");
+        let (plain_bytes, packed_bytes) = (self.plain.len() as u64, packed.len() as u64);
+        (Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed) }, packed.into())
+    }
+}
+
+impl Chunk {
+    /// The bytes of the keys and values.
+    pub(crate) fn user_bytes(&self) -> u64 {
+        self.plain_bytes - self.pairs * LENGTH_BYTES as u64
+    }
+
+    /// The pairs of a file, which must lie in `range`. The error names the check that has failed.
+    pub(crate) fn unpack(&self, file: &[u8], range: &KeyRange, limits: Limits) -> Result<Pairs, String> {
+        if sha256(file) != self.sha256 {
+            return Err("its SHA-256 differs from the one in the manifest".to_owned());
+        }
+        // The buffer has the size that the manifest states, and never grows.
+        let mut plain = Vec::with_capacity(self.plain_bytes as usize);
+        let unpacked = zstd_safe::decompress(&mut plain, file);
+        unpacked.map_err(|code| format!("it cannot be unpacked ({})", zstd_safe::get_error_name(code)))?;
+        if plain.len() as u64 != self.plain_bytes {
+            return Err(format!("it unpacks to {} bytes, and the manifest says {}", plain.len(), self.plain_bytes));
+        }
+        match check(&plain, range, limits)? {
+            pairs if pairs == self.pairs => Ok(Pairs(plain.into())),
+            pairs => Err(format!("it has {pairs} pairs, and the manifest says {}", self.pairs)),
+        }
+    }
+}
+
+/// Counts the pairs, and checks each of them.
+fn check(mut plain: &[u8], range: &KeyRange, limits: Limits) -> Result<u64, String> {
+    let (mut pairs, mut last) = (0, None);
+    while !plain.is_empty() {
+        let (key, value) = first(plain).ok_or("it ends in the middle of a pair")?;
+        if key.len() > limits.key || value.len() > limits.value {
+            return Err(format!("pair {} has a key or a value past the limits", pairs + 1));
+        } else if !range.contains(key) {
+            return Err(format!("key {} lies outside of its range {range}", HexKey(key)));
+        } else if last >= Some(key) {
+            return Err(format!("key {} is out of order", HexKey(key)));
+        }
+        (pairs, last, plain) = (pairs + 1, Some(key), &plain[LENGTH_BYTES + key.len() + value.len()..]);
+    }
+    Ok(pairs)
+}
+
+/// The first pair, if it is whole.
+fn first(mut plain: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (key, value) = (plain.try_get_u16().ok()?, plain.try_get_u32().ok()?);
+    let (key, rest) = plain.split_at_checked(key.into())?;
+    Some((key, rest.get(..value as usize)?))
+}
+
+/// Checked pairs, in the order of their keys. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pairs(Bytes);
+
+impl Pairs {
+    /// Takes the pairs whose keys lie below the end of a range.
+    pub(crate) fn take_below_end(&mut self, range: &KeyRange) -> Self {
+        self.take_while(|key| range.is_below_end(key))
+    }
+
+    /// The pairs in a range.
+    pub(crate) fn within(mut self, range: &KeyRange) -> Self {
+        self.take_while(|key| key < &range.start[..]);
+        self.take_below_end(range)
+    }
+
+    fn take_while(&mut self, is_taken: impl Fn(&[u8]) -> bool) -> Self {
+        let mut at = 0;
+        while let Some((key, value)) = first(&self.0[at..]).filter(|(key, _)| is_taken(key)) {
+            at += LENGTH_BYTES + key.len() + value.len();
+        }
+        Self(self.0.split_to(at))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Pair> + Send + use<> {
+        let mut rest = self.0.clone();
+        std::iter::from_fn(move || {
+            let (key, value) = first(&rest).map(|(key, value)| (key.len(), value.len()))?;
+            rest.advance(LENGTH_BYTES);
+            Some((rest.split_to(key), rest.split_to(value)))
+        })
+    }
+}

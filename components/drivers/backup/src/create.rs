@@ -1,0 +1,276 @@
+//! Makes a backup (K1 to K4).
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proto::backup::Export;
+use types::limits::MAX_KEY_BYTES;
+use types::{ColumnFamily, KeyRange, successor};
+
+use crate::chunk::{self, ChunkWriter};
+use crate::cluster::{Cluster, Pair, behind_key, behind_part, insist};
+use crate::error::{BackupError, Result};
+use crate::folder::{Folder, failed};
+use crate::manifest::{self, Entry, Header, Manifest};
+use crate::meter::{Meter, OnProgress, Pace, Stage};
+use crate::parallel::{Job, WORKERS, in_parallel};
+use crate::reader::Backup;
+
+/// The bytes of keys and values that a backup reads in a second, unless its options say otherwise.
+pub const DEFAULT_RATE: u64 = 32 << 20;
+
+/// How often the export of one region may begin.
+const MAX_BEGINNINGS: usize = 10;
+/// The room for the first and the last line of a manifest.
+const MANIFEST_FRAME_BYTES: usize = 128 << 10;
+
+/// The choices of a backup. Write `..Default::default()` behind the fields that you set.
+#[derive(Clone)]
+pub struct BackupOptions {
+    /// The keys; all by default.
+    pub range: KeyRange,
+    /// The most bytes of keys and values in a second, from 1 MiB; `None` for no limit. 32 MiB by default.
+    pub rate: Option<u64>,
+    /// Gets the progress.
+    pub progress: Option<OnProgress>,
+}
+
+impl Default for BackupOptions {
+    fn default() -> Self {
+        Self { range: KeyRange::all(), rate: Some(DEFAULT_RATE), progress: None }
+    }
+}
+
+/// What only the caller can know of one run.
+#[derive(Clone, Copy, Debug)]
+pub struct Run {
+    /// A random number.
+    pub id: u64,
+    /// The time of day, in milliseconds since the Unix epoch.
+    pub began_ms: u64,
+}
+
+/// Copies a cluster's pairs into an empty folder, and reads them back.
+///
+/// # Errors
+/// After any error the folder has no manifest, and so no backup; only an `Io` error of the manifest itself leaves that open.
+pub async fn create<'a>(
+    cluster: &Cluster,
+    folder: &'a dyn Folder,
+    options: &BackupOptions,
+    run: Run,
+) -> Result<Backup<'a>> {
+    create_with(cluster, folder, options, run, chunk::FULL_BYTES).await
+}
+
+/// The same with chunks that are full at `chunk_bytes`.
+pub(crate) async fn create_with<'a>(
+    cluster: &Cluster,
+    folder: &'a dyn Folder,
+    options: &BackupOptions,
+    Run { id, began_ms }: Run,
+    chunk_bytes: usize,
+) -> Result<Backup<'a>> {
+    let range = options.range.clone();
+    if range.is_empty() || range.start.len().max(range.end.len()) > MAX_KEY_BYTES {
+        let problem = format!("the range must start below its end, and its keys may have {MAX_KEY_BYTES} bytes");
+        return Err(BackupError::Usage(problem));
+    }
+    let pace = Pace::new(&*cluster.regions, options.rate)?;
+    if !folder.is_empty().await.map_err(|error| failed(folder, "", &error))? {
+        return Err(BackupError::NotEmpty(folder.name()));
+    }
+    let parts = parts(cluster, &range).await?;
+    let header = Header { id, kind: cluster.kind(), range, began_ms, timestamp: cluster.timestamp().await? };
+    let meter = Meter::begin(Stage::Reading, parts.len() as u64, options.progress.as_ref());
+    let (chunks, entries) = Default::default();
+    let copy = Copying { cluster, folder, header, pace, meter, chunk_bytes, chunks, entries };
+    let mut parts = parts.into_iter();
+    in_parallel(WORKERS, &mut || Some(Box::pin(copy.part(parts.next()?)) as Job<'_>)).await?;
+
+    let text = Bytes::from(Manifest { header: copy.header, entries: ordered(copy.entries.into_inner().0) }.encode());
+    let backup = Backup::of(folder, &text)?;
+    backup.verify(options.progress.as_ref()).await?;
+    // Last: a backup exists when its manifest does (K4).
+    folder.put(manifest::FILE, text).await.map_err(|error| failed(folder, manifest::FILE, &error))?;
+    Ok(backup)
+}
+
+/// Cuts a range at the present borders of the regions.
+async fn parts(cluster: &Cluster, range: &KeyRange) -> Result<Vec<KeyRange>> {
+    let (mut parts, mut rest) = (Vec::new(), Some(range.clone()));
+    while let Some(range) = rest {
+        let part = range.intersect(&cluster.range_at(&range.start).await?);
+        rest = behind_part(&range, &part);
+        parts.push(part);
+    }
+    Ok(parts)
+}
+
+/// Sorts the entries, and joins neighbours without pairs.
+fn ordered(mut entries: Vec<Entry>) -> Vec<Entry> {
+    entries.sort_by(|one, other| (one.family, &one.range.start).cmp(&(other.family, &other.range.start)));
+    entries.dedup_by(|next, last| {
+        let joins = next.chunk.is_none()
+            && last.chunk.is_none()
+            && (last.family, &last.range.end) == (next.family, &next.range.start);
+        if joins {
+            last.range.end = next.range.end.clone();
+        }
+        joins
+    });
+    entries
+}
+
+/// What the workers of one backup share.
+struct Copying<'a> {
+    cluster: &'a Cluster,
+    folder: &'a dyn Folder,
+    header: Header,
+    pace: Pace<'a>,
+    meter: Meter,
+    chunk_bytes: usize,
+    /// The number of chunks so far.
+    chunks: AtomicU64,
+    /// The finished entries, and the bytes of their lines.
+    entries: Mutex<(Vec<Entry>, usize)>,
+}
+
+/// The chunks of one column family in one range.
+struct Series {
+    family: ColumnFamily,
+    /// The keys behind the finished entries; `None` when they cover all.
+    rest: Option<KeyRange>,
+    open: ChunkWriter,
+    entries: Vec<Entry>,
+}
+
+impl Series {
+    fn new(family: ColumnFamily, range: KeyRange) -> Self {
+        Self { family, rest: Some(range), open: ChunkWriter::default(), entries: Vec::new() }
+    }
+}
+
+impl Copying<'_> {
+    async fn part(&self, part: KeyRange) -> Result<()> {
+        let mut rest = Some(part);
+        while let Some(range) = rest {
+            let (copied, entries) = match self.header.timestamp {
+                Some(_) => (range.clone(), self.at_timestamp(&range).await?),
+                None => self.first_region(&range).await?,
+            };
+            self.keep(entries)?;
+            rest = behind_part(&range, &copied);
+        }
+        self.meter.add(0, 1);
+        Ok(())
+    }
+
+    /// Reads as a transaction does, so it resolves the locks in its way (K2).
+    async fn at_timestamp(&self, range: &KeyRange) -> Result<Vec<Entry>> {
+        let (mut series, mut rest) = (Series::new(ColumnFamily::Default, range.clone()), Some(range.clone()));
+        while let Some(range) = rest {
+            let (pairs, behind) = self.cluster.scan(series.family, &range, self.header.timestamp).await?;
+            self.add(&mut series, pairs).await?;
+            rest = behind;
+        }
+        self.finish(series).await
+    }
+
+    /// Copies the keys that the first region of a range has, and gives their range.
+    async fn first_region(&self, range: &KeyRange) -> Result<(KeyRange, Vec<Entry>)> {
+        for _ in 0..MAX_BEGINNINGS {
+            if let Some(copied) = self.at_one_moment(range).await? {
+                return Ok(copied);
+            }
+        }
+        Err(BackupError::NotServed(format!(
+            "the first region of {range} has lost its snapshot {MAX_BEGINNINGS} times: its leader changes too often, or the folder \
+             takes more than a minute for a file"
+        )))
+    }
+
+    /// `None` when the store has lost the moment. The files so far then stay outside of the manifest (K1).
+    async fn at_one_moment(&self, wanted: &KeyRange) -> Result<Option<(KeyRange, Vec<Entry>)>> {
+        let (mut range, mut at, mut entries) = (None, None, Vec::new());
+        for family in ColumnFamily::ALL {
+            let (mut series, mut rest) = (None, Some(range.clone().unwrap_or_else(|| wanted.clone())));
+            while let Some(KeyRange { start, end }) = rest {
+                let export = Export { column_family: family as u32, start, end, at };
+                let ask = || self.cluster.regions.export(wanted.start.clone(), export.clone());
+                let (region, page) = insist(&ask).await?;
+                if page.is_lost {
+                    return Ok(None);
+                }
+                // Only the first answer tells the range of the moment: the region may split or merge later.
+                let range = range.get_or_insert_with(|| wanted.intersect(&region));
+                let last = page.pairs.last().filter(|last| last.key >= export.start);
+                if page.at.is_none() || page.at != at.or(page.at) || page.has_more && last.is_none() {
+                    return Err(BackupError::Refused(format!(
+                        "a store has sent a page of {range} that makes no sense"
+                    )));
+                }
+                (at, rest) = (page.at, last.filter(|_| page.has_more).and_then(|last| behind_key(range, &last.key)));
+                let pairs = page.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
+                self.add(series.get_or_insert_with(|| Series::new(family, range.clone())), pairs).await?;
+            }
+            entries.extend(self.finish(series.expect("each family has a page")).await?);
+        }
+        Ok(range.zip(Some(entries)))
+    }
+
+    async fn add(&self, series: &mut Series, pairs: Vec<Pair>) -> Result<()> {
+        let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        for (key, value) in pairs {
+            series.open.add(&key, &value);
+            if series.open.len() >= self.chunk_bytes {
+                self.close(series, Some(&key)).await?;
+            }
+        }
+        self.meter.add(bytes, 0);
+        self.pace.pass(bytes).await;
+        Ok(())
+    }
+
+    async fn finish(&self, mut series: Series) -> Result<Vec<Entry>> {
+        self.close(&mut series, None).await?;
+        Ok(series.entries)
+    }
+
+    /// Writes the open chunk. Its range ends behind the key `last`, or else with the series.
+    async fn close(&self, series: &mut Series, last: Option<&Bytes>) -> Result<()> {
+        let Some(mut range) = series.rest.take() else { return Ok(()) };
+        if let Some(last) = last {
+            series.rest = behind_key(&range, last);
+            range.end = successor(last);
+        }
+        let mut entry = Entry { family: series.family, range, chunk: None };
+        if series.open.len() > 0 {
+            let (chunk, content) = std::mem::take(&mut series.open).pack(self.chunks.fetch_add(1, Ordering::Relaxed));
+            let file = self.header.file_of(&chunk);
+            self.folder.put(&file, content).await.map_err(|error| failed(self.folder, &file, &error))?;
+            entry.chunk = Some(chunk);
+        }
+        series.entries.push(entry);
+        Ok(())
+    }
+
+    fn keep(&self, new: Vec<Entry>) -> Result<()> {
+        let (entries, bytes) = &mut *self.entries.lock();
+        *bytes += new.iter().map(|entry| entry.line().len()).sum::<usize>();
+        entries.extend(new);
+        let fits = |entries: &[Entry], bytes| {
+            entries.len() <= manifest::MAX_ENTRIES && bytes + MANIFEST_FRAME_BYTES <= manifest::MAX_BYTES
+        };
+        if !fits(entries, *bytes) {
+            *entries = ordered(std::mem::take(entries));
+            *bytes = entries.iter().map(|entry| entry.line().len()).sum();
+        }
+        if !fits(entries, *bytes) {
+            let problem = "the range has too many chunks and regions for one manifest: back it up in several ranges";
+            return Err(BackupError::Usage(problem.to_owned()));
+        }
+        Ok(())
+    }
+}

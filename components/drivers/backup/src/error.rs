@@ -1,0 +1,112 @@
+//! Why a backup, a restore, an import or an export has failed.
+
+use bytes::Bytes;
+use types::range::HexKey;
+use types::{ClusterKind, ColumnFamily, ErrorCode};
+
+/// Why a backup, a restore, an import or an export has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BackupError {
+    /// The arguments make no sense.
+    #[error("{0}")]
+    Usage(String),
+    /// A file cannot be read or written.
+    #[error("{file}: {cause}")]
+    Io {
+        /// The file, with its folder.
+        file: String,
+        /// The words of the disk or of the service.
+        cause: String,
+    },
+    /// The folder of a new backup has files.
+    #[error("{0} is not empty: name a new folder, or delete the remains of an interrupted backup")]
+    NotEmpty(String),
+    /// The folder has no manifest.
+    #[error(
+        "there is no backup, because {0} is missing: check the folder's name; an interrupted backup has no manifest"
+    )]
+    NoBackup(String),
+    /// A file of a backup is missing, damaged, or not of this backup.
+    #[error("{file} cannot be used: {cause}; copy the file again, or take another backup")]
+    Damaged {
+        /// The file, with its folder.
+        file: String,
+        /// The check that has failed.
+        cause: String,
+    },
+    /// The backup has a later format.
+    #[error("{file} has format {version}, which a later release has written: use that release")]
+    Newer {
+        /// The manifest.
+        file: String,
+        /// Its format.
+        version: u64,
+    },
+    /// The backup and the cluster are of different kinds.
+    #[error("the backup is of the kind {backup}, and the cluster of the kind {cluster}: restore into a new cluster")]
+    WrongKind {
+        /// The backup's kind.
+        backup: ClusterKind,
+        /// The cluster's kind.
+        cluster: ClusterKind,
+    },
+    /// The range of a restore has data.
+    #[error(
+        "the cluster has data in the backup's range, such as key {} of column family {family}: nothing was changed; \
+         `replace` deletes these data, and also continues an interrupted restore",
+        HexKey(.key)
+    )]
+    HasData {
+        /// The key's column family.
+        family: ColumnFamily,
+        /// The first key.
+        key: Bytes,
+    },
+    /// After a restore, the cluster has other data than the backup.
+    #[error(
+        "after the restore, key {} of column family {family} differs from the backup: stop all clients, and restore again with `replace`",
+        HexKey(.key)
+    )]
+    Differs {
+        /// The key's column family.
+        family: ColumnFamily,
+        /// The key.
+        key: Bytes,
+    },
+    /// The cluster has not served a request in time.
+    #[error("the cluster does not serve: {0}")]
+    NotServed(String),
+    /// The cluster has refused a request for good.
+    #[error("the cluster has refused: {0}")]
+    Refused(String),
+    /// A line of an import cannot be read.
+    #[error("line {number}: {cause}")]
+    Line {
+        /// From 1. For a record of several lines, the first one.
+        number: u64,
+        /// The fault, and the way out.
+        cause: String,
+    },
+}
+
+impl BackupError {
+    /// The error's stable code.
+    pub const fn code(&self) -> ErrorCode {
+        ErrorCode(match self {
+            Self::Usage(_) => "RY-BACKUP-001",
+            Self::Io { .. } => "RY-BACKUP-002",
+            Self::NotEmpty(_) => "RY-BACKUP-003",
+            Self::NoBackup(_) => "RY-BACKUP-004",
+            Self::Damaged { .. } => "RY-BACKUP-005",
+            Self::Newer { .. } => "RY-BACKUP-006",
+            Self::WrongKind { .. } => "RY-BACKUP-007",
+            Self::HasData { .. } => "RY-BACKUP-008",
+            Self::Differs { .. } => "RY-BACKUP-009",
+            Self::NotServed(_) => "RY-BACKUP-010",
+            Self::Refused(_) => "RY-BACKUP-011",
+            Self::Line { .. } => "RY-BACKUP-012",
+        })
+    }
+}
+
+pub(crate) type Result<T> = std::result::Result<T, BackupError>;

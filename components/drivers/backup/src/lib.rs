@@ -1,0 +1,44 @@
+//! Backup, restore, import and export, for `raftyard ctl` and for embedded stores.
+//!
+//! The program that asks moves the data between a [`Cluster`] and a [`Folder`], so stores need no credentials. A backup is a manifest
+//! and chunks of sorted pairs; `docs/format.md` has their bytes, and `docs/design/backup.md` the rules K1 to K8.
+//!
+//! Invariants:
+//! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).
+//! - No byte of a backup is used before it is checked, and no text of a backup becomes a path (K5).
+//! - A write with an unknown outcome is repeated only when it can no longer take effect (K8).
+//! - Memory has a bound: a few chunks, and the manifest.
+//!
+//! This crate must never open a file or a socket, read a clock or start a thread.
+//!
+//! Reading order: `manifest`, `chunk`, `reader`; then `cluster`, `create`, `loader`, `restore`; then `transfer` and `text`.
+
+mod chunk;
+mod cluster;
+mod create;
+mod error;
+mod folder;
+mod loader;
+mod manifest;
+mod meter;
+mod parallel;
+mod reader;
+mod record;
+mod restore;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests may")]
+mod tests;
+mod text;
+mod transfer;
+
+pub use cluster::{Batch, Cluster, Failure, Pair, Regions, Served};
+pub use create::{BackupOptions, DEFAULT_RATE, Run, create};
+pub use error::BackupError;
+pub use folder::{Folder, MemoryFolder, Stored};
+pub use manifest::{Contents, Header};
+pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
+pub use reader::Backup;
+pub use record::Record;
+pub use restore::{RestoreOptions, restore};
+pub use text::{Notation, Records};
+pub use transfer::{export, import};

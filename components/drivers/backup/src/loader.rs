@@ -1,0 +1,101 @@
+//! Writes sorted pairs into a cluster, for restores and imports (K6, K8).
+
+use bytes::Bytes;
+use types::limits::MAX_KEY_BYTES;
+use types::{ClusterKind, ColumnFamily, KeyRange};
+
+use crate::cluster::{Batch, Cluster, Failure, Pair};
+use crate::error::{BackupError, Result};
+use crate::meter::{Meter, Pace};
+use crate::parallel::{Job, in_parallel};
+
+/// How often one batch may end with an unknown outcome.
+const MAX_UNKNOWN: usize = 8;
+
+/// The bounds of a batch, and the batches of one caller that are under way. A larger pair goes alone.
+struct Batching {
+    pairs: usize,
+    bytes: usize,
+    batches: usize,
+}
+
+const RAW: Batching = Batching { pairs: 8192, bytes: 1 << 20, batches: 4 };
+/// Such a transaction fits one request, so as a rule it commits in one phase and leaves no lock behind.
+const TRANSACTIONAL: Batching = Batching { pairs: 512, bytes: 192 << 10, batches: 8 };
+
+/// The writer of one restore or import.
+pub(crate) struct Loader<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) pace: Pace<'a>,
+    pub(crate) meter: Meter,
+}
+
+impl Loader<'_> {
+    /// Writes pairs with distinct, ascending keys, or deletes their keys.
+    pub(crate) async fn write(
+        &self,
+        family: ColumnFamily,
+        pairs: &mut (dyn Iterator<Item = Pair> + Send),
+        is_delete: bool,
+    ) -> Result<()> {
+        let limits = if self.cluster.kind() == ClusterKind::Raw { RAW } else { TRANSACTIONAL };
+        let mut pairs = pairs.peekable();
+        let mut next = || {
+            let first = pairs.next()?;
+            let (mut bytes, mut batch) = (size(&first), vec![first]);
+            while batch.len() < limits.pairs
+                && let Some(pair) = pairs.next_if(|pair| bytes + size(pair) <= limits.bytes)
+            {
+                bytes += size(&pair);
+                batch.push(pair);
+            }
+            Some(Box::pin(async move {
+                self.pace.pass(bytes as u64).await;
+                self.write_batch(Batch { family, pairs: &batch, is_delete }).await?;
+                self.meter.add(bytes as u64, 0);
+                Ok(())
+            }) as Job<'_>)
+        };
+        in_parallel(limits.batches, &mut next).await
+    }
+
+    async fn write_batch(&self, mut rest: Batch<'_>) -> Result<()> {
+        let (mut unknown, mut most) = (0, usize::MAX);
+        while !rest.pairs.is_empty() {
+            let batch = Batch { pairs: &rest.pairs[..most.min(rest.pairs.len())], ..rest };
+            match self.cluster.write(batch).await {
+                Ok(written) => rest.pairs = &rest.pairs[written..],
+                Err(Failure::Unknown { region, cause }) if unknown < MAX_UNKNOWN => {
+                    unknown += 1;
+                    // Before the repetition: the first copy could otherwise take effect after the end of all work.
+                    if !self.fence(&region, batch.within(&region)).await? {
+                        return Err(BackupError::NotServed(cause));
+                    }
+                }
+                Err(Failure::TooLarge(_)) if batch.pairs.len() > 1 => most = batch.pairs.len() / 2,
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the version under which a region had this range, by a split. Apply then refuses every write that carries the
+    /// version (K8). False if the range has room for only one key.
+    pub(crate) async fn fence(&self, region: &KeyRange, pairs: &[Pair]) -> Result<bool> {
+        let middle = pairs.get(pairs.len() / 2).map(|(key, _)| key.clone());
+        let start = &region.start;
+        let longer = (0..=u8::BITS).map(|shift| Bytes::from([start, &[(0x80_u32 >> shift) as u8][..]].concat()));
+        // No longer key is allowed behind a start of the greatest length.
+        let raised = start
+            .iter()
+            .rposition(|byte| *byte < u8::MAX)
+            .map(|at| Bytes::from([&start[..at], &[start[at] + 1]].concat()));
+        let is_inside = |key: &Bytes| *key > region.start && region.is_below_end(key) && key.len() <= MAX_KEY_BYTES;
+        let Some(key) = middle.into_iter().chain(longer).chain(raised).find(is_inside) else { return Ok(false) };
+        self.cluster.split(&key).await.map(|_| true)
+    }
+}
+
+pub(crate) fn size((key, value): &Pair) -> usize {
+    key.len() + value.len()
+}

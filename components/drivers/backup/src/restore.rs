@@ -1,0 +1,244 @@
+//! Writes a backup into a cluster, and compares the result (K6 to K8).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::lock::Mutex;
+use types::{ClusterKind, ColumnFamily, KeyRange};
+
+use crate::chunk::{Limits, Pairs};
+use crate::cluster::{Cluster, Pair, behind_part};
+use crate::error::{BackupError, Result};
+use crate::loader::{Loader, size};
+use crate::manifest::{Contents, Entry};
+use crate::meter::{Meter, OnProgress, Pace, Stage};
+use crate::parallel::{Job, WORKERS, in_parallel};
+use crate::reader::{Backup, user_bytes};
+
+/// A new region is made for about so many bytes. That is below the size at which stores split by default.
+const REGION_BYTES: u64 = 48 << 20;
+
+/// The choices of a restore. Write `..Default::default()` behind the fields that you set.
+#[derive(Clone, Default)]
+pub struct RestoreOptions {
+    /// The keys, as far as the backup has them; all by default.
+    pub range: KeyRange,
+    /// Whether the cluster may have data in the range. They are deleted, unless they equal the backup.
+    pub replace: bool,
+    /// The most bytes of keys and values that are written in a second, from 1 MiB; no limit by default.
+    pub rate: Option<u64>,
+    /// Gets the progress.
+    pub progress: Option<OnProgress>,
+}
+
+/// Gives a range of a cluster the pairs of a backup, and returns their amount. Not atomic: clients must stay away until the end.
+///
+/// # Errors
+/// `WrongKind` and `HasData` change nothing. With `replace`, `Damaged` changes nothing either, unless the files change during the
+/// restore. After any other error, a restore with `replace` goes on.
+pub async fn restore(cluster: &Cluster, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
+    let (header, progress) = (backup.header(), options.progress.as_ref());
+    if header.kind != cluster.kind() {
+        return Err(BackupError::WrongKind { backup: header.kind, cluster: cluster.kind() });
+    }
+    let range = options.range.intersect(&header.range);
+    if range.is_empty() {
+        return Err(BackupError::Usage(format!(
+            "the backup has the range {}, and no key of {}",
+            header.range, options.range
+        )));
+    }
+    let (entries, pace) = (backup.entries(&range), Pace::new(&*cluster.regions, options.rate)?);
+    backup.check_sizes(&entries).await?;
+    if options.replace {
+        // Before the first delete: a damaged backup must not cost the last copy of any data.
+        backup.check_chunks(&entries, progress).await?;
+    }
+    // Before the first split, which would make an open cluster raw: a transactional read makes it transactional (T21).
+    if let Some((family, key)) = first_key(cluster, header.families(), &range).await?.filter(|_| !options.replace) {
+        return Err(BackupError::HasData { family, key });
+    }
+    let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, user_bytes(&entries), progress) };
+    let restore = Restore { backup, range, replace: options.replace, loader, fenced: Mutex::default() };
+    restore.write(&entries).await?;
+    restore.compare(&entries, progress).await
+}
+
+/// A key that the cluster has in a range.
+async fn first_key(
+    cluster: &Cluster,
+    families: &[ColumnFamily],
+    range: &KeyRange,
+) -> Result<Option<(ColumnFamily, Bytes)>> {
+    let at = cluster.timestamp().await?;
+    for family in families {
+        let mut rest = Some(range.clone());
+        while let Some(range) = rest {
+            let (pairs, behind) = cluster.scan(*family, &range, at).await?;
+            if let Some((key, _)) = pairs.into_iter().next() {
+                return Ok(Some((*family, key)));
+            }
+            rest = behind;
+        }
+    }
+    Ok(None)
+}
+
+/// For each entry that begins a region, the end of this region (K6).
+fn borders<'a>(entries: &[&'a Entry]) -> Vec<Option<&'a Bytes>> {
+    let (mut borders, mut first, mut bytes) = (vec![None; entries.len()], 0, 0);
+    for (at, entry) in entries.iter().enumerate() {
+        bytes += entry.user_bytes();
+        if bytes >= REGION_BYTES {
+            borders[first] = Some(&entry.range.end);
+            (first, bytes) = (at + 1, 0);
+        }
+    }
+    borders
+}
+
+struct Restore<'a> {
+    backup: &'a Backup<'a>,
+    range: KeyRange,
+    replace: bool,
+    loader: Loader<'a>,
+    /// The ranges of the regions that take no write of an earlier run, by their starts.
+    fenced: Mutex<BTreeMap<Bytes, KeyRange>>,
+}
+
+/// The pairs of one range, in the cluster and in the backup.
+struct Sides {
+    range: KeyRange,
+    found: Vec<Pair>,
+    wanted: Pairs,
+}
+
+/// Walks over the range of an entry in the cluster, page by page.
+struct Walk {
+    family: ColumnFamily,
+    rest: Option<KeyRange>,
+    wanted: Pairs,
+}
+
+impl Restore<'_> {
+    async fn write(&self, entries: &[&Entry]) -> Result<()> {
+        let mut entries = entries.iter().zip(borders(entries));
+        let mut next = || entries.next().map(|(entry, border)| Box::pin(self.write_entry(entry, border)) as Job<'_>);
+        in_parallel(WORKERS, &mut next).await
+    }
+
+    /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.
+    async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
+        let (cluster, mut walk) = (self.loader.cluster, self.walk(entry).await?);
+        let lengths = 1..=Limits::of(cluster.kind()).key;
+        let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
+        while let Some(sides) = walk.next(cluster).await? {
+            let border = border.take().filter(|_| sides.found.is_empty());
+            if sides.first_difference().is_none() {
+                continue;
+            }
+            // Before the new region is made: both parts of a fenced region need no further split.
+            self.fence(&sides.range).await?;
+            if let Some(border) = border {
+                cluster.regions.scatter(cluster.split(border).await?).await;
+            }
+            if self.replace {
+                self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
+            }
+            self.loader.write(entry.family, &mut sides.missing(), false).await?;
+        }
+        self.loader.meter.add(0, entry.user_bytes());
+        Ok(())
+    }
+
+    /// Makes sure that no write of an interrupted restore still takes effect in a range (K8).
+    async fn fence(&self, range: &KeyRange) -> Result<()> {
+        let cluster = self.loader.cluster;
+        let (mut fenced, mut rest) =
+            (self.fenced.lock().await, Some(range.clone()).filter(|_| cluster.kind() == ClusterKind::Raw));
+        while let Some(range) = rest {
+            let known = fenced.range(..=range.start.clone()).next_back().map(|(_, region)| region.clone());
+            let region = match known.filter(|region| region.contains(&range.start)) {
+                Some(region) => region,
+                None => {
+                    let region = cluster.range_at(&range.start).await?;
+                    // A region of one key stays as it is. To refuse it would bar every restore until it has merged.
+                    self.loader.fence(&region, &[]).await?;
+                    // The region may have merged with fenced ones, which must not hide it.
+                    fenced.retain(|start, _| !region.contains(start));
+                    fenced.insert(region.start.clone(), region.clone());
+                    region
+                }
+            };
+            rest = behind_part(&range, &region);
+        }
+        Ok(())
+    }
+
+    /// Reads the range back (K7).
+    async fn compare(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<Contents> {
+        let meter = &Meter::begin(Stage::Comparing, user_bytes(entries), progress);
+        let (mut entries, contents) = (entries.iter(), &parking_lot::Mutex::new(Contents::default()));
+        let mut next = || {
+            let entry = *entries.next()?;
+            Some(Box::pin(async move {
+                let mut walk = self.walk(entry).await?;
+                while let Some(sides) = walk.next(self.loader.cluster).await? {
+                    if let Some(key) = sides.first_difference() {
+                        return Err(BackupError::Differs { family: entry.family, key });
+                    }
+                    let bytes = sides.found.iter().map(size).sum::<usize>() as u64;
+                    meter.add(bytes, 0);
+                    let mut contents = contents.lock();
+                    contents.pairs += sides.found.len() as u64;
+                    contents.bytes += bytes;
+                }
+                meter.add(0, entry.user_bytes());
+                Ok(())
+            }) as Job<'_>)
+        };
+        in_parallel(WORKERS, &mut next).await?;
+        Ok(*contents.lock())
+    }
+
+    async fn walk(&self, entry: &Entry) -> Result<Walk> {
+        let range = entry.range.intersect(&self.range);
+        Ok(Walk { family: entry.family, wanted: self.backup.read(entry).await?.within(&range), rest: Some(range) })
+    }
+}
+
+impl Walk {
+    async fn next(&mut self, cluster: &Cluster) -> Result<Option<Sides>> {
+        let Some(mut range) = self.rest.take() else { return Ok(None) };
+        let (found, rest) = cluster.scan(self.family, &range, cluster.timestamp().await?).await?;
+        if let Some(rest) = &rest {
+            range.end = rest.start.clone();
+        }
+        self.rest = rest;
+        Ok(Some(Sides { wanted: self.wanted.take_below_end(&range), range, found }))
+    }
+}
+
+impl Sides {
+    /// The keys that only the cluster has.
+    fn extra(&self) -> impl Iterator<Item = Bytes> + Send {
+        let mut wanted = self.wanted.iter().map(|(key, _)| key).peekable();
+        self.found.iter().map(|(key, _)| key.clone()).filter(move |key| {
+            while wanted.next_if(|wanted| wanted < key).is_some() {}
+            wanted.peek() != Some(key)
+        })
+    }
+
+    /// The pairs that only the backup has.
+    fn missing(&self) -> impl Iterator<Item = Pair> + Send {
+        let mut found = self.found.iter().peekable();
+        self.wanted.iter().filter(move |pair| {
+            while found.next_if(|found| found.0 < pair.0).is_some() {}
+            found.peek() != Some(&pair)
+        })
+    }
+
+    fn first_difference(&self) -> Option<Bytes> {
+        self.missing().next().map(|(key, _)| key).or_else(|| self.extra().next())
+    }
+}

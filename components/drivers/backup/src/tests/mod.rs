@@ -1,0 +1,6 @@
+//! Backups against a model of a raw cluster. `tests/library/backups.rs` has real stores in the simulator, and transactions.
+
+mod damage;
+mod model;
+mod round_trips;
+mod texts;

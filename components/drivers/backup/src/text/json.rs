@@ -1,0 +1,94 @@
+//! JSON lines: one object for each record.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use types::ColumnFamily;
+
+use super::fields::{Field, Fields, Notation};
+use crate::record::Record;
+
+/// Whether a text with this first line is meant as JSON. A key in CSV may begin with a bracket too.
+pub(super) fn begins(line: &str) -> bool {
+    let mut letters = line.chars().filter(|letter| !letter.is_whitespace());
+    matches!(
+        (letters.next(), letters.next()),
+        (Some('{'), None | Some('"' | '\'' | '}')) | (Some('['), None | Some('{' | ']'))
+    )
+}
+
+/// The members of an object. Unlike a map, it keeps a name that stands twice.
+struct Members<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'a> Deserialize<'a> for Members<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Members(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for Members<'a> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(mut self, mut map: M) -> Result<Self, M::Error> {
+        while let Some(member) = map.next_entry()? {
+            // Of four members, one is unknown or stands twice.
+            if self.0.len() < 4 {
+                self.0.push(member);
+            }
+        }
+        Ok(self)
+    }
+}
+
+pub(super) fn record(line: &str, notation: Notation) -> Result<Record, String> {
+    let members: Members<'_> = serde_json::from_str(line.trim_start_matches('\u{feff}')).map_err(|error| {
+        let way_out =
+            r#"give one object such as {"key":"a","value":"b"} in each line; `jq -c '.[]'` converts an array"#;
+        format!("it is no JSON object, at column {}: {way_out}", error.column())
+    })?;
+    let mut fields = Fields::default();
+    for (name, value) in members.0 {
+        let field = Field::named(&name, notation)?;
+        let text = match value.get() {
+            "null" => return Err(format!("{name:?} is null: give a text, or leave the line out")),
+            text if text.starts_with('"') => serde_json::from_str(text)
+                .map_err(|_| format!("{name:?} has half of a surrogate pair: give it in hex"))?,
+            // A number, an object or an array is stored as it is written.
+            text => text.to_owned(),
+        };
+        fields.set(field, text)?;
+    }
+    fields.into_record()
+}
+
+/// A record as one line.
+pub(crate) fn json_line(record: &Record, notation: Notation) -> Vec<u8> {
+    let mut line = Vec::from(b"{");
+    member(&mut line, "key", &record.key, notation);
+    line.push(b',');
+    member(&mut line, "value", &record.value, notation);
+    if record.family != ColumnFamily::Default {
+        line.extend(format!(r#","cf":"{}""#, record.family).bytes());
+    }
+    line.extend(b"}\n");
+    line
+}
+
+fn member(line: &mut Vec<u8>, name: &str, bytes: &[u8], notation: Notation) {
+    // The escapes of other control characters would make a line longer than an import takes.
+    let is_plain =
+        |text: &&str| !text.contains(|letter: char| letter.is_control() && !matches!(letter, '\n' | '\r' | '\t'));
+    if let Some(text) = str::from_utf8(bytes).ok().filter(|text| notation == Notation::Text && is_plain(text)) {
+        line.extend(format!(r#""{name}":"#).bytes());
+        return serde_json::to_writer(line, text).expect("a vector takes all");
+    }
+    let digit = |nibble: u8| b"0123456789ABCDEF"[usize::from(nibble)];
+    line.extend(format!(r#""{name}_hex":""#).bytes());
+    line.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+    line.push(b'"');
+}

@@ -1,0 +1,102 @@
+//! Import and export: pairs that come from another system, or leave for one (K6).
+
+use std::io::Write;
+
+use types::KeyRange;
+
+use crate::cluster::Cluster;
+use crate::error::{BackupError, Result};
+use crate::loader::Loader;
+use crate::manifest::{Contents, families};
+use crate::meter::{Meter, OnProgress, Pace, Stage};
+use crate::record::Record;
+use crate::text::{self, Notation};
+
+/// An import sorts so much memory at a time.
+const RUN_BYTES: usize = 32 << 20;
+/// The memory of a record beside its key and value.
+const RECORD_BYTES: usize = 192;
+
+/// Writes records in any order into a cluster, over the values that it has. The last record of a key wins. `total` is the bytes of all
+/// keys and values for the progress, or zero.
+///
+/// # Errors
+/// The first error of `records`, a record past the limits, or the cluster's error. Some earlier records may be written then. The
+/// same import may be repeated.
+pub async fn import(
+    cluster: &Cluster,
+    records: &mut (dyn Iterator<Item = Result<Record>> + Send),
+    total: u64,
+    progress: Option<&OnProgress>,
+) -> Result<Contents> {
+    import_with(cluster, records, Meter::begin(Stage::Writing, total, progress), RUN_BYTES).await
+}
+
+/// The same with runs of `run_bytes`.
+pub(crate) async fn import_with(
+    cluster: &Cluster,
+    records: &mut (dyn Iterator<Item = Result<Record>> + Send),
+    meter: Meter,
+    run_bytes: usize,
+) -> Result<Contents> {
+    let loader = Loader { cluster, pace: Pace::new(&*cluster.regions, None)?, meter };
+    let (mut records, mut contents) = (records.fuse(), Contents::default());
+    loop {
+        let (mut run, mut bytes) = (Vec::new(), 0);
+        while bytes + run.len() * RECORD_BYTES < run_bytes
+            && let Some(record) = records.next().transpose()?
+        {
+            contents.pairs += 1;
+            record.check(cluster.kind()).map_err(|cause| BackupError::Line { number: contents.pairs, cause })?;
+            bytes += record.size();
+            run.push(record);
+        }
+        if run.is_empty() {
+            return Ok(contents);
+        }
+        // The sort is stable, so the last record of a key comes first, and stays.
+        run.reverse();
+        run.sort_by(|one, other| (one.family, &one.key).cmp(&(other.family, &other.key)));
+        run.dedup_by(|one, other| (one.family, &one.key) == (other.family, &other.key));
+        // A run ends before the next one begins, which may have later values of the same keys.
+        for &family in families(cluster.kind()) {
+            let of_family = run.partition_point(|record| record.family == family);
+            loader.write(family, &mut run.drain(..of_family).map(|record| (record.key, record.value)), false).await?;
+        }
+        contents.bytes += bytes as u64;
+        loader.meter.add(0, bytes as u64);
+    }
+}
+
+/// Writes the pairs of a range as JSON lines, by column family and key. A transactional cluster is read at one timestamp. In a raw
+/// cluster each page has its own moment.
+///
+/// # Errors
+/// The cluster's error, or `Io` for `out`.
+pub async fn export(
+    cluster: &Cluster,
+    range: &KeyRange,
+    notation: Notation,
+    out: &mut (dyn Write + Send),
+    progress: Option<&OnProgress>,
+) -> Result<Contents> {
+    let (meter, at) = (Meter::begin(Stage::Reading, 0, progress), cluster.timestamp().await?);
+    let failed = |error: std::io::Error| BackupError::Io { file: "the output".to_owned(), cause: error.to_string() };
+    let mut contents = Contents::default();
+    for &family in families(cluster.kind()) {
+        let mut rest = Some(range.clone());
+        while let Some(range) = rest {
+            let (pairs, behind) = cluster.scan(family, &range, at).await?;
+            let before = contents.bytes;
+            for (key, value) in pairs {
+                let record = Record { family, key, value };
+                out.write_all(&text::json_line(&record, notation)).map_err(failed)?;
+                contents = Contents { pairs: contents.pairs + 1, bytes: contents.bytes + record.size() as u64 };
+            }
+            meter.add(contents.bytes - before, 0);
+            rest = behind;
+        }
+    }
+    out.flush().map_err(failed)?;
+    Ok(contents)
+}

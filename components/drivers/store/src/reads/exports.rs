@@ -1,0 +1,108 @@
+//! The snapshots that backups read page by page (K1).
+//!
+//! A snapshot is named by its region and its applied index. That [`Moment`] means the same data on every store and after every
+//! restart, so no page can come from another moment than the one that was asked for.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::{RegionSnapshot, meta};
+use layer::ReadError;
+use parking_lot::Mutex;
+use proto::backup::{Export, Moment, Page, Pair};
+use types::{ColumnFamily, Instant, KeyRange, RequestError};
+
+use super::query::{Found, Scan};
+
+/// Most snapshots that a store keeps. Each one keeps overwritten data on the disk.
+const MAX_KEPT: usize = 8;
+/// A snapshot ends after this time without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// After this time without a request, a snapshot gives its place to a new one. Its reader may have gone to another leader.
+const YIELD_AFTER: Duration = Duration::from_secs(5);
+
+/// A page ends with the pair that reaches one of these bounds.
+const PAGE_BYTES: usize = 2 << 20;
+const PAGE_PAIRS: usize = 16 << 10;
+
+/// The kept snapshots by region and index, each with the time of its last request.
+#[derive(Default)]
+pub(super) struct Exports(Mutex<BTreeMap<(u64, u64), (RegionSnapshot, Instant)>>);
+
+/// A page that is being read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OpenPage {
+    at: Moment,
+    family: ColumnFamily,
+}
+
+impl Exports {
+    /// The snapshot and the scan for a page. `present` is the region at this moment. `None` if the wanted moment is lost.
+    pub(super) fn open(
+        &self,
+        export: Export,
+        present: RegionSnapshot,
+        now: Instant,
+    ) -> Result<Option<(RegionSnapshot, Scan, OpenPage)>, ReadError> {
+        let invalid = |reason: String| RequestError::Invalid { reason };
+        let family = ColumnFamily::from_number(export.column_family)
+            .ok_or_else(|| invalid(format!("column family {} is unknown: use 0, 1 or 2", export.column_family)))?;
+        // The index of the grant will not do: the snapshot may be newer.
+        let region = present.descriptor.id;
+        let state = meta::read_region(&*present.data, region)?.ok_or(RequestError::RegionNotFound { region })?;
+        let present_moment = Moment { region_id: region.0, index: state.apply_state.applied.0 };
+        let at = export.at.unwrap_or(present_moment);
+        let Some(snapshot) = self.keep(at, (at == present_moment).then_some(present), now)? else { return Ok(None) };
+        let scan = Scan {
+            family,
+            ranges: vec![KeyRange::new(export.start, export.end)],
+            limit: PAGE_PAIRS,
+            max_bytes: PAGE_BYTES,
+            reverse: false,
+            key_only: false,
+            skip_cache: true,
+        };
+        Ok(Some((snapshot, scan, OpenPage { at, family })))
+    }
+
+    /// The kept snapshot of a moment; or else `new`, which is kept from now on.
+    fn keep(
+        &self,
+        at: Moment,
+        new: Option<RegionSnapshot>,
+        now: Instant,
+    ) -> Result<Option<RegionSnapshot>, RequestError> {
+        let mut kept = self.0.lock();
+        if let Some((snapshot, asked)) = kept.get_mut(&name(at)) {
+            *asked = now;
+            return Ok(Some(snapshot.clone()));
+        }
+        let Some(new) = new else { return Ok(None) };
+        if kept.len() >= MAX_KEPT {
+            let idle = kept.iter().filter(|(_, (_, asked))| now.since(*asked) >= YIELD_AFTER);
+            let oldest = idle.min_by_key(|(_, (_, asked))| *asked).map(|(name, _)| *name);
+            kept.remove(&oldest.ok_or(RequestError::ServerIsBusy { reason: "too many backups read this store" })?);
+        }
+        kept.insert(name(at), (new.clone(), now));
+        Ok(Some(new))
+    }
+
+    /// The page with the result of its scan.
+    pub(super) fn close(&self, OpenPage { at, family }: OpenPage, found: Found) -> Page {
+        let (pairs, exhausted) = found.into_pairs();
+        if exhausted && ColumnFamily::ALL.last() == Some(&family) {
+            self.0.lock().remove(&name(at));
+        }
+        let pairs = pairs.into_iter().map(|(key, value)| Pair { key, value }).collect();
+        Page { at: Some(at), pairs, has_more: !exhausted, is_lost: false }
+    }
+
+    /// Ends the snapshots that no backup reads.
+    pub(super) fn expire(&self, now: Instant) {
+        self.0.lock().retain(|_, (_, asked)| now.since(*asked) < IDLE_TIMEOUT);
+    }
+}
+
+fn name(at: Moment) -> (u64, u64) {
+    (at.region_id, at.index)
+}

@@ -1,0 +1,177 @@
+//! Backup, restore and import at an embedded store. The member that is asked moves the data, from and to all regions of its cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::{
+    Backup, BackupError, BackupOptions, Batch, Cluster, Contents, Failure, Folder, Pair, Record, Regions,
+    RestoreOptions, Run, Served,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use node::Error;
+use node::route::OneRegion;
+use node::serve::request::{RegionRequest, RegionResponse};
+use proto::backup::{Export, Page};
+use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
+use txn::Pending;
+use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, successor};
+
+use crate::store::Store;
+
+/// The most pairs of one scan. The store bounds its bytes.
+const SCAN_PAIRS: usize = 16 << 10;
+
+/// A backup, a restore or an import: a future, with [`wait`](Pending::wait) for blocking callers. Its task packs and hashes chunks,
+/// which takes some ten milliseconds at a time.
+pub type BackupOperation<'a, T> = Pending<dyn Future<Output = Result<T, BackupError>> + Send + 'a>;
+
+impl Store {
+    /// Copies the cluster's pairs into an empty folder, and reads them back.
+    ///
+    /// A transactional backup is one timestamp. A raw backup has each region at one moment, and every write that was acknowledged
+    /// before the call.
+    ///
+    /// ```no_run
+    /// # fn example(store: &embed::Store, other: &embed::Store) -> Result<(), embed::backup::BackupError> {
+    /// let folder = embed::backup::Directory::new("backups/monday");
+    /// store.backup(&folder, Default::default()).wait()?;
+    /// other.restore(&folder, Default::default()).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`BackupError`]. A cluster with a [layer](crate::Config::layer) of its own is refused.
+    pub fn backup<'a>(&self, folder: &'a dyn Folder, options: BackupOptions) -> BackupOperation<'a, Backup<'a>> {
+        let (cluster, run) = (self.whole_cluster(), Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() });
+        operation(async move { backup::create(&cluster?, folder, &options, run).await })
+    }
+
+    /// Writes a backup into this cluster, which may have any size, and compares the result. Keep all other writers away until the end.
+    ///
+    /// # Errors
+    /// See [`BackupError`]. After an interruption, a restore with [`replace`](RestoreOptions::replace) goes on.
+    pub fn restore<'a>(&self, folder: &'a dyn Folder, options: RestoreOptions) -> BackupOperation<'a, Contents> {
+        let cluster = self.whole_cluster();
+        operation(async move { backup::restore(&cluster?, &Backup::open(folder).await?, &options).await })
+    }
+
+    /// Writes many pairs, which may come in any order. The last value of a key wins. The whole is not atomic.
+    ///
+    /// # Errors
+    /// See [`BackupError`]; `Line` has the number of a record past the limits. The same import may be repeated.
+    pub fn import<'a>(
+        &self,
+        records: impl IntoIterator<Item = Record, IntoIter: Send + 'a>,
+    ) -> BackupOperation<'a, Contents> {
+        let (cluster, mut records) = (self.whole_cluster(), records.into_iter().map(Ok));
+        operation(async move { backup::import(&cluster?, &mut records, 0, None).await })
+    }
+
+    fn whole_cluster(&self) -> Result<Cluster, BackupError> {
+        let (kind, transactions) = (self.handle().kind(), self.transactions.as_ref());
+        if kind != ClusterKind::Raw && transactions.is_none() {
+            return Err(BackupError::Usage(format!(
+                "the layer {kind} has rows of its own, and must copy them by its own requests"
+            )));
+        }
+        let regions = Arc::new(MemberRegions(self.node.one_region()));
+        Ok(Cluster::new(regions, transactions.map(|transactions| transactions.client.clone())))
+    }
+}
+
+fn operation<'a, T>(future: impl Future<Output = Result<T, BackupError>> + Send + 'a) -> BackupOperation<'a, T> {
+    Pending::new(futures::FutureExt::boxed(future))
+}
+
+/// The regions, as a member reaches them.
+struct MemberRegions(OneRegion);
+
+impl MemberRegions {
+    async fn ask(
+        &self,
+        key: Bytes,
+        build: &(dyn Fn(&KeyRange) -> RegionRequest + Sync),
+    ) -> Result<(KeyRange, RegionResponse), Failure> {
+        let (region, outcome) = self.0.request(key, build).await;
+        match outcome {
+            Ok(response) => Ok((region, response)),
+            Err(Error::Undetermined(cause)) => Err(Failure::Unknown { region, cause }),
+            Err(error @ Error::TimedOut { .. }) => Err(Failure::NotServed(error.to_string())),
+            Err(Error::Refused(error @ RequestError::EntryTooLarge { .. })) => {
+                Err(Failure::TooLarge(error.to_string()))
+            }
+            Err(error) => Err(Failure::Refused(error.to_string())),
+        }
+    }
+}
+
+fn other_answer() -> Failure {
+    Failure::Refused("the leader's store gave the answer to another kind of request".to_owned())
+}
+
+impl Regions for MemberRegions {
+    fn range_at(&self, key: Bytes) -> Served<'_, KeyRange> {
+        let (family, range) = (ColumnFamily::Default, KeyRange::new(key.clone(), successor(&key)));
+        let scan = RegionRequest::Scan { family, range, limit: 1, reverse: false, key_only: true };
+        Box::pin(async move { Ok(self.ask(key, &|_| scan.clone()).await?.0) })
+    }
+
+    fn export(&self, key: Bytes, export: Export) -> Served<'_, (KeyRange, Page)> {
+        Box::pin(async move {
+            match self.ask(key, &|_| RegionRequest::Export(export.clone())).await? {
+                (region, RegionResponse::Page(page)) => Ok((region, page)),
+                _ => Err(other_answer()),
+            }
+        })
+    }
+
+    fn scan(&self, family: ColumnFamily, range: KeyRange) -> Served<'_, (Vec<Pair>, Option<KeyRange>)> {
+        Box::pin(async move {
+            let scan = RegionRequest::Scan {
+                family,
+                range: range.clone(),
+                limit: SCAN_PAIRS,
+                reverse: false,
+                key_only: false,
+            };
+            let (region, RegionResponse::Pairs { pairs, exhausted }) =
+                self.ask(range.start.clone(), &|_| scan.clone()).await?
+            else {
+                return Err(other_answer());
+            };
+            let mut walk = routes::RangeWalk::new(range, false);
+            walk.advance(&region, pairs.last().filter(|_| !exhausted).map(|(key, _)| key));
+            Ok((pairs, walk.rest().cloned()))
+        })
+    }
+
+    fn write<'a>(&'a self, batch: Batch<'a>) -> Served<'a, KeyRange> {
+        let operation = move |(key, value): &Pair| match batch.is_delete {
+            true => apply::build::delete(batch.family, key.clone()),
+            false => apply::build::put(batch.family, key.clone(), value.clone()),
+        };
+        let build = move |region: &KeyRange| {
+            RegionRequest::Write(apply::build::batch(batch.within(region).iter().map(operation).collect()))
+        };
+        Box::pin(async move { Ok(self.ask(batch.pairs[0].0.clone(), &build).await?.0) })
+    }
+
+    fn split(&self, border: Bytes) -> Served<'_, ()> {
+        Box::pin(async move {
+            match self.ask(border.clone(), &|_| RegionRequest::Split { keys: vec![border.clone()] }).await {
+                Err(Failure::Unknown { cause, .. }) => Err(Failure::NotServed(cause)),
+                outcome => outcome.map(drop),
+            }
+        })
+    }
+
+    fn now(&self) -> Instant {
+        self.0.now()
+    }
+
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(time)
+    }
+}

@@ -1,0 +1,97 @@
+//! The arguments of `backup`, `restore`, `import` and `export`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+/// The commands that move many keys.
+#[derive(Clone, Debug, Subcommand)]
+pub enum BulkCommand {
+    /// Make a backup, or check one.
+    #[command(subcommand)]
+    Backup(BackupCommand),
+    /// Write a backup into this cluster, and compare the result. Keep all clients away until it has ended.
+    Restore {
+        #[command(flatten)]
+        folder: FolderArgs,
+        #[command(flatten)]
+        range: RangeArgs,
+        /// Delete the cluster's own data in the range. Also continues an interrupted restore.
+        #[arg(long)]
+        replace: bool,
+        /// The most bytes that are written in a second, such as 100MB; 0 for no limit.
+        #[arg(long, value_name = "SIZE", default_value = "0", value_parser = size)]
+        rate: u64,
+    },
+    /// Write the pairs of a file of JSON lines or CSV into the cluster, over the values that it has.
+    #[command(after_help = FILES)]
+    Import {
+        /// The file; - for standard input. A file is checked to its end before the first write.
+        file: PathBuf,
+        /// The CSV file has no header, and two columns: keys and values.
+        #[arg(long)]
+        no_header: bool,
+        /// The kind that an open cluster takes. A cluster of the other kind is refused.
+        #[arg(long, value_parser = ["raw", "txn"])]
+        api: Option<String>,
+    },
+    /// Write the cluster's pairs as JSON lines, which `import` reads.
+    Export {
+        /// A new file; without it, standard output.
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        range: RangeArgs,
+    },
+}
+
+const FILES: &str = r#"JSON lines:                       CSV:
+  {"key": "fruit", "value": "fig"}    key,value
+  {"key_hex": "00FF", "value": ""}    fruit,fig
+
+Text stands for its bytes in UTF-8, without escapes of ctl. The fields key_hex and value_hex are hex; with --hex, key and value are too. The field cf names a column family. The last value of a key wins."#;
+
+/// What may be done with backups.
+#[derive(Clone, Debug, Subcommand)]
+pub enum BackupCommand {
+    /// Copy the cluster's keys into an empty folder, and read them back.
+    Create {
+        #[command(flatten)]
+        folder: FolderArgs,
+        #[command(flatten)]
+        range: RangeArgs,
+        /// The most bytes that are read in a second, such as 100MB; 0 for no limit.
+        #[arg(long, value_name = "SIZE", default_value_t = backup::DEFAULT_RATE, value_parser = size)]
+        rate: u64,
+    },
+    /// Read and check every file of a backup. Needs no cluster.
+    Verify {
+        #[command(flatten)]
+        folder: FolderArgs,
+    },
+}
+
+/// The place of a backup.
+#[derive(Clone, Debug, Args)]
+pub struct FolderArgs {
+    /// A directory, or s3://bucket/prefix. S3 takes its settings from the environment: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+    /// AWS_REGION, AWS_ENDPOINT_URL.
+    pub folder: String,
+    /// For S3: if the environment has no credentials, ask the metadata service of this machine.
+    #[arg(long)]
+    pub instance_role: bool,
+}
+
+/// A range of keys.
+#[derive(Clone, Debug, Args)]
+pub struct RangeArgs {
+    /// The first key.
+    #[arg(long, value_name = "KEY")]
+    pub from: Option<String>,
+    /// The end of the range, exclusive.
+    #[arg(long, value_name = "KEY")]
+    pub to: Option<String>,
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    types::units::size(text.trim_end_matches("/s")).ok_or("give a size, such as 100MB, or 0 for no limit")
+}

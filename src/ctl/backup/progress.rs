@@ -1,0 +1,74 @@
+//! Shows the progress on standard error: a bar on a terminal, and elsewhere a line now and then.
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use backup::{OnProgress, Progress, Stage};
+use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
+
+use crate::ctl::output::{bytes, duration};
+
+/// The time between two lines.
+const LINE_PAUSE: Duration = Duration::from_secs(10);
+
+/// The progress of one command. The bar leaves the screen with the last clone of the listener.
+pub fn listener() -> OnProgress {
+    let bar = io::stderr().is_terminal().then(|| {
+        let style = ProgressStyle::with_template("[{bar:30}] {wide_msg}").expect("the template is fixed and sound");
+        ProgressBar::new(1).with_style(style.progress_chars("=> ")).with_finish(indicatif::ProgressFinish::AndClear)
+    });
+    let state = Mutex::new((None, Instant::now(), Instant::now()));
+    Arc::new(move |progress| {
+        let (stage, began, told) = &mut *state.lock();
+        if stage.replace(progress.stage) != Some(progress.stage) {
+            *began = Instant::now();
+        }
+        if let Some(bar) = &bar {
+            bar.set_length(progress.total.max(1));
+            bar.set_position(progress.done.min(progress.total));
+            bar.set_message(line(progress, began.elapsed()));
+        } else if told.elapsed() >= LINE_PAUSE {
+            *told = Instant::now();
+            // A closed output must not end a backup.
+            drop(writeln!(io::stderr(), "{}", line(progress, began.elapsed())));
+        }
+    })
+}
+
+fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Duration) -> String {
+    let stage = match stage {
+        Stage::Reading => "reading",
+        Stage::Verifying => "verifying",
+        Stage::Writing => "writing",
+        Stage::Comparing => "comparing",
+    };
+    let line = format!("{stage}: {}, {}", bytes(so_far), rate(so_far, elapsed));
+    if done == 0 || done > total {
+        return line;
+    }
+    let left = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (total - done) as f64 / done as f64);
+    format!("{line}, {} %, about {} left", done * 100 / total, duration(left.unwrap_or_default()))
+}
+
+/// Bytes in a second.
+pub fn rate(amount: u64, elapsed: Duration) -> String {
+    format!("{}/s", bytes((amount as f64 / elapsed.as_secs_f64().max(0.001)) as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_has_the_rate_and_the_time_that_is_left() {
+        let line = |done, total| {
+            line(Progress { stage: Stage::Writing, bytes: 300 << 20, done, total }, Duration::from_secs(30))
+        };
+        assert_eq!(line(1, 4), "writing: 300.00 MiB, 10.00 MiB/s, 25 %, about 1 min 30 s left");
+        for unknown in [line(0, 4), line(5, 0)] {
+            assert_eq!(unknown, "writing: 300.00 MiB, 10.00 MiB/s");
+        }
+    }
+}

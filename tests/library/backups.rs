@@ -1,0 +1,212 @@
+//! Backups of embedded members: in the simulator under faults, and on real disks.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raftyard::backup::{BackupError, BackupOptions, Directory, MemoryFolder, Record, RestoreOptions};
+use raftyard::testing::{Cluster, Node, Profile, Scenario};
+use raftyard::{
+    Bytes, ColumnFamily, Config, KeyRange, LocalNetwork, ScanOptions, Store, StoreId, Transaction, TxnError, WriteBatch,
+};
+use serde_json::Value;
+
+const ACCOUNTS: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
+
+/// The pairs of a backup by column family, read as `docs/format.md` says and by no code of the product.
+fn pairs(folder: &MemoryFolder) -> BTreeMap<String, BTreeMap<Bytes, Bytes>> {
+    let (files, mut families) = (folder.files(), BTreeMap::<_, BTreeMap<_, _>>::new());
+    let lines: Vec<Value> =
+        str::from_utf8(&files["manifest.jsonl"]).unwrap().lines().map(|line| line.parse().unwrap()).collect();
+    for line in &lines[1..lines.len() - 1] {
+        let family = families.entry(line["cf"].as_str().unwrap().to_owned()).or_default();
+        let Some(number) = line["chunk"]["number"].as_u64() else { continue };
+        let (file, mut plain) = (&files[&format!("{}-{number:06}.zst", lines[0]["id"].as_str().unwrap())], Vec::new());
+        ruzstd::decoding::StreamingDecoder::new(&file[..]).unwrap().read_to_end(&mut plain).unwrap();
+        let mut plain = Bytes::from(plain);
+        while !plain.is_empty() {
+            let (key, value) = (bytes::Buf::get_u16(&mut plain), bytes::Buf::get_u32(&mut plain));
+            family.insert(plain.split_to(key.into()), plain.split_to(value as usize));
+        }
+    }
+    families
+}
+
+/// The keys whose writes were acknowledged.
+type Acknowledged = Rc<RefCell<BTreeSet<Bytes>>>;
+
+/// Every store writes and makes backups under faults. Each backup must have the keys that were acknowledged before it began.
+fn backups_under_faults<F: Future<Output = bool> + 'static>(
+    scenario: &Scenario,
+    write: fn(Node, Bytes) -> F,
+) -> Vec<MemoryFolder> {
+    let (acknowledged, made) = (Acknowledged::default(), Rc::new(RefCell::new(Vec::new())));
+    let play = |cluster: &mut Cluster<'_, '_>| {
+        let written = Rc::clone(&acknowledged);
+        cluster.everywhere(move |node| {
+            let written = Rc::clone(&written);
+            async move {
+                loop {
+                    let key = Bytes::from(format!("{}/{:x}", ACCOUNTS[node.random() as usize % 6], node.random()));
+                    if write(node.clone(), key.clone()).await {
+                        written.borrow_mut().insert(key);
+                    }
+                    node.sleep(Duration::from_millis(node.random() % 100)).await;
+                }
+            }
+        });
+        let (written, made) = (Rc::clone(&acknowledged), Rc::clone(&made));
+        cluster.everywhere(move |node| {
+            let (written, made) = (Rc::clone(&written), Rc::clone(&made));
+            async move {
+                loop {
+                    node.sleep(Duration::from_millis(node.random() % 2000)).await;
+                    let (before, folder) = (written.borrow().clone(), MemoryFolder::default());
+                    match node.store().backup(&folder, BackupOptions::default()).await.map(drop) {
+                        Ok(()) => made.borrow_mut().push((before, folder)),
+                        Err(error) => {
+                            assert!(matches!(error, BackupError::NotServed(_) | BackupError::Refused(_)), "{error}")
+                        }
+                    }
+                }
+            }
+        });
+        cluster.let_regions_move();
+        cluster.run_for(Duration::from_secs(5))?;
+        cluster.disturb(Profile::Everything, 15_000)
+    };
+    scenario.run(play).unwrap();
+    let check = |(before, folder): (BTreeSet<Bytes>, MemoryFolder)| {
+        let pairs = pairs(&folder);
+        assert_eq!(
+            before.iter().find(|key| !pairs["default"].contains_key(*key)),
+            None,
+            "an acknowledged key is missing"
+        );
+        folder
+    };
+    let made: Vec<_> = made.take().into_iter().map(check).collect();
+    assert!(made.len() >= 5 && acknowledged.borrow().len() >= 50, "{} backups", made.len());
+    made
+}
+
+/// Restores under faults, again and again, over stray keys. Then a new backup of this cluster must equal the first one.
+fn restore_under_faults(scenario: &Scenario, folder: MemoryFolder) {
+    let (folder, is_over) = (Rc::new(folder), Rc::new(RefCell::new(false)));
+    let replacing = || RestoreOptions { replace: true, ..RestoreOptions::default() };
+    let play = |cluster: &mut Cluster<'_, '_>| {
+        let (backup, over) = (Rc::clone(&folder), Rc::clone(&is_over));
+        cluster.everywhere(move |node| {
+            let (backup, over) = (Rc::clone(&backup), Rc::clone(&over));
+            async move {
+                while node.id() == StoreId(1) && !*over.borrow() {
+                    let strays =
+                        ACCOUNTS.map(|account| Record::new(format!("{account}{}", node.random() % 2), "stray"));
+                    // Both fail often; that is what the faults are for.
+                    drop(node.store().import(strays).await);
+                    drop(node.store().restore(&*backup, replacing()).await);
+                    node.sleep(Duration::from_millis(500)).await;
+                }
+            }
+        });
+        cluster.disturb(Profile::Network, 6_000)?;
+        is_over.replace(true);
+        cluster.heal();
+        cluster.serve()?;
+        cluster.run_for(Duration::from_secs(30))?;
+        let backup = Rc::clone(&folder);
+        let again = cluster.on(StoreId(1), |node| async move {
+            node.store().restore(&*backup, replacing()).await?;
+            let again = MemoryFolder::default();
+            node.store().backup(&again, BackupOptions::default()).await?;
+            Ok::<_, BackupError>(again)
+        })?;
+        assert!(pairs(&again) == pairs(&folder));
+        Ok(())
+    };
+    scenario.run(play).unwrap();
+}
+
+/// `make chaos` names a fresh first seed, and then there are more of them.
+fn seeds() -> std::ops::Range<u64> {
+    std::env::var("CHAOS_SEED").map_or(1..2, |first| first.parse().map(|first: u64| first..first + 30).unwrap())
+}
+
+#[test]
+fn a_raw_backup_has_each_region_at_one_moment() {
+    // The families of a region are read by different requests.
+    let write = |node: Node, key: Bytes| async move {
+        let batch =
+            ColumnFamily::ALL.iter().fold(WriteBatch::new(), |batch, family| batch.put(*family, key.clone(), "value"));
+        node.store().batch(batch).await.is_ok()
+    };
+    for seed in seeds() {
+        let mut made = backups_under_faults(&Scenario::new(seed).split_keys(["h", "p"]), write);
+        for pairs in made.iter().map(pairs) {
+            assert!(pairs["default"] == pairs["lock"] && pairs["default"] == pairs["write"], "seed {seed}");
+        }
+        restore_under_faults(&Scenario::new(seed).stores(5).replicas(3), made.pop().unwrap());
+    }
+}
+
+/// Moves money from one account to the next, and leaves a receipt.
+async fn transfer(txn: Transaction, from: usize, receipt: Bytes) -> Result<(), TxnError> {
+    for (account, amount) in [(ACCOUNTS[from], -1), (ACCOUNTS[(from + 1) % 6], 1)] {
+        let balance = txn.get(account).await?.map_or(0, |balance| number(&balance));
+        txn.put(account, (balance + amount).to_string());
+    }
+    txn.put(receipt, "0");
+    Ok(())
+}
+
+fn number(text: &Bytes) -> i64 {
+    str::from_utf8(text).unwrap().parse().unwrap()
+}
+
+#[test]
+fn the_sum_of_a_bank_holds_in_a_transactional_backup() {
+    let write = |node: Node, receipt: Bytes| async move {
+        let from = node.random() as usize % 6;
+        node.store().transact(|txn| transfer(txn, from, receipt.clone())).await.is_ok()
+    };
+    for seed in seeds() {
+        let mut made =
+            backups_under_faults(&Scenario::new(seed).transactions().split_keys(["d", "h", "m", "r"]), write);
+        for pairs in made.iter().map(pairs) {
+            assert_eq!(pairs["default"].values().map(number).sum::<i64>(), 0, "seed {seed}");
+        }
+        restore_under_faults(&Scenario::new(seed).transactions().split_keys(["k"]), made.pop().unwrap());
+    }
+}
+
+fn members(data: &Path, count: u64) -> Vec<Store> {
+    let (network, members) = (Arc::new(LocalNetwork::new()), (1..=count).map(StoreId));
+    let config =
+        |id: StoreId| Config::new(id, data.join(format!("{count}-{id}")), network.clone()).members(members.clone());
+    members
+        .clone()
+        .map(|id| Store::open(config(id).split_keys(["5"]).timeout(Duration::from_secs(60)).first_start(true)).unwrap())
+        .collect()
+}
+
+#[test]
+fn three_members_are_restored_into_one_through_a_directory() {
+    let data = tempfile::tempdir().unwrap();
+    let (three, folder) = (members(data.path(), 3), Directory::new(data.path().join("backup")));
+    let imported = three[0]
+        .import((0..20_000).map(|number| Record::new(number.to_string(), vec![number as u8; 200])))
+        .wait()
+        .unwrap();
+    assert_eq!(three[1].backup(&folder, BackupOptions::default()).wait().unwrap().contents(), imported);
+    let one = members(data.path(), 1).remove(0);
+    assert_eq!(one.restore(&folder, RestoreOptions::default()).wait(), Ok(imported));
+    let all = |store: &Store| {
+        store.scan(KeyRange::all(), ScanOptions { limit: usize::MAX, ..Default::default() }).wait().unwrap()
+    };
+    assert!(all(&one).len() == 20_000 && all(&one) == all(&three[2]));
+    assert!(matches!(one.restore(&folder, RestoreOptions::default()).wait(), Err(BackupError::HasData { .. })));
+}
