@@ -40,13 +40,11 @@ impl Ctl {
 
     /// What is said when it does what it is asked for, but for words about a long wait and the cluster's name.
     fn says(&self, words: &[&str]) -> String {
-        let mut ended = (None, String::new());
         // After a split, the coordinator hears of the parts one by one.
-        testkit::wait::until("the coordinator knows the regions", || {
-            ended = self.ends(words);
-            !ended.1.contains("RY-CTL-009")
+        let (status, said) = testkit::wait::until("the coordinator knows the regions", || {
+            let (status, said) = self.ends(words);
+            if said.contains("RY-CTL-009") { Err(said) } else { Ok((status, said)) }
         });
-        let (status, said) = ended;
         assert_eq!(status, Some(0), "{words:?}: {said}");
         let lines = said.lines().filter(|line| !line.starts_with("waiting for ") && !line.starts_with("in cluster "));
         lines.collect::<Vec<_>>().join("\n")
