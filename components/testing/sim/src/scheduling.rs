@@ -96,7 +96,7 @@ impl Simulation {
         }
         if self.shape.balances {
             self.tell_operator(coordinator::Coordinator::tick)?;
-            self.ask_coordinator(self.balance.judge());
+            self.ask_coordinator(self.balance.judge(None));
         }
         self.look_at_coordinator()
     }

@@ -1,7 +1,7 @@
 //! Seeds that found a bug of the product once. What each of them does changes with every change of the order of events, so
 //! the bug has a test of its own beside the code that had it; a seed costs little and is kept all the same.
 
-use sim::{Api, Profile, Settings, run};
+use sim::{Api, Profile, Settings, WayIn, run};
 
 fn passes(settings: Settings) {
     if let Err(failure) = run(&settings) {
@@ -126,4 +126,11 @@ fn a_barrier_whose_clock_is_set_back() {
 #[test]
 fn a_region_that_comes_back_is_swept() {
     passes(Settings { api: Api::Txn, steps: 50_000, regions: 20, ..Settings::new(1_798_307_559, Profile::Network) });
+}
+
+/// A paused coordinator ticked after its successor. The checker `swings` judged its old moves again, by newer reports.
+#[test]
+fn a_deposed_coordinator_that_ticks_once_more() {
+    let settings = Settings::new(1_798_332_996, Profile::Idle);
+    passes(Settings { coordinator: WayIn::Init, steps: 50_000, regions: 20, ..settings });
 }

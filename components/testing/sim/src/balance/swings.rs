@@ -17,8 +17,9 @@ use crate::simulation::Wrong;
 /// What the checker remembers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Swings {
-    /// The coordinator's term. Operators are numbered anew in each.
-    term: Term,
+    /// The last look at each store's coordinator, or at the single one: its term, and the newest operator that was judged.
+    /// Operators are numbered anew in each term. A deposed coordinator may tick after its successor.
+    looks: BTreeMap<Option<StoreId>, (Term, OperatorId)>,
     /// The newest operator that was judged.
     pub(super) judged: OperatorId,
     /// The setting at the last look. An operator may have begun under it.
@@ -153,17 +154,17 @@ fn successor(operator: &Operator) -> Option<StoreId> {
 }
 
 impl Balance {
-    /// The look that follows each tick of a coordinator at once.
-    pub(crate) fn judge(&self) -> impl Fn(View<'_>) + Send + Sync + use<> {
+    /// The look that follows each tick of a coordinator at once. The single coordinator has no `host`.
+    pub(crate) fn judge(&self, host: Option<StoreId>) -> impl Fn(View<'_>) + Send + Sync + use<> {
         let swings = Arc::clone(&self.swings);
         move |view| {
-            let mut swings = swings.lock();
-            if swings.term != view.term() {
-                (swings.term, swings.judged) = (view.term(), OperatorId::default());
-            }
+            let swings = &mut *swings.lock();
+            let last = swings.looks.get(&host).filter(|(term, _)| *term == view.term());
+            swings.judged = last.map(|(_, judged)| *judged).unwrap_or_default();
             if swings.wrong.is_none() {
                 swings.wrong = swings.look(view.placement()).err();
             }
+            swings.looks.insert(host, (view.term(), swings.judged));
         }
     }
 

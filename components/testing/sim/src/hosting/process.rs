@@ -113,7 +113,7 @@ impl Simulation {
             }
             Err(error) => return Err(format!("opening: store {} does not start: {error}", node.store)),
         };
-        let (coordinator, judge) = (hosted.next_coordinator(), self.balance.judge());
+        let (coordinator, judge) = (hosted.next_coordinator(), self.balance.judge(Some(node.store)));
         tasks.spawn(async move { coordinator.await.after_ticks(Box::new(judge)) });
         self.nodes[at].tasks = Some(Tasks { hosted: Some(hosted), ..tasks });
         self.with_tasks(at, |_| {})
