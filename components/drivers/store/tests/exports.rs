@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::backup::{Export, Moment, Page};
-use store::{Query, ReadRequest};
+use store::{Query, ReadRequest, Stepper};
 use types::{ColumnFamily, RequestError, Responder};
 
 use crate::support::moves::{config, lead, split, taken};
@@ -43,6 +43,7 @@ fn wait(cluster: &mut Cluster, seconds: u32) {
     while cluster.handle(0).now() < until {
         cluster.tick();
     }
+    cluster.nodes.iter_mut().filter_map(|node| node.stepper.as_mut()).for_each(Stepper::run_upkeep);
 }
 
 #[test]
@@ -50,7 +51,7 @@ fn a_moment_outlasts_writes_and_a_split_and_ends_with_its_last_page() {
     let mut cluster = cluster();
     let first = begin(&mut cluster).unwrap();
     assert_eq!((first.pairs.len(), &first.pairs[0].value[..], first.has_more), (20, &b"before-0"[..], false));
-    split(&mut cluster, "key0000", &[("key0500", 100)]);
+    split(&mut cluster, "key0000", &[("key0500", 9000)]);
     assert_eq!(ask(&mut cluster, ColumnFamily::Default, first.at).unwrap(), first);
     assert!(!ask(&mut cluster, ColumnFamily::Write, first.at).unwrap().is_lost);
     assert!(is_lost(&mut cluster, &first));

@@ -15,6 +15,7 @@ use node::serve::request::{RegionRequest, RegionResponse};
 use proto::backup::{Export, Page};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use txn::Pending;
+use types::seed::Seed;
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, successor};
 
 use crate::store::Store;
@@ -44,7 +45,7 @@ impl Store {
     /// # Errors
     /// See [`BackupError`]. A cluster with a [layer](crate::Config::layer) of its own is refused.
     pub fn backup<'a>(&self, folder: &'a dyn Folder, options: BackupOptions) -> BackupOperation<'a, Backup<'a>> {
-        let (cluster, run) = (self.whole_cluster(), Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() });
+        let (cluster, run) = (self.whole_cluster(), self.new_run());
         operation(async move { backup::create(&cluster?, folder, &options, run).await })
     }
 
@@ -67,6 +68,16 @@ impl Store {
     ) -> BackupOperation<'a, Contents> {
         let (cluster, mut records) = (self.whole_cluster(), records.into_iter().map(Ok));
         operation(async move { backup::import(&cluster?, &mut records, 0, None).await })
+    }
+
+    fn new_run(&self) -> Run {
+        if self.running.is_some() {
+            return Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
+        }
+        // The driver of an attached store may be a simulation, which has neither the machine's chance nor its time of day.
+        let age = self.handle().now().since(Instant::ORIGIN);
+        let id = Seed(self.handle().ident().store.0).hash(&[age.as_nanos() as u64]);
+        Run { id, began_ms: age.as_millis() as u64 }
     }
 
     fn whole_cluster(&self) -> Result<Cluster, BackupError> {

@@ -64,7 +64,7 @@ pub struct Store {
     /// First, so that the layer's tasks end before their store and their timers do.
     tasks: Option<TaskThread>,
     jobs: Option<JobThread>,
-    running: Option<RunningStore>,
+    pub(crate) running: Option<RunningStore>,
     /// The simulator has a share in it.
     pub(crate) node: Arc<StaticNode>,
     cluster: Cluster,

@@ -104,7 +104,8 @@ fn right_hashes_are_not_enough() {
         (with_keys(0, &[b"a00", b"a00"]), "out of order"),
         (with_keys(0, &[b"z"]), "outside of its range"),
         (with_keys(0, &[&[0; 20_000]]), "past the limits"),
-        (with_keys(0, &[&[0; 65_537]]), "in the middle of a pair"),
+        // The length is cut to 1, and the rest of the key is read as lengths.
+        (with_keys(0, &[&[b'a'; 65_537]]), "in the middle of a pair"),
         (with_keys(last, &[b""]), "outside of its range"),
     ] {
         assert!(words.contains(wanted), "{wanted:?} is not in {words:?}");
