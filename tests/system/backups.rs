@@ -16,7 +16,7 @@ use types::seed::Rng;
 
 use crate::support::ledger::Ledger;
 use crate::support::placement::Placement;
-use crate::support::settings::{is_long, pause, seed};
+use crate::support::settings::{pause, seed, short_or_long};
 use crate::support::{Cluster, ClusterShape, program, run};
 
 /// A prefix in each region of the default shape.
@@ -24,7 +24,7 @@ const PREFIXES: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
 
 /// Imports rows of about 1 KB, and gives them as `export` writes them.
 fn fill(cluster: &Cluster, directory: &Path) -> Vec<String> {
-    let rows = if is_long() { 3000 } else { 600 };
+    let rows = short_or_long(600, 3000);
     let pairs = PREFIXES
         .iter()
         .flat_map(|prefix| (0..rows).map(move |row| (format!("{prefix}-{row:04}"), format!("{row:04}").repeat(250))));
@@ -46,7 +46,7 @@ async fn disturbed_backup(cluster: &mut Cluster, directory: &Path) -> String {
     let (folder, placement) =
         (format!("{place}/backup-{}", cluster.pd().await.cluster_id()), Placement::of(cluster).await);
     let backup = cluster.start_ctl(&cluster.endpoints(), &["backup", "create", &folder, "--rate", "1MB"]);
-    placement.merge_and_cut(&mut Rng::new(seed()), if is_long() { 4 } else { 1 }).await;
+    placement.merge_and_cut(&mut Rng::new(seed()), short_or_long(1, 4)).await;
     let (_, leader) = cluster.leaders().await.pop().unwrap();
     cluster.stores[leader].kill();
     let (status, said) = backup.end();
@@ -59,7 +59,7 @@ async fn disturbed_backup(cluster: &mut Cluster, directory: &Path) -> String {
 async fn restored(folder: &str) -> Vec<(Cluster, Vec<String>)> {
     assert_eq!(program::run(&["ctl", "--pd", "127.0.0.1:0", "backup", "verify", folder], "").0, Some(0));
     let mut clusters = Vec::new();
-    for (stores, spare_stores) in [(1, 0), (3, 2)].into_iter().take(if is_long() { 2 } else { 1 }) {
+    for (stores, spare_stores) in [(1, 0), (3, 2)].into_iter().take(short_or_long(1, 2)) {
         let cluster = Cluster::start(
             ClusterShape { stores, spare_stores, split_keys: Vec::new(), ..ClusterShape::default() }.hosted(),
         )

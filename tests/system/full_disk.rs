@@ -11,6 +11,7 @@ use std::process::Command;
 use client::ClientError;
 use types::KeyRange;
 
+use crate::support::noise::noise;
 use crate::support::process::{Process, start_spawner};
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, http, run};
@@ -41,10 +42,8 @@ fn fill_up(disk: &Path) {
     }
 }
 
-/// A value that no compression makes small.
 fn value(number: u64) -> Vec<u8> {
-    let mut rng = types::seed::Rng::new(number);
-    (0..VALUE_BYTES / 8).flat_map(|_| rng.below(u64::MAX).to_le_bytes()).collect()
+    noise(number, VALUE_BYTES)
 }
 
 fn key(number: u64) -> String {

@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 use types::seed::Rng;
 use types::{ColumnFamily, KeyRange};
 
+use crate::support::noise::noise;
+
 const VALUE_BYTES: usize = 4 << 10;
 /// Pairs that are written by one request.
 pub const PAIRS_PER_WRITE: u64 = 32;
@@ -112,6 +114,5 @@ pub fn ordered_pair(number: u64) -> (Bytes, Bytes) {
 /// Nothing that could be compressed: regions are measured as they lie on disk.
 fn value_of(key: &Bytes) -> Bytes {
     let seed = u64::from_str_radix(std::str::from_utf8(key).unwrap_or_default(), 16).unwrap_or_default();
-    let mut rng = Rng::new(!seed);
-    (0..VALUE_BYTES / 8).flat_map(|_| rng.next_u64().to_be_bytes()).collect()
+    noise(!seed, VALUE_BYTES).into()
 }

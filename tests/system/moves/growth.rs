@@ -4,19 +4,17 @@ use super::bulk::Bulk;
 use super::ending::{Clients, check_logs};
 use super::restless;
 use crate::support::placement::{Placement, check_cover};
-use crate::support::settings::number;
+use crate::support::settings::{number, short_or_long};
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape};
 
 const WRITERS: u64 = 8;
-/// What is written, in bytes, unless `MOVES_LOAD_BYTES` says otherwise: by `make test`, and by `make chaos`.
-const LOAD_BYTES: [u64; 2] = [60 << 20, 200 << 20];
 /// Size at which a region is cut, and about that of its parts.
 const REGION_BYTES: [u64; 2] = [1_800 << 10, 1_200 << 10];
 
 /// Fills one region until it has become as many as its size asks for: a hundred for 200 MB.
 pub async fn of_one_region() {
-    let bytes = number("MOVES_LOAD_BYTES").unwrap_or(LOAD_BYTES[usize::from(number("CHAOS_SEED").is_some())]);
+    let bytes = number("MOVES_LOAD_BYTES").unwrap_or(short_or_long(60 << 20, 200 << 20));
     let wanted = (bytes / (2 << 20)) as usize;
     let [at, parts] = REGION_BYTES;
     let shape = ClusterShape { split_keys: Vec::new(), ..restless() }

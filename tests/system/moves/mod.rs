@@ -23,7 +23,7 @@ use std::env;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::support::settings::{minutes, seed};
+use crate::support::settings::{minutes, seed, short_or_long};
 use crate::support::{ClusterShape, run_within};
 
 /// Only a test that hangs takes longer.
@@ -105,7 +105,7 @@ fn restless() -> ClusterShape {
     ClusterShape::default()
         .setting("RAFTSTORE__PD_HEARTBEAT_INTERVAL_MS", 500)
         .setting("RAFTSTORE__PD_STORE_HEARTBEAT_INTERVAL_MS", 300)
-        .setting("RAFTSTORE__CONSISTENCY_CHECK_INTERVAL_MS", 300)
+        .setting("RAFTSTORE__CONSISTENCY_CHECK_INTERVAL_MS", short_or_long(1000, 300))
         .setting("RAFTSTORE__COMPACT_ENTRIES", 64)
         .setting("RAFTSTORE__MAX_UNFLUSHED_AGE_MS", 2_000)
         .setting("STATE_ENGINE__MEMTABLE_BYTES", 4 << 20)

@@ -21,6 +21,7 @@ pub mod ledger;
 pub mod load;
 pub mod lookups;
 pub mod namespace;
+pub mod noise;
 pub mod placement;
 pub mod preload;
 pub mod process;

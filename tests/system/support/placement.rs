@@ -234,10 +234,11 @@ impl Placement {
     }
 
     /// Has the region that holds a key cut there, unless it begins there, and waits until that is known.
-    pub async fn split_at(&self, key: &str) {
-        let hex: String = key.bytes().map(|byte| format!("{byte:02x}")).collect();
-        until(&format!("a region begins at {key}"), async || {
-            let route = self.pd.get_region(&key.to_owned().into()).await.map_err(|error| error.to_string())?;
+    pub async fn split_at(&self, key: impl AsRef<[u8]>) {
+        let key = bytes::Bytes::copy_from_slice(key.as_ref());
+        let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        until(&format!("a region begins at {key:?}"), async || {
+            let route = self.pd.get_region(&key).await.map_err(|error| error.to_string())?;
             let region = route.ok_or("no region holds it")?.descriptor;
             if region.range.start == key {
                 return Ok(());
@@ -272,7 +273,7 @@ impl Placement {
             }
             let request = json!({ "source_region_id": source.id.0, "target_region_id": target.id.0 });
             if self.has_done("merge-region", source.id, request).await? {
-                cuts.push(String::from_utf8_lossy(&cut).into_owned());
+                cuts.push(cut);
             }
             let merged = cuts.len();
             if merged >= wanted {

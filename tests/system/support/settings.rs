@@ -18,6 +18,11 @@ pub fn is_long() -> bool {
     number("CHAOS_MINUTES").is_some()
 }
 
+/// The first figure for `make test`, and the second one for `make chaos`.
+pub fn short_or_long<T>(short: T, long: T) -> T {
+    if is_long() { long } else { short }
+}
+
 /// The pause between two requests of a client that works beside moves. Without it the clients take most of two cores, and the moves
 /// take twice as long. `make chaos` has that time.
 pub fn pause() -> Duration {

@@ -26,7 +26,7 @@ use crate::support::load::Load;
 use crate::support::placement::Placement;
 use crate::support::process::Process;
 use crate::support::secured::Secured;
-use crate::support::settings::seed;
+use crate::support::settings::{seed, short_or_long};
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, run};
 
@@ -248,14 +248,15 @@ fn nothing_acknowledged_is_lost_while_stores_are_killed() {
         let is_over = Arc::new(AtomicBool::new(false));
         let counters = tokio::spawn(count_until(clients[0].clone(), Arc::clone(&is_over)));
 
-        load.progress(1000).await;
+        let requests = short_or_long(400, 1000);
+        load.progress(requests).await;
         for victim in 0..cluster.stores.len() {
             let led = cluster.leaders().await.iter().filter(|(_, leader)| *leader == victim).count();
             cluster.stores[victim].kill();
             cluster.leaders_known().await;
-            load.progress(1000).await;
+            load.progress(requests).await;
             cluster.restart(victim).await;
-            load.progress(1000).await;
+            load.progress(requests).await;
             println!("{} was killed while it led {led} regions, and came back", cluster.stores[victim].name);
         }
         is_over.store(true, Ordering::Relaxed);
@@ -292,9 +293,9 @@ fn every_request_succeeds_while_regions_split_and_move() {
         let mut keepers = Keepers::start(&cluster).await;
         let is_over = Arc::new(AtomicBool::new(false));
         let counters = tokio::spawn(count_until(cluster.tikv_client().await, Arc::clone(&is_over)));
-        for _ in 0..4 {
+        for _ in 0..short_or_long(2, 4) {
             for _ in 0..8 {
-                placement.split_at(&keeper::some_key(&mut rng)).await;
+                placement.split_at(keeper::some_key(&mut rng)).await;
             }
             placement.hand_over(&mut rng, 4).await;
             placement.shuffle(&mut rng, &stores, 4).await;
