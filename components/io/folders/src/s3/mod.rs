@@ -61,7 +61,9 @@ impl S3 {
             ));
         }
         // The HTTP client takes the process's provider. A program may have chosen one already.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        #[expect(deprecated, reason = "the stores' connections have this provider too; the other one needs more tools")]
+        let provider = rustls::crypto::ring::default_provider();
+        drop(provider.install_default());
         let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
         let store = builder.with_bucket_name(bucket).with_retry(retry).build().map_err(|error| usage(&error))?;
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("backup-s3").enable_all().build();
