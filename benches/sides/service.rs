@@ -114,7 +114,9 @@ impl Service {
         let split_keys: Vec<String> =
             (1..regions).map(|region| String::from_utf8_lossy(&first_key(region)).into()).collect();
         let mut coordinator = service.command("coordinator", "coordinator", REPLICAS);
-        coordinator.args(["--split-keys", &split_keys.join(",")]);
+        if !split_keys.is_empty() {
+            coordinator.args(["--split-keys", &split_keys.join(",")]);
+        }
         if service.transactional.is_some() {
             coordinator.args(["--api", "txn"]);
         }

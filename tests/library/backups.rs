@@ -210,3 +210,18 @@ fn three_members_are_restored_into_one_through_a_directory() {
     assert!(all(&one).len() == 20_000 && all(&one) == all(&three[2]));
     assert!(matches!(one.restore(&folder, RestoreOptions::default()).wait(), Err(BackupError::HasData { .. })));
 }
+
+#[test]
+fn a_small_restore_keeps_the_keys_of_a_batch_in_one_region() {
+    let (data, folder) = (tempfile::tempdir().unwrap(), MemoryFolder::default());
+    let batch = || {
+        [1, 0x7F, 0xFF]
+            .iter()
+            .fold(WriteBatch::new(), |batch, key| batch.put(ColumnFamily::Default, vec![b'5', *key], ""))
+    };
+    let [old, new] = ["old", "new"].map(|name| members(&data.path().join(name), 1).remove(0));
+    old.batch(batch()).wait().unwrap();
+    old.backup(&folder, BackupOptions::default()).wait().unwrap();
+    new.restore(&folder, RestoreOptions::default()).wait().unwrap();
+    new.batch(batch()).wait().unwrap();
+}

@@ -138,3 +138,17 @@ fn mistakes_are_named() {
     assert!(failure(Scenario::new(1)).contains("`replicas`"));
     assert!(failure(Scenario::new(1).replicas(4)).contains("give 1 to 3"));
 }
+
+#[test]
+fn many_keys_are_read_although_no_answer_holds_all_their_values() {
+    let data = tempfile::tempdir().unwrap();
+    let store = Store::open(lone(data.path()).transactions()).unwrap();
+    let pairs = [1, 2, 3, 4, 5].map(|number| (vec![number], Bytes::from(vec![number; 5 << 20])));
+    for (key, value) in pairs.clone() {
+        let txn = begin(&store);
+        txn.put(key, value);
+        txn.commit().wait().unwrap();
+    }
+    let found = begin(&store).batch_get(pairs.clone().map(|(key, _)| key)).wait().unwrap();
+    assert!(found == pairs.map(|(_, value)| Some(value)));
+}

@@ -1,8 +1,7 @@
 //! `raftyard ctl import` and `export`.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use backup::{BackupError, Cluster, Contents, Notation, Records};
@@ -12,6 +11,8 @@ use super::progress;
 
 const BUFFER_BYTES: usize = 256 << 10;
 const STANDARD_STREAM: &str = "-";
+/// The end of a failed export. An import at the other end of a pipe refuses it, and so does not take a part for the whole.
+const FAILED_LINE: &[u8] = b"{\"error\":\"the export has failed\"}\n";
 
 fn failed(file: &Path) -> impl Fn(io::Error) -> BackupError {
     move |error| BackupError::Io { file: file.display().to_string(), cause: error.to_string() }
@@ -67,7 +68,8 @@ pub async fn export(
         let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
         // A bar would stand between the lines on a terminal.
         let progress = (!io::IsTerminal::is_terminal(&io::stdout())).then(progress::listener);
-        return backup::export(cluster, range, notation, &mut out, progress.as_ref()).await;
+        let exported = backup::export(cluster, range, notation, &mut out, progress.as_ref()).await;
+        return exported.inspect_err(|_| drop(out.write_all(FAILED_LINE)));
     };
     if path.symlink_metadata().is_ok() {
         return Err(BackupError::Usage(format!(
@@ -75,14 +77,15 @@ pub async fn export(
             path.display()
         )));
     }
-    let mut partial = path.as_os_str().to_owned();
-    partial.push(format!(".{}.partial", std::process::id()));
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial).map_err(failed(path))?;
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, &file);
-    let exported = backup::export(cluster, range, notation, &mut out, Some(&progress::listener())).await;
-    let finish = |contents| {
-        out.flush().and_then(|()| file.sync_all()).and_then(|()| fs::rename(&partial, path)).map_err(failed(path))?;
-        Ok(contents)
+    let directory = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
+    let partial = tempfile::Builder::new().prefix("export-").suffix(".partial").tempfile_in(directory);
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, partial.map_err(failed(path))?);
+    let contents = backup::export(cluster, range, notation, &mut out, Some(&progress::listener())).await?;
+    let finish = || {
+        let partial = out.into_inner()?;
+        partial.as_file().sync_all()?;
+        partial.persist_noclobber(path)?;
+        File::open(directory)?.sync_all()
     };
-    exported.and_then(finish).inspect_err(|_| drop(fs::remove_file(&partial)))
+    finish().map(|()| contents).map_err(failed(path))
 }

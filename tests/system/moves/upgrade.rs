@@ -39,6 +39,9 @@ pub async fn one_by_one(seed: u64, released: &Path) {
         placement.merge_and_cut(&mut rng, MERGES).await;
     }
 
+    let refusal = copy_out(&cluster).expect_err("the released stores do not know the request of a backup");
+    assert!(refusal.contains("upgrade"), "{refusal}");
+
     let mut order: Vec<Option<usize>> = (0..cluster.stores.len()).map(Some).chain([None]).collect();
     for (step, cut) in CUTS.into_iter().enumerate() {
         if order.is_empty() {
@@ -64,6 +67,9 @@ pub async fn one_by_one(seed: u64, released: &Path) {
         } else {
             println!("no merge yet: {}", placement.refuses_merge().await);
         }
+        if let Err(refusal) = copy_out(&cluster) {
+            assert!(!order.is_empty() && refusal.contains("upgrade"), "{refusal}");
+        }
         clients.progress().await;
     }
     assert!(order.is_empty(), "every process was upgraded");
@@ -80,6 +86,12 @@ pub async fn one_by_one(seed: u64, released: &Path) {
     check_logs(&cluster);
     check_empty(&stop(&mut fourth).await);
     check_same(&stop(&mut cluster.stores).await, &page);
+}
+
+/// An export works with all versions. Gives the outcome of a backup, which needs leaders of this version.
+fn copy_out(cluster: &Cluster) -> Result<String, String> {
+    assert!(cluster.ctl(&["export"]).unwrap().contains(r#"{"key"#));
+    cluster.ctl(&["backup", "create", tempfile::tempdir().unwrap().path().to_str().unwrap()])
 }
 
 /// Upgrades the coordinator alone, lets its schedulers work on the released stores, and goes back to the released coordinator.

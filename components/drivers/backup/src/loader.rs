@@ -84,7 +84,8 @@ impl Loader<'_> {
     pub(crate) async fn fence(&self, region: &KeyRange, pairs: &[Pair]) -> Result<bool> {
         let middle = pairs.get(pairs.len() / 2).map(|(key, _)| key.clone());
         let start = &region.start;
-        let longer = (0..=u8::BITS).map(|shift| Bytes::from([start, &[(0x80_u32 >> shift) as u8][..]].concat()));
+        // A border next to the start parts no keys that a program writes in one batch. Two keys leave room for one more split.
+        let longer = [&[0, 0][..], &[0]].map(|zeros| Bytes::from([start, zeros].concat()));
         // No longer key is allowed behind a start of the greatest length.
         let raised = start
             .iter()

@@ -111,7 +111,7 @@ impl Snapshot {
     pub(crate) fn read_all(&self, mut keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
         Box::pin(async move {
             let (mut obstacles, version) = (Obstacles::new(self), self.timestamp.get());
-            let mut found = BTreeMap::new();
+            let (mut found, mut most) = (BTreeMap::new(), usize::MAX);
             while !keys.is_empty() {
                 keys.sort();
                 keys.dedup();
@@ -122,7 +122,16 @@ impl Snapshot {
                     version,
                     ..Default::default()
                 };
-                for response in self.cluster.call_all::<BatchGetRequest>(&keys, &request).await? {
+                let asked = most.min(keys.len());
+                let responses = match self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await {
+                    // A store refuses an answer that is too large.
+                    Err(Error::Request(RequestError::Invalid { .. })) if asked > 1 => {
+                        most = asked.div_ceil(16);
+                        continue;
+                    }
+                    result => result?,
+                };
+                for response in responses {
                     Error::check(response.error)?;
                     for pair in response.pairs {
                         match pair.error {
@@ -131,7 +140,7 @@ impl Snapshot {
                         }
                     }
                 }
-                keys = locks.iter().map(|lock| lock.key.clone()).collect();
+                keys.splice(..asked, locks.iter().map(|lock| lock.key.clone()));
                 obstacles.clear(locks).await?;
             }
             Ok(found)

@@ -20,7 +20,8 @@ impl Cluster {
     /// # Errors
     /// See [`pd`](Self::pd).
     pub async fn kind(&self) -> Result<ClusterKind, AskError> {
-        if let Some(kind) = self.pd(Method::Get, "/cluster", None).await?["kind"].as_str() {
+        let cluster = self.pd_if_known("/cluster").await?;
+        if let Some(kind) = cluster.as_ref().and_then(|cluster| cluster["kind"].as_str()) {
             let unknown = || AskError::Answer { who: Whom::Pd, problem: format!("{kind:?} is no kind of cluster") };
             return ClusterKind::from_name(kind).ok_or_else(unknown);
         }
@@ -41,10 +42,14 @@ impl Cluster {
 
     /// The barriers, and the kind where the coordinator knows one.
     pub(super) async fn gc_state(&self) -> Result<GcState, AskError> {
-        match self.pd(Method::Get, "/gc/safepoint", None).await {
-            // An earlier release does not have this path.
-            Err(AskError::Stranger { .. } | AskError::Refused { status: 404 | 501, .. }) => Ok(GcState::default()),
-            answer => read(Whom::Pd, answer?),
+        self.pd_if_known("/gc/safepoint").await?.map_or(Ok(GcState::default()), |answer| read(Whom::Pd, answer))
+    }
+
+    /// `None` from an earlier release that does not have the path.
+    async fn pd_if_known(&self, path: &str) -> Result<Option<serde_json::Value>, AskError> {
+        match self.pd(Method::Get, path, None).await {
+            Err(AskError::Stranger { .. } | AskError::Refused { status: 404 | 501, .. }) => Ok(None),
+            answer => answer.map(Some),
         }
     }
 }
