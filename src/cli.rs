@@ -80,6 +80,9 @@ mod tests {
     fn what_documents_say_of_ctl_is_understood() {
         let documents = [
             include_str!("../docs/operations.md"),
+            include_str!("../docs/alerts.md"),
+            include_str!("../docs/failures.md"),
+            include_str!("../docs/configuration.md"),
             include_str!("../docs/transactions.md"),
             include_str!("../README.md"),
         ];

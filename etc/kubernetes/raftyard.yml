@@ -1,4 +1,4 @@
-# A cluster of three servers. docs/operations.md, "Probes and Kubernetes", has the commands.
+# A cluster of three servers. docs/configuration.md, "Probes and Kubernetes", has the commands.
 
 # Gives each pod its name, raftyard-N.raftyard.NAMESPACE.svc. Stores and clients connect to these names.
 apiVersion: v1

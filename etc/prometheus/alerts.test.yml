@@ -82,7 +82,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "Start the stores that are down: 400 regions can be neither read nor written."
-              runbook: docs/operations.md#regions-have-no-leader
+              runbook: docs/alerts.md#regions-have-no-leader
   - name: RaftyardRegionsStandStill
     interval: 1m
     input_series:

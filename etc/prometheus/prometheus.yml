@@ -7,7 +7,7 @@ global:
 
 rule_files: [recording.yml, alerts.yml]
 
-# With certificates (docs/operations.md, "Encryption"), give both jobs:
+# With certificates (docs/configuration.md, "Encryption"), give both jobs:
 #   scheme: https
 #   tls_config: {ca_file: /etc/raftyard/ca.pem}
 scrape_configs:

@@ -61,16 +61,19 @@ fn every_panel_says_what_to_do_and_has_a_unit() {
 
 #[test]
 fn every_alert_has_a_test_and_a_section_for_operators() {
-    let (rules, tests, operations) =
-        (read("etc/prometheus/alerts.yml"), read("etc/prometheus/alerts.test.yml"), read("docs/operations.md"));
-    let headings: BTreeSet<String> =
-        operations.lines().filter_map(|line| line.strip_prefix("### ")).map(anchor).collect();
+    let (rules, tests) = (read("etc/prometheus/alerts.yml"), read("etc/prometheus/alerts.test.yml"));
     let alerts: Vec<&str> = rules.split("- alert: ").skip(1).collect();
     assert!(!alerts.is_empty());
     for alert in alerts {
         let name = alert.lines().next().unwrap();
-        let section = alert.lines().find_map(|line| line.trim().strip_prefix("runbook: docs/operations.md#"));
-        assert!(section.is_some_and(|section| headings.contains(section)), "{name} names {section:?} of {headings:?}");
+        let runbook = alert.lines().find_map(|line| line.trim().strip_prefix("runbook: ")?.split_once('#'));
+        let (page, section) = runbook.unwrap_or_else(|| panic!("{name} has no runbook"));
+        let headings: BTreeSet<String> = read(page)
+            .lines()
+            .filter_map(|line| line.strip_prefix("### ").or(line.strip_prefix("## ")))
+            .map(anchor)
+            .collect();
+        assert!(headings.contains(section), "{name} names {section:?}, and {page} has {headings:?}");
         assert!(alert.contains(" summary: "), "{name} does not say what to do");
         let test = tests.split("- name: ").find(|test| test.lines().next() == Some(name));
         let test = test.unwrap_or_else(|| panic!("{name} has no test"));

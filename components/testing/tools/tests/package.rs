@@ -36,7 +36,18 @@ fn check_documents(package: &Path) {
     let doc = package.join("usr/share/doc/raftyard");
     let mut named = Vec::new();
     let design = files(&root().join("docs/design")).into_iter().map(|page| format!("design/{page}"));
-    let pages = ["install.md", "operations.md", "http.md", "errors.md", "performance.md", "embedding.md", "format.md"];
+    let pages = [
+        "install.md",
+        "operations.md",
+        "alerts.md",
+        "failures.md",
+        "configuration.md",
+        "http.md",
+        "errors.md",
+        "performance.md",
+        "embedding.md",
+        "format.md",
+    ];
     for page in pages.map(str::to_owned).into_iter().chain(design) {
         let page = doc.join(page);
         let text = fs::read_to_string(&page).unwrap();
