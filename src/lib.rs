@@ -40,7 +40,7 @@
 #[cfg(feature = "testing")]
 pub mod testing;
 
-/// The examples of the README and of the guide compile.
+/// The examples of the README and of the guides compile.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
@@ -48,6 +48,14 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/embedding.md")]
 struct Embedding;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/embedded-transactions.md")]
+struct EmbeddedTransactions;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/embedded-layers.md")]
+struct EmbeddedLayers;
 
 // By way of `embed`: a program without the default features has no other crate than `embed` and `types`.
 pub use embed::parts::bytes::Bytes;

@@ -46,6 +46,8 @@ fn check_documents(package: &Path) {
         "errors.md",
         "performance.md",
         "embedding.md",
+        "embedded-transactions.md",
+        "embedded-layers.md",
         "format.md",
     ];
     for page in pages.map(str::to_owned).into_iter().chain(design) {
