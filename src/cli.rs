@@ -84,6 +84,7 @@ mod tests {
             include_str!("../docs/failures.md"),
             include_str!("../docs/configuration.md"),
             include_str!("../docs/transactions.md"),
+            include_str!("../docs/tour.md"),
             include_str!("../README.md"),
         ];
         let lines: Vec<&str> = documents.iter().flat_map(|document| ctl_lines(document)).collect();

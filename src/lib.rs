@@ -46,6 +46,10 @@ pub mod testing;
 struct Readme;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/tour.md")]
+struct Tour;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedding.md")]
 struct Embedding;
 

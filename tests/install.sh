@@ -47,11 +47,11 @@ try_deb() {
     try_program "$work/deb/usr/bin/raftyard"
 }
 
-# The README's program, with nothing but what an embedded store needs.
+# The program of the tour, with nothing but what an embedded store needs.
 try_embed() {
     cargo new --quiet --name embedder embed
     cd embed
-    awk '/^### /{ours = /Embed a cluster/} /^```/{code = ours && /rust/; next} code' "$repository/README.md" >src/main.rs
+    awk '/^## /{ours = /Embed a cluster/} /^```/{code = ours && /rust/; next} code' "$repository/docs/tour.md" >src/main.rs
     cargo add --quiet --path "$repository" --no-default-features raftyard
     cp "$repository/Cargo.lock" .
     cargo run --profile "$profile" "${flags[@]}" -- new

@@ -38,6 +38,7 @@ fn check_documents(package: &Path) {
     let design = files(&root().join("docs/design")).into_iter().map(|page| format!("design/{page}"));
     let pages = [
         "install.md",
+        "tour.md",
         "operations.md",
         "alerts.md",
         "failures.md",
