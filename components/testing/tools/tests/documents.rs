@@ -1,4 +1,5 @@
-//! The documents stay true to the repository: the map is short, each cited rule exists, and links and paths lead somewhere.
+//! The documents stay true to the repository: the map and the pages are short, each cited rule exists, and links and paths lead
+//! somewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,6 +9,12 @@ use tools::{files, root};
 
 /// A map that is read at one sitting. Details belong into `docs/design`, or to the top of a crate.
 const MAX_ARCHITECTURE_BYTES: usize = 15_000;
+
+/// A page has one topic.
+const MAX_PAGE_BYTES: usize = 20_000;
+
+/// These pages are searched and not read through, so they may be longer.
+const REFERENCES: &[&str] = &["docs/errors.md", "docs/format.md"];
 
 /// A quoted name with one of these ends is a file of the repository.
 const EXTENSIONS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".proto", ".yml", ".sh"];
@@ -87,6 +94,15 @@ fn dead_paths(page: &str, repository: &[String]) -> Vec<String> {
 fn the_map_is_short() {
     let bytes = read("ARCHITECTURE.md").len();
     assert!(bytes <= MAX_ARCHITECTURE_BYTES, "ARCHITECTURE.md has {bytes} bytes: move details to docs/design");
+}
+
+#[test]
+fn the_pages_are_short() {
+    let is_page = |file: &String| file.starts_with("docs/") && file.ends_with(".md");
+    for page in repository().into_iter().filter(is_page).filter(|page| !REFERENCES.contains(&page.as_str())) {
+        let bytes = read(&page).len();
+        assert!(bytes <= MAX_PAGE_BYTES, "{page} has {bytes} bytes: move a topic to a page of its own");
+    }
 }
 
 #[test]
