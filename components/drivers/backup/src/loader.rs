@@ -84,8 +84,8 @@ impl Loader<'_> {
     pub(crate) async fn fence(&self, region: &KeyRange, pairs: &[Pair]) -> Result<bool> {
         let middle = pairs.get(pairs.len() / 2).map(|(key, _)| key.clone());
         let start = &region.start;
-        // A border next to the start parts no keys that a program writes in one batch. Two keys leave room for one more split.
-        let longer = [&[0, 0][..], &[0]].map(|zeros| Bytes::from([start, zeros].concat()));
+        // A border next to the start parts no keys that a program writes in one batch. Each zero leaves room for one more split.
+        let longer = (1..=MAX_UNKNOWN).rev().map(|zeros| Bytes::from([start, &[0; MAX_UNKNOWN][..zeros]].concat()));
         // No longer key is allowed behind a start of the greatest length.
         let raised = start
             .iter()

@@ -8,7 +8,7 @@
 //!   tenure, and begins empty after each election, split, merge and restart.
 //!
 //! Give the layer to [`Config::layer`](crate::Config::layer) at every member. [`Store::host`](crate::Store::host) then gives the
-//! [`Host`], which takes calls to the leaders and runs tasks. `docs/embedding.md` has a short layer, and `examples/queue.rs` a
+//! [`Host`], which takes calls to the leaders and runs tasks. `docs/embedded-layers.md` has a short layer, and `examples/queue.rs` a
 //! complete one with its test under faults.
 
 pub use bytes::Bytes;

@@ -258,7 +258,7 @@ fn a_restore_makes_regions_and_keeps_its_rate_and_tells_its_progress() {
     let options = RestoreOptions { rate: Some(4 << 20), progress: Some(progress), ..RestoreOptions::default() };
     let bytes = target.restore(&folder, options).unwrap().bytes;
     assert!(target.state().now.since(Instant::default()).abs_diff(Duration::from_secs(24)) < Duration::from_millis(10));
-    assert_eq!(target.state().borders, [&b"a11\0"[..], b"a23\0", b"\x80"].map(Bytes::from).into());
+    assert_eq!(target.state().borders, [&b"a11\0"[..], b"a23\0", &[0; 8]].map(Bytes::from).into());
     for stage in [Stage::Writing, Stage::Comparing] {
         assert!(told.lock().contains(&Progress { stage, bytes, done: bytes, total: bytes }), "{stage:?}");
     }
