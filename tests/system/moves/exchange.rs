@@ -11,12 +11,13 @@ use super::killer::Killer;
 use super::restless;
 use crate::support::placement::Placement;
 use crate::support::process::Process;
+use crate::support::settings::short_or_long;
 use crate::support::wait::until;
 use crate::support::{Cluster, http};
 
 /// How many stores come, and how many leave, at each exchange.
 const EXCHANGED: usize = 2;
-/// Peers that are moved while there are five stores.
+/// Peers that are moved while there are five stores. `make test` takes half of these moves, and of the merges and kills beside them.
 const MOVES: usize = 12;
 /// Regions that end in their neighbours meanwhile. Each is cut again.
 const MERGES: usize = 4;
@@ -72,10 +73,10 @@ async fn exchange_some(
     let ids = placement.ids(&cluster.stores).await;
     let spread = async {
         placement.spread_over(&ids).await;
-        placement.shuffle(rng, &ids, MOVES).await;
-        placement.merge_and_cut(rng, MERGES).await;
+        placement.shuffle(rng, &ids, short_or_long(MOVES / 2, MOVES)).await;
+        placement.merge_and_cut(rng, short_or_long(MERGES / 2, MERGES)).await;
     };
-    killer.until(&mut cluster.stores, KILLS, spread).await;
+    killer.until(&mut cluster.stores, short_or_long(KILLS / 2, KILLS), spread).await;
     println!("{} stores have peers, after {} kills", ids.len(), killer.kills());
 
     let leaving = placement.ids(&cluster.stores[..EXCHANGED]).await;

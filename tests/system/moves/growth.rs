@@ -14,7 +14,7 @@ const REGION_BYTES: [u64; 2] = [1_800 << 10, 1_200 << 10];
 
 /// Fills one region until it has become as many as its size asks for: a hundred for 200 MB.
 pub async fn of_one_region() {
-    let bytes = number("MOVES_LOAD_BYTES").unwrap_or(short_or_long(60 << 20, 200 << 20));
+    let bytes = number("MOVES_LOAD_BYTES").unwrap_or(short_or_long(40 << 20, 200 << 20));
     let wanted = (bytes / (2 << 20)) as usize;
     let [at, parts] = REGION_BYTES;
     let shape = ClusterShape { split_keys: Vec::new(), ..restless() }

@@ -5,6 +5,6 @@
 //! version.
 
 pub use {
-    apply, bytes, coordinator, engine, engine_rocks, layer, lease, node, observe, placement, proto, region, routes,
+    apply, backup, bytes, coordinator, engine, engine_rocks, folders, layer, lease, node, observe, placement, proto, region, routes,
     runtime, slog, snapshot, store, txn, types,
 };
