@@ -72,6 +72,13 @@ fn transactions_of_tikv_client() {
         is_over.store(true, Ordering::Relaxed);
         let transfers: u64 = tellers.join_all().await.into_iter().sum();
         let client = TransactionClient::new_with_config(cluster.endpoints(), cluster.tikv_config()).await.unwrap();
+        // This client cannot resolve a lock whose primary was never written, but for this call. The same holds against TiKV.
+        until("the tellers' locks are gone", async || {
+            let clean =
+                async { client.cleanup_locks(.., &client.current_timestamp().await?, Default::default()).await };
+            clean.await.map(drop).map_err(|error| error.to_string())
+        })
+        .await;
         let rng = &mut Rng::new(0);
         until("a last transfer", async || transfer(&client, rng).await.map_err(|error| error.to_string())).await;
         println!("{transfers} transfers");
