@@ -116,8 +116,9 @@ fn restore_under_faults(scenario: &Scenario, folder: MemoryFolder) {
         cluster.disturb(Profile::Network, 6_000)?;
         is_over.replace(true);
         cluster.heal();
-        cluster.serve()?;
+        // The last restore must end first: it would delete the keys that `serve` writes.
         cluster.run_for(Duration::from_secs(30))?;
+        cluster.serve()?;
         let backup = Rc::clone(&folder);
         let again = cluster.on(StoreId(1), |node| async move {
             node.store().restore(&*backup, replacing()).await?;

@@ -104,6 +104,8 @@ pub async fn coordinator_and_back(released: &Path) {
     clients.progress().await;
 
     replace(&mut cluster.coordinator, &this_version()).await;
+    // The coordinator refuses a setting while it loads.
+    cluster.leaders_known().await;
     // The clients are as fast as the machine allows. Above the floor their load may keep the counts uneven (B2).
     placement.configure(json!({ "load-floor": 1_000_000, "leader-rest-time": "1s" })).await;
     cluster.add_store().await;
