@@ -22,7 +22,7 @@ endif
 RELEASE :=
 CARGO := scripts/cargo
 
-.PHONY: help run dashboards test s3 chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
@@ -65,6 +65,15 @@ test: setup ## run all tests, or those of CRATE=region; ARGS has parts of tests'
 s3: setup ## lint and test the folders in S3, against a server on loopback; only builds for production have them
 	$(CARGO) clippy $(CARGO_FLAGS) --package raftyard-folders --features s3 --all-targets -- -D warnings
 	$(CARGO) test $(CARGO_FLAGS) --package raftyard-folders --features s3
+
+page picture: export WANTED := $(if $(CHROMIUM),,chromium) $(if $(shell command -v node),,nodejs)
+page: setup ## test the status page in Chromium, or in the browser at CHROMIUM; leaves pictures in target/page
+	@$(PROGRAM); RAFTYARD="$$program" node $(ARGS) tests/page/tests.mjs
+
+picture: export WANTED += pngquant
+picture: setup ## make the README's picture of the status page anew, from twelve minutes of load
+	@$(PROGRAM); mkdir -p target; RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
+	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
 chaos upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10

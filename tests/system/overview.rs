@@ -13,17 +13,14 @@ use crate::support::program::terminal::Terminal;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, http};
 
-/// A key that a careless page would take for a part of itself.
-const HOSTILE_KEY: &str = "<script>document.title='taken'</script>";
-
 #[test]
 fn a_cluster_tells_what_is_wrong_with_it() {
     support::run(async {
-        let split_keys = vec![HOSTILE_KEY.to_owned(), "m".to_owned()];
+        let split_keys = vec!["d".to_owned(), "m".to_owned()];
         let mut cluster = Cluster::start(ClusterShape { split_keys, ..ClusterShape::default() }).await;
         a_well_cluster_has_no_grave_problem(&cluster).await;
         foreign_pages_are_refused(&cluster).await;
-        keys_stay_text_in_a_browser(&cluster).await;
+        the_page_makes_no_markup_of_text(&cluster).await;
         fewer_copies_are_asked_for_on_a_terminal(&cluster);
         missing_replicas_are_told(&mut cluster).await;
         lost_quorums_are_told(&mut cluster).await;
@@ -54,7 +51,16 @@ async fn a_well_cluster_has_no_grave_problem(cluster: &Cluster) {
         assert!(seen["regions"].as_array().unwrap().iter().all(|region| region["leader"].is_u64()), "{seen}");
         let from_m = http::json(address, "/overview?from=6D&limit=5").await.unwrap();
         assert_eq!(from_m["regions"].as_array().unwrap().len(), 1, "{from_m}");
-        assert_eq!(http::get(address, "/overview?from=6").await.unwrap().0, 400);
+        let second = http::json(address, "/overview?to=6D&offset=1").await.unwrap();
+        assert!(second["regions_selected"] == 2 && second["regions"][0]["start_key"] == "64", "{second}");
+        for wrong in ["/overview?from=6", "/overview?to=x", "/overview?sort=age", "/heat?by=age"] {
+            assert_eq!(http::get(address, wrong).await.unwrap().0, 400, "{wrong}");
+        }
+        until("all stores tell their traffic", async || {
+            let traffic = http::json(address, "/traffic/stores").await?;
+            if traffic["stores"][2]["points"].is_array() { Ok(()) } else { Err(traffic.to_string()) }
+        })
+        .await;
     }
 }
 
@@ -88,25 +94,12 @@ async fn foreign_pages_are_refused(cluster: &Cluster) {
     }
 }
 
-/// Has a browser show the page, if there is one on this machine.
-async fn keys_stay_text_in_a_browser(cluster: &Cluster) {
-    let page = format!("http://{}/", cluster.stores[0].status_address);
+/// `make page` tests the page in a browser.
+async fn the_page_makes_no_markup_of_text(cluster: &Cluster) {
     let (_, html) = http::get(&cluster.stores[0].status_address, "/").await.unwrap();
     for careless in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "{nonce}"] {
         assert!(!html.contains(careless), "{careless}");
     }
-    let mut browser = Command::new("timeout");
-    browser.args(["60", "chromium"]);
-    // Without a profile of its own, a browser that runs already would take the page over, and nothing would be printed.
-    let profile = tempfile::tempdir().unwrap();
-    browser.arg(format!("--user-data-dir={}", profile.path().display()));
-    browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=4000", "--dump-dom", &page]);
-    let shown = match tokio::task::spawn_blocking(move || browser.output()).await.unwrap() {
-        Ok(output) if output.status.success() => String::from_utf8(output.stdout).unwrap(),
-        failed => return eprintln!("SKIPPED: the page in a browser, for lack of a chromium that starts: {failed:?}"),
-    };
-    assert!(shown.contains("&lt;script&gt;document.title='taken'&lt;/script&gt;"), "{shown}");
-    assert!(!shown.contains("<title>taken"), "{shown}");
 }
 
 fn ctl(cluster: &Cluster, words: &[&str]) -> String {

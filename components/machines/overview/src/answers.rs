@@ -44,7 +44,7 @@ impl Store {
 }
 
 /// How the emptying of a store stands, in regions.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Draining {
     /// Those that still have a peer there.
@@ -56,7 +56,7 @@ pub struct Draining {
 }
 
 /// Regions that cannot be moved off a store now.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct DrainWait {
     pub regions: u64,
@@ -86,7 +86,7 @@ pub struct StoreIdentity {
 }
 
 /// A label.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Label {
     /// Its name.
@@ -229,6 +229,9 @@ pub struct Region {
     pub read_bytes: u64,
     pub written_keys: u64,
     pub read_keys: u64,
+    /// Other coordinators tell no rates, and neither does the first report of a region.
+    pub reads_per_second: Option<u64>,
+    pub writes_per_second: Option<u64>,
     pub approximate_size: u64,
     pub approximate_keys: u64,
     /// Whether it can have a leader, as far as the stores were asked.

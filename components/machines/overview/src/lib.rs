@@ -10,6 +10,7 @@
 //! - The crate uses no network, clock or thread.
 //!
 //! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`hosting`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
+//! [`heat`] and [`selection`] are for the status page.
 
 pub mod ailment;
 pub mod answers;
@@ -17,11 +18,13 @@ pub mod balance;
 mod census;
 pub mod collection;
 pub mod doubts;
+pub mod heat;
 pub mod hosting;
 pub mod overview;
 pub mod poll;
 pub mod problem;
 pub mod quorum;
+pub mod selection;
 
 pub use ailment::{Ailment, Counts};
 pub use doubts::Doubts;
@@ -29,3 +32,4 @@ pub use overview::{Overview, RegionRow, StoreRow};
 pub use poll::Poll;
 pub use problem::Problem;
 pub use quorum::Probes;
+pub use selection::Selection;

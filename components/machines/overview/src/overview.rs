@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::ailment::{Ailment, Counts};
-use crate::answers::{HexBytes, Operator, Region, Store};
+use crate::answers::{Draining, HexBytes, Label, Operator, Region, Store};
+use crate::balance::SchedulerNow;
 use crate::census::{Census, is_missing};
 use crate::collection::SafePointsRow;
 use crate::poll::Poll;
-use crate::problem::{Problem, find, notices};
-use crate::quorum::Probes;
+use crate::problem::{Outage, Problem, find, notices};
 
 /// Most operators that are shown.
 const MAX_OPERATORS: usize = 100;
@@ -34,6 +34,7 @@ pub struct Overview {
     pub safe_points: Option<SafePointsRow>,
     /// The most severe first.
     pub problems: Vec<Problem>,
+    pub outage: Option<Outage>,
     /// Sentences about evictions, pauses, stores that were slow, and walks that are off. These are no problems.
     pub notices: Vec<String>,
     pub stores: Vec<StoreRow>,
@@ -46,6 +47,9 @@ pub struct Overview {
     #[serde(skip)]
     pub regions: Vec<RegionRow>,
     pub operators: Vec<OperatorRow>,
+    /// Also those that are not listed.
+    pub operator_count: usize,
+    pub schedulers: Vec<SchedulerNow>,
 }
 
 /// A store. Sizes are in bytes; flows are those of the regions that it leads, since their last reports.
@@ -66,6 +70,12 @@ pub struct StoreRow {
     pub disk_available: u64,
     pub written_bytes: u64,
     pub read_bytes: u64,
+    pub requests_per_second: u64,
+    pub labels: Vec<Label>,
+    pub is_evicted: bool,
+    pub is_low_on_space: bool,
+    /// Its regions, while it is drained or replaced.
+    pub leaving: Option<Draining>,
 }
 
 /// A region. Its size is in MiB.
@@ -83,6 +93,8 @@ pub struct RegionRow {
     pub approximate_keys: u64,
     pub written_bytes: u64,
     pub read_bytes: u64,
+    pub reads_per_second: Option<u64>,
+    pub writes_per_second: Option<u64>,
 }
 
 /// A region's replica on a store.
@@ -108,6 +120,8 @@ pub struct OperatorRow {
     pub text: String,
     /// The step that is under way.
     pub step: String,
+    pub steps_done: usize,
+    pub step_count: usize,
     pub age_seconds: Option<f64>,
 }
 
@@ -116,16 +130,19 @@ impl Overview {
     pub fn new(poll: &Poll, unix_ms: u64) -> Self {
         let census = Census::take(poll);
         let regions: Vec<RegionRow> = poll.regions.iter().map(|region| region_row(poll, &census, region)).collect();
-        let mut flows: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+        let mut flows: BTreeMap<u64, (u64, u64, u64)> = BTreeMap::new();
         for region in &regions {
-            let (written, read) = flows.entry(region.leader.unwrap_or(0)).or_default();
+            let (written, read, requests) = flows.entry(region.leader.unwrap_or(0)).or_default();
             *written += region.written_bytes;
             *read += region.read_bytes;
+            *requests += region.reads_per_second.unwrap_or(0) + region.writes_per_second.unwrap_or(0);
         }
         let store = |store: &Store| {
-            let (written_bytes, read_bytes) = flows.get(&store.store.id).copied().unwrap_or_default();
-            StoreRow { written_bytes, read_bytes, ..store_row(&poll.probes, store) }
+            let (written_bytes, read_bytes, requests_per_second) =
+                flows.get(&store.store.id).copied().unwrap_or_default();
+            StoreRow { written_bytes, read_bytes, requests_per_second, ..store_row(poll, store) }
         };
+        let (problems, region_count) = (find(poll, &census, unix_ms), poll.region_count.max(regions.len()));
         Self {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
@@ -133,14 +150,17 @@ impl Overview {
             coordinator_voters: poll.hosting.voters.clone(),
             kind: poll.kind.to_string(),
             safe_points: poll.safe_points(),
-            problems: find(poll, &census, unix_ms),
+            outage: Outage::find(&problems, census.counts(), region_count),
+            problems,
             notices: notices(poll),
             stores: poll.stores.iter().map(store).collect(),
-            region_count: poll.region_count.max(regions.len()),
+            region_count,
             regions_checked: regions.len(),
             unhealthy_regions: census.counts(),
             regions,
             operators: poll.operators.iter().take(MAX_OPERATORS).map(operator_row).collect(),
+            operator_count: poll.operators.len(),
+            schedulers: poll.balance.schedulers.clone(),
         }
     }
 
@@ -160,8 +180,8 @@ impl Overview {
     }
 }
 
-fn store_row(probes: &Probes, store: &Store) -> StoreRow {
-    let (identity, status) = (&store.store, &store.status);
+fn store_row(poll: &Poll, store: &Store) -> StoreRow {
+    let (probes, identity, status) = (&poll.probes, &store.store, &store.status);
     let now = probes.answers.get(&store.id());
     let is_silent = probes.silent.contains(&store.id());
     let state = match identity.state_name.as_str() {
@@ -183,6 +203,10 @@ fn store_row(probes: &Probes, store: &Store) -> StoreRow {
         disk_capacity: status.capacity(),
         disk_used: status.used(),
         disk_available: status.available(),
+        labels: identity.labels.clone(),
+        is_evicted: poll.balance.store(store.id()).is_some_and(|store| store.is_evicted),
+        is_low_on_space: status.is_low_on_space,
+        leaving: store.draining.clone().or_else(|| store.replacing.clone()),
         ..StoreRow::default()
     }
 }
@@ -218,6 +242,8 @@ fn region_row(poll: &Poll, census: &Census, region: &Region) -> RegionRow {
         approximate_keys: region.approximate_keys,
         written_bytes: if is_current { region.written_bytes } else { 0 },
         read_bytes: if is_current { region.read_bytes } else { 0 },
+        reads_per_second: region.reads_per_second.filter(|_| is_current),
+        writes_per_second: region.writes_per_second.filter(|_| is_current),
     }
 }
 
@@ -227,6 +253,8 @@ fn operator_row(operator: &Operator) -> OperatorRow {
         region: operator.region_id,
         text: text.clone(),
         step: operator.steps.get(operator.current_step).cloned().unwrap_or_default(),
+        steps_done: operator.current_step,
+        step_count: operator.steps.len(),
         age_seconds: operator.age_seconds,
     }
 }

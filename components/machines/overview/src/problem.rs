@@ -5,6 +5,7 @@
 mod balance;
 mod collection;
 mod coordinator;
+mod outage;
 mod regions;
 mod repairs;
 mod stores;
@@ -15,6 +16,8 @@ use std::collections::BTreeSet;
 
 use serde::{Serialize, Serializer};
 use types::StoreId;
+
+pub use outage::Outage;
 
 use crate::census::Census;
 use crate::poll::Poll;

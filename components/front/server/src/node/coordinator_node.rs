@@ -141,7 +141,7 @@ async fn start(
     let guard = Guard::new([&*settings.addr, &*settings.status_addr, &*main.advertised, &*side.advertised]);
     let own = Cluster::new(vec![main.advertised.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
-    let page = page::routes(Arc::clone(&cluster_watch));
+    let page = page::routes(&own, Arc::clone(&cluster_watch));
     let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());
     runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), &logger);
     starting.wait_for("the coordinator opens its data");

@@ -175,7 +175,7 @@ async fn start(
         let addresses = Arc::clone(&addresses);
         move || addresses.to_ask()
     }));
-    let page = page::routes(Arc::clone(&watch));
+    let page = page::routes(&cluster, Arc::clone(&watch));
     status.show(starting.clone(), page.clone());
     let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
     let parts = Parts {
@@ -273,6 +273,7 @@ async fn start(
     let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
+    let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
     let kv = TikvService::new(handle.clone(), splits.clone(), transactions, kv_config(server), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());

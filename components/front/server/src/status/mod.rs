@@ -11,7 +11,7 @@
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
 //! | `/snapshots` | a store's snapshots in flight, as a JSON array |
 //!
-//! These are for GET, and so are `/`, a page for people, and `/overview`, the data of the page. A store takes commands too, for
+//! These are for GET, and so are `/`, a page for people, and the paths of its data (see `page`). A store takes commands too, for
 //! POST; users send them with `raftyard ctl`:
 //!
 //! | path | what it does | answer |
@@ -30,6 +30,8 @@ mod config;
 pub(crate) mod coordinator;
 mod differing;
 pub(crate) mod health;
+mod heat;
+mod history;
 mod operations;
 pub(crate) mod page;
 pub(crate) mod process;
@@ -40,6 +42,7 @@ mod snapshots;
 mod source;
 mod starting;
 mod store;
+mod traffic;
 
 use std::io;
 use std::net::SocketAddr;

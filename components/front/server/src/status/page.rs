@@ -3,7 +3,11 @@
 //! | path | answer |
 //! |---|---|
 //! | `/` | the page: one file that needs no other |
-//! | `/overview?from={hex}&limit={n}&only={ailment}` | the data of the page: problems, stores, operators, and the regions from a key on. Keys are plain in all kinds of clusters |
+//! | `/overview` | problems, stores, operators, schedulers, and some regions |
+//! | `/heat?by={measure}` | the heat map of the last hour |
+//! | `/traffic`, `/traffic/stores` | the rates and latencies of the last hour: of this store, of all stores |
+//!
+//! Keys are plain in all kinds of clusters. `make page` tests the page in a browser.
 
 use std::sync::Arc;
 
@@ -13,13 +17,18 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use client::admin::Watch;
-use overview::Ailment;
+use client::admin::{Cluster, Watch};
+use observe::ServerMetrics;
+use overview::heat::Measure;
+use overview::{Ailment, Selection};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::heat::{self, Heat};
+use super::history::History;
 use super::refused::{Answer, from_hex, refuse};
+use super::traffic;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -30,9 +39,23 @@ const NONCE: &str = "{nonce}";
 const REGIONS: usize = 100;
 const MAX_REGIONS: usize = 1000;
 
-/// The paths of a cluster's page.
-pub(crate) fn routes(watch: Arc<Watch>) -> Router {
-    Router::new().route("/", get(page)).route("/overview", get(overview)).with_state(watch)
+/// The paths of a cluster's page. The current runtime records the heat map from now on.
+pub(crate) fn routes(cluster: &Cluster, watch: Arc<Watch>) -> Router {
+    let heat = Arc::new(Heat::new(cluster));
+    tokio::spawn(Arc::clone(&heat).record());
+    Router::new()
+        .route("/", get(page))
+        .route("/overview", get(overview))
+        .route("/heat", get(heat::show).with_state(heat))
+        .route("/traffic/stores", get(traffic::of_stores))
+        .with_state(watch)
+}
+
+/// The path of a store's own traffic, which the current runtime records from now on.
+pub(crate) fn traffic_route(metrics: Arc<ServerMetrics>) -> Router {
+    let history = Arc::new(History::new());
+    tokio::spawn(traffic::record(Arc::clone(&history), metrics));
+    Router::new().route("/traffic", get(traffic::own)).with_state(history)
 }
 
 /// The page. The browser runs the file's own script and takes the file's own styles, and nothing else: a foreign script in the page
@@ -52,23 +75,30 @@ async fn page() -> Response {
     (headers, Html(PAGE.replace(NONCE, &nonce))).into_response()
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Wanted {
-    #[serde(default)]
     from: String,
-    limit: Option<usize>,
+    to: String,
     only: Option<Ailment>,
+    unwell: bool,
+    store: Option<u64>,
+    sort: Option<Measure>,
+    offset: usize,
+    limit: Option<usize>,
 }
 
 async fn overview(State(watch): State<Arc<Watch>>, wanted: Result<Query<Wanted>, QueryRejection>) -> Answer {
-    let Wanted { from, limit, only } = wanted?.0;
-    let from = from_hex(&from)?;
+    let Wanted { from, to, only, unwell, store, sort, offset, limit } = wanted?.0;
+    let selection = Selection { from: from_hex(&from)?, to: from_hex(&to)?, only, is_unhealthy: unwell, store, sort };
     // The poll of a large cluster goes on when the browser stops waiting, so that its next question has an answer.
     let overview = tokio::spawn(async move { watch.overview().await }).await;
     let overview = overview.map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))?;
-    let regions: Vec<_> = overview.regions_from(&from, only).take(limit.unwrap_or(REGIONS).min(MAX_REGIONS)).collect();
+    let selected = selection.of(&overview);
+    let regions: Vec<_> = selected.iter().skip(offset).take(limit.unwrap_or(REGIONS).min(MAX_REGIONS)).collect();
     let mut answer = json!(&*overview);
     answer["regions"] = json!(regions);
+    answer["regions_selected"] = selected.len().into();
     answer["age_ms"] = SystemWallClock.unix_ms().saturating_sub(overview.unix_ms).into();
     Ok(Json(answer))
 }

@@ -187,6 +187,37 @@ async fn hot_regions_are_shown_by_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_heat_of_a_region_ends_at_its_borders() {
+    let port = Port::laid_out().await;
+    let (_client, mut stream, regions) = reported(&port).await;
+    // The other parts of this split have not reported yet.
+    let mut part = regions[2].clone();
+    (part.start_key, part.end_key) = ("r".into(), "s".into());
+    part.region_epoch.as_mut().unwrap().version += 2;
+    let hot = RegionHeartbeatRequest {
+        interval: Some(TimeInterval { start_timestamp: 1000, end_timestamp: 1010 }),
+        query_stats: Some(QueryStats { get: 500, put: 200, ..Default::default() }),
+        ..report(&part, leader_on(&part, 1), 6)
+    };
+    stream.say(hot).await;
+    // A report without rates leaves no hole in the map.
+    stream.say(report(&part, leader_on(&part, 1), 6)).await;
+    sync(&mut stream).await;
+    let heat = get(&port, "/heat").await;
+    let figures = |band: &Value| json!([band["start_key"], band["regions"], band["reads"], band["writes"]]);
+    assert_eq!(
+        heat["bands"].as_array().unwrap().iter().map(figures).collect::<Value>(),
+        json!([["", 1, 0, 0], ["68", 1, 0, 0], ["71", 0, 0, 0], ["72", 1, 50, 20], ["73", 0, 0, 0]])
+    );
+    assert_eq!(get(&port, "/region/key/r").await["writes_per_second"], 20);
+    port.depose();
+    assert_eq!(call(&port, "GET", "/heat", "").await.0, 503);
+
+    let port = Port::of_kind(types::ClusterKind::TXN).await;
+    assert_eq!(get(&port, "/heat").await["bands"][1]["start_key"], "80", "keys are plain");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_left_to_pd_server_says_so() {
     let port = Port::laid_out().await;
     let ranges = json!({ "name": "evict-leader-scheduler", "store_id": 1, "ranges": ["a", "b"] });

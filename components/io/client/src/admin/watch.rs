@@ -87,6 +87,16 @@ impl Watch {
         overview
     }
 
+    /// Asks all stores for a path of their status ports. Without the coordinator, those of the last poll are asked.
+    pub async fn ask_stores(&self, path: &str) -> Gathered {
+        let stores = match self.cluster.stores().await {
+            Ok(stores) => stores,
+            Err(_) => self.last.lock().await.stores.clone(),
+        };
+        let stores = if stores.is_empty() { (self.address_cache)() } else { stores };
+        Gathered::ask(&self.cluster, stores, Method::Get, path).await
+    }
+
     /// Asks everything once. `known` are the stores of the previous poll.
     async fn poll(&self, known: &mut Vec<Store>) -> Poll {
         if known.is_empty() {

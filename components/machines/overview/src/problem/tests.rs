@@ -5,8 +5,9 @@ use super::*;
 use crate::answers::{Store, StoreNow, Vitals};
 use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::doubts::GRACE;
+use crate::heat::Measure;
 use crate::hosting::{Clock, Hosting, Mode, Serving};
-use crate::{Ailment, Doubts, Overview};
+use crate::{Ailment, Doubts, Overview, Selection};
 use types::Instant;
 
 const NOW_SECONDS: u64 = 1_800_000_000;
@@ -651,4 +652,37 @@ fn a_clock_that_differs_is_named() {
     let mut poll = hosted();
     poll.hosting.serving.as_mut().unwrap().clocks = vec![Clock { store_id: 3, ahead_ms: -7400 }];
     assert_eq!(texts(&poll), ["The clock of store 3 is 7 s behind the cluster's clock: set the time on its machine."]);
+}
+
+#[test]
+fn one_outage_is_one_message_and_hides_no_other_problem() {
+    let mut poll = poll(regions([7, 9]));
+    poll.stores[1].status.available_bytes = Some(10);
+    poll.regions[0].down_peers = serde_json::from_value(json!([{ "peer": { "store_id": 1 } }])).unwrap();
+    assert_eq!(lasting(&poll).outage, None);
+    silence(&mut poll, &[2, 3]);
+    let outage = lasting(&poll).outage.unwrap();
+    assert_eq!(outage.cause, "Stores 2 and 3 are out of reach");
+    assert_eq!(outage.effect, "2 of 2 regions have no quorum, and do not serve. 2 of 2 regions lack a replica.");
+    let others = kinds(&poll).into_iter().enumerate().filter(|(nth, _)| !outage.problems.contains(nth));
+    assert_eq!(others.map(|(_, kind)| kind).collect::<Vec<_>>(), [Kind::DiskNearlyFull, Kind::MembersDown]);
+}
+
+#[test]
+fn regions_are_filtered_and_sorted() {
+    let mut poll = proven();
+    poll.regions[0].peers.pop();
+    (poll.regions[0].reads_per_second, poll.regions[1].writes_per_second) = (Some(5), Some(8));
+    poll.regions[1].approximate_size = 2;
+    let (overview, all) = (lasting(&poll), Selection::default);
+    let ids = |selection: Selection| selection.of(&overview).iter().map(|region| region.id).collect::<Vec<_>>();
+    assert_eq!(ids(Selection { to: "m".into(), ..all() }), [7]);
+    assert_eq!(ids(Selection { from: "m".into(), to: "n".into(), ..all() }), [9]);
+    assert_eq!(ids(Selection { is_unhealthy: true, ..all() }), [7]);
+    assert_eq!(ids(Selection { store: Some(3), ..all() }), [9]);
+    let sorted = [Measure::Reads, Measure::Writes, Measure::Size].map(|by| ids(Selection { sort: Some(by), ..all() }));
+    assert_eq!(sorted, [[7, 9], [9, 7], [9, 7]]);
+    assert_eq!(overview.stores.iter().map(|store| store.requests_per_second).collect::<Vec<_>>(), [0, 13, 0]);
+    silence(&mut poll, &[2]);
+    assert_eq!(lasting(&poll).regions[1].writes_per_second, None, "the last report of a silent store");
 }

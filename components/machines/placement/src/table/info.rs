@@ -13,6 +13,7 @@ pub struct RegionInfo {
     /// The last report. Before the first report it has only the descriptor, and zeros.
     ///
     /// Its load is the last one that was measured, with the loads of the regions that have merged into this one since.
+    /// Its sample is the last one that was measured for these keys.
     pub report: RegionReport,
     /// When the last report came; `None` before the first one.
     pub heard: Option<Instant>,

@@ -154,6 +154,8 @@ impl RegionTable {
             report.load = report.load.or(known.report.load);
             self.by_store.update(&known.report, &report);
             self.hot.report(&report, now);
+            // Only now, because the hot regions must count each sample once.
+            report.sample = report.sample.or(known.report.sample);
             (known.report, known.heard) = (report, Some(now));
             Vec::new()
         } else {

@@ -25,6 +25,7 @@
 //! | `/balance/rules`, `/balance/rules/{id}` | GET, POST; DELETE | rules for ranges of keys |
 //! | `/schedulers`, `/scheduler-config` | as in PD | pauses and evictions under PD's names |
 //! | `/hotspot/regions/read`, `write`, `/hotspot/stores` | GET | hot regions, and the stores' flows |
+//! | `/heat` | GET | the load of the key space, in few bands |
 //!
 //! PD's other schedulers, its own rules and its store weights answer 501.
 //!
@@ -37,6 +38,7 @@
 mod balance;
 mod cluster;
 mod config;
+mod heat;
 mod hosting;
 mod hot;
 mod operators;
@@ -54,7 +56,7 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::Response;
 use axum::routing::{any, delete, get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use coordinator::CoordinatorError;
 use serde_json::{Value, json};
 
@@ -100,6 +102,7 @@ pub(super) fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, gua
         .route("/config/schedule", get(config::schedule).post(config::set_schedule))
         .route("/gc/safepoint", get(safe_points::show))
         .route("/gc/safepoint/{name}", delete(safe_points::delete))
+        .route("/heat", get(heat::show).layer(Extension(heat::Last::default())))
         .merge(balancing())
         .merge(left_to_pd_server())
         .fallback(async || no_path())

@@ -43,7 +43,7 @@ async fn scan(bridge: &Bridge, range: KeyRange, limit: usize) -> Result<Vec<Regi
 }
 
 /// Hands all regions to `take`, page by page (C6).
-async fn walk(bridge: &Bridge, mut take: impl FnMut(Vec<RegionInfo>)) -> Result<(), CoordinatorError> {
+pub(super) async fn walk(bridge: &Bridge, mut take: impl FnMut(Vec<RegionInfo>)) -> Result<(), CoordinatorError> {
     let mut rest = KeyRange::all();
     loop {
         let range = rest.clone();
@@ -158,6 +158,8 @@ fn to_json(info: &RegionInfo) -> Value {
         "read_bytes": info.report.flow.bytes_read,
         "written_keys": info.report.flow.keys_written,
         "read_keys": info.report.flow.keys_read,
+        "reads_per_second": info.report.sample.map(|sample| sample.rates.reads),
+        "writes_per_second": info.report.sample.map(|sample| sample.rates.writes),
         "approximate_size": info.report.approximate_bytes.div_ceil(1 << 20),
         "approximate_keys": info.report.approximate_keys,
     });
