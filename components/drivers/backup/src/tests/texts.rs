@@ -55,6 +55,7 @@ fn a_bad_line_is_named_by_its_number() {
     let long_key = format!("key,value\n{},1\n", "k".repeat(MAX_KEY_BYTES + 1));
     for (text, wanted) in [
         (&b"a,1\nb,2\n"[..], "line 1: no header"),
+        (b"# users\n{\"key\":\"a\",\"value\":\"1\"}\n", "line 2: JSON begins here"),
         (b"\nnames\nonly\n", "line 2: no header"),
         (b"key,value,ttl\n", "line 1: \"ttl\" is unknown"),
         (b"key,key_hex,value\n", "line 1: in the header, the key is given twice"),

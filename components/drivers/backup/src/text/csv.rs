@@ -1,6 +1,7 @@
 //! CSV by RFC 4180, with the separator of its header. A quote that never closes is an error, and swallows no later record.
 
 use super::fields::{Field, Fields, Notation};
+use super::json;
 use super::lines::{Line, Lines, MAX_RECORD_BYTES};
 use crate::error::{BackupError, Result};
 use crate::record::Record;
@@ -100,6 +101,9 @@ impl Table {
     fn learn_header(&mut self, line: &Line, readings: &[(char, Vec<Cell>)], notation: Notation) -> Result<()> {
         let names_key = |cell: &Cell| matches!(Field::named(&cell.text, notation), Ok(Field::Key(_)));
         let Some((separator, cells)) = readings.iter().find(|(_, cells)| cells.iter().any(names_key)) else {
+            if json::begins(&line.text) {
+                return Err(line.fault("JSON begins here, below other text: remove the lines that are no JSON"));
+            }
             self.titles.push(line.number);
             let is_title = readings.iter().all(|(_, cells)| cells.iter().filter(|cell| cell.is_filled()).count() <= 1);
             return if is_title && self.titles.len() <= MAX_TITLES { Ok(()) } else { Err(line.fault(NO_HEADER)) };

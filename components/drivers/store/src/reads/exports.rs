@@ -81,7 +81,8 @@ impl Exports {
         if kept.len() >= MAX_KEPT {
             let idle = kept.iter().filter(|(_, (_, asked))| now.since(*asked) >= YIELD_AFTER);
             let oldest = idle.min_by_key(|(_, (_, asked))| *asked).map(|(name, _)| *name);
-            kept.remove(&oldest.ok_or(RequestError::ServerIsBusy { reason: "too many backups read this store" })?);
+            let reason = "too many backups read this store; let one of them end first";
+            kept.remove(&oldest.ok_or(RequestError::ServerIsBusy { reason })?);
         }
         kept.insert(name(at), (new.clone(), now));
         Ok(Some(new))

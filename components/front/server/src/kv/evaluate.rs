@@ -127,6 +127,10 @@ impl Evaluator {
             });
             let response = match result {
                 Ok(response) => in_flight.served(answer(response)),
+                Err(busy @ RequestError::ServerIsBusy { .. }) if C::WAITS_WHEN_BUSY => {
+                    let error = in_flight.evaluator.send_away(header.region_id, busy);
+                    in_flight.refuse(&error)
+                }
                 Err(error) if is_read => in_flight.refuse(&read_elsewhere(header.region_id, error)),
                 Err(error) => {
                     let error = in_flight.evaluator.send_away(header.region_id, error);

@@ -26,6 +26,7 @@ impl Exports for ExportsService {
 impl RawRequest for ExportRequest {
     type Response = ExportResponse;
     const KIND: RequestType = RequestType::Other;
+    const WAITS_WHEN_BUSY: bool = true;
 
     fn context(&self) -> Option<&Context> {
         self.context.as_ref()

@@ -17,6 +17,8 @@ pub(super) trait RawRequest: Send + 'static {
     const KIND: RequestType;
     /// The meaning of the request for the kind of the cluster (T21).
     const PURPOSE: Purpose = Purpose::RawRead;
+    /// Whether all clients of this read try again after "busy". Some of TiKV's clients give up.
+    const WAITS_WHEN_BUSY: bool = false;
 
     /// What it says of its region.
     fn context(&self) -> Option<&Context>;

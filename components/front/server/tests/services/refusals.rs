@@ -11,6 +11,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::StreamExt;
 use prost::Message;
+use proto::backup::exports_client::ExportsClient;
+use proto::backup::{Export, ExportRequest};
 use proto::kvrpcpb::*;
 use proto::metapb;
 use proto::tikvpb::tikv_client::TikvClient;
@@ -399,4 +401,20 @@ async fn beyond_its_bound_a_store_is_busy() {
     assert_eq!(kind(&refused.region_error), "server_is_busy");
     drop(release);
     assert_eq!(first.await.unwrap(), RawPutResponse::default());
+}
+
+#[tokio::test]
+async fn a_backup_without_a_free_snapshot_hears_the_cause() {
+    let keys = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+    let store = TestStore::start(&keys).await;
+    let mut client = ExportsClient::new(store.channel().await);
+    // On a slow machine a snapshot may yield its place before the last region is asked.
+    for key in keys.into_iter().cycle().take(100) {
+        let export = Some(Export { start: b(key), ..Export::default() });
+        let answer = client.export(ExportRequest { context: store.context(key), export }).await.unwrap().into_inner();
+        if let Some(error) = answer.region_error {
+            return assert!(error.server_is_busy.is_some() && error.message.contains("too many backups"), "{error:?}");
+        }
+    }
+    panic!("the store keeps a snapshot of each region");
 }

@@ -271,6 +271,7 @@ async fn serve(
     tokio::spawn(async move {
         let server = Server::builder()
             .add_service(service.layers_server())
+            .add_service(service.exports_server())
             .add_service(service.into_server())
             .add_service(health);
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
