@@ -80,6 +80,7 @@ mod tests {
     fn what_documents_say_of_ctl_is_understood() {
         let documents = [
             include_str!("../docs/operations.md"),
+            include_str!("../docs/ctl.md"),
             include_str!("../docs/alerts.md"),
             include_str!("../docs/failures.md"),
             include_str!("../docs/configuration.md"),

@@ -5,6 +5,9 @@ use client::{ClientConfig, ClientError, PdClient, RawClient, ScanOptions};
 use txn::{Snapshot, Transaction};
 use types::{ClusterKind, ErrorCode, KeyRange};
 
+/// Keys that one transaction of a range's deletion removes.
+const DELETES_AT_ONCE: usize = 512;
+
 /// Why a key was not read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyClientError {
@@ -100,6 +103,32 @@ impl KeyClient {
                     std::future::ready(Ok::<_, txn::Error>(()))
                 };
                 client.transact(put).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the keys of a range, part by part. Running transactions keep their snapshots.
+    pub async fn delete_range(&self, range: KeyRange) -> Result<(), KeyClientError> {
+        match self {
+            Self::Raw(client) => {
+                // A transactional cluster refuses this scan. It would answer the deletion with success, and keep its keys.
+                client.region_range(range.start.clone()).await?;
+                client.delete_range(range).await?;
+            }
+            Self::Txn(client) => {
+                let mut rest = Some(range);
+                while let Some(range) = rest {
+                    let (pairs, behind) = client.snapshot(client.timestamp().await?).scan_page(range).await?;
+                    for pairs in pairs.chunks(DELETES_AT_ONCE) {
+                        let delete = |txn: Transaction| {
+                            pairs.iter().for_each(|(key, _)| txn.delete(key.clone()));
+                            std::future::ready(Ok::<_, txn::Error>(()))
+                        };
+                        client.transact(delete).await?;
+                    }
+                    rest = behind;
+                }
             }
         }
         Ok(())

@@ -21,6 +21,14 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardCoordinatorUnreachable"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreFailed
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_critical_error_total{store="1"}', values: 0x47 1 stale _x9 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreFailed"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardProcessRestarts
     interval: 1m
     input_series:
@@ -83,6 +91,7 @@ tests:
             exp_annotations:
               summary: "Start the stores that are down: 400 regions can be neither read nor written."
               runbook: docs/alerts.md#regions-have-no-leader
+              runbook_url: /user/viewer.html?alerts.md#regions-have-no-leader
   - name: RaftyardRegionsStandStill
     interval: 1m
     input_series:
@@ -184,9 +193,9 @@ tests:
   - name: RaftyardRequestsSlow
     interval: 1m
     input_series:
-      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_put", le="0.01"}', values: 0+60x29 1740x29 1740+60x180}
-      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_put", le="4"}', values: 0+60x240}
-      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_put", le="+Inf"}', values: 0+60x240}
+      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_batch_put", le="0.01"}', values: 0+60x29 1740x29 1740+60x180}
+      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_batch_put", le="4"}', values: 0+60x240}
+      - {series: 'raftyard_grpc_msg_duration_seconds_bucket{type="raw_batch_put", le="+Inf"}', values: 0+60x240}
     promql_expr_test:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRequestsSlow"}', value: 1}]}

@@ -1,5 +1,6 @@
-# Alerts for Raftyard. "critical" means that clients or data suffer now, "warning" that they will if nothing is done.
-# Each summary says what to do first, each runbook is the section that says the rest. alerts.test.yml has a test of each alert.
+# Alerts for Raftyard. "critical" means that clients or data suffer now, or that one more failure may lose data. "warning" means that
+# they will suffer if nothing is done. Each summary says what to do first, and each runbook is the section that says the rest.
+# runbook_url leads there when Prometheus serves the manual, with --web.user-assets. alerts.test.yml has a test of each alert.
 
 groups:
   - name: raftyard
@@ -7,17 +8,27 @@ groups:
       - alert: RaftyardStoreUnreachable
         expr: up{job="raftyard-store"} == 0
         for: 30s
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Start the store at {{ $labels.instance }} again, or replace the store if its disk is lost."
           runbook: docs/alerts.md#a-process-does-not-answer
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
       - alert: RaftyardCoordinatorUnreachable
         expr: up{job="raftyard-coordinator"} == 0
         for: 30s
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Start the coordinator at {{ $labels.instance }} again, with its own data directory."
           runbook: docs/alerts.md#a-process-does-not-answer
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
+      - alert: RaftyardStoreFailed
+        # A server ends just after the error, so the last sample must last. A program that embeds a store may go on.
+        expr: max_over_time(raftyard_critical_error_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Read the log of store {{ $labels.store }}: an error has stopped the store."
+          runbook: docs/alerts.md#a-store-has-failed
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-has-failed"
       - alert: RaftyardProcessRestarts
         # Not the time of the start: that moves with the machine's clock.
         expr: resets(process_cpu_seconds_total{job=~"raftyard-.+"}[1h]) > 2
@@ -25,6 +36,7 @@ groups:
         annotations:
           summary: "Read the end of the log of {{ $labels.instance }}: the process starts again and again."
           runbook: docs/alerts.md#a-process-does-not-answer
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
 
       - alert: RaftyardCoordinatorWithoutLeader
         # Only the leader examines the cluster, so all stores tell this by themselves.
@@ -34,6 +46,7 @@ groups:
         annotations:
           summary: "Start the stores that `raftyard ctl health` names: transactions and new clients wait for the coordinator."
           runbook: docs/alerts.md#the-coordinator-lacks-a-leader-or-a-voter
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#the-coordinator-lacks-a-leader-or-a-voter"
       - alert: RaftyardCoordinatorVotersMissing
         expr: sum by (cluster) (raftyard_health_problems{kind="coordinator-voters-missing"}) > 0
         for: 5m
@@ -41,13 +54,15 @@ groups:
         annotations:
           summary: "Start or replace the stores that `raftyard ctl health` names: one more failure may stop the coordinator."
           runbook: docs/alerts.md#the-coordinator-lacks-a-leader-or-a-voter
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#the-coordinator-lacks-a-leader-or-a-voter"
       - alert: RaftyardClusterAwaitsCopies
         expr: sum by (cluster) (raftyard_health_problems{kind="awaits-copies"}) > 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Start as many stores as each region has replicas: the new cluster serves no client yet."
           runbook: docs/operations.md#first-start
+          runbook_url: "{{ $externalURL }}/user/viewer.html?operations.md#first-start"
       - alert: RaftyardClockDiffers
         expr: sum by (cluster) (raftyard_health_problems{kind="clock-differs"}) > 0
         for: 5m
@@ -55,6 +70,7 @@ groups:
         annotations:
           summary: "Set the time on the machine of the store that `raftyard ctl health` names."
           runbook: docs/alerts.md#a-clock-differs
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-clock-differs"
 
       - alert: RaftyardRegionsWithoutLeader
         # Without the coordinator, the store that misses the most leaders gives a lower bound.
@@ -66,6 +82,7 @@ groups:
         annotations:
           summary: "Start the stores that are down: {{ $value }} regions can be neither read nor written."
           runbook: docs/alerts.md#regions-have-no-leader
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-have-no-leader"
       - alert: RaftyardRegionsStandStill
         expr: >-
           (sum by (cluster) (raftyard_health_unwell_regions{ailment=~"frozen|stalled"})
@@ -75,6 +92,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl health`: {{ $value }} regions are frozen or take no write."
           runbook: docs/alerts.md#regions-stand-still
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-stand-still"
       - alert: RaftyardKeysWithoutRegion
         expr: sum by (cluster) (raftyard_health_problems{kind="no-region"}) > 0
         for: 1m
@@ -82,6 +100,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl health`, and start the stores of the keys that it names: clients cannot find these keys."
           runbook: docs/alerts.md#regions-stand-still
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-stand-still"
 
       - alert: RaftyardReplicasMissing
         expr: sum by (cluster) (raftyard_health_unwell_regions{ailment="lacks-replica"}) > 0
@@ -90,13 +109,15 @@ groups:
         annotations:
           summary: "Start or replace the stores that `raftyard ctl health` names: {{ $value }} regions lack a replica."
           runbook: docs/alerts.md#regions-lack-a-replica
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
       - alert: RaftyardStoresCutOff
         expr: sum by (cluster) (raftyard_health_problems{kind="stores-cut-off"}) > 0
         for: 30s
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Repair the network between the stores that `raftyard ctl health` names."
           runbook: docs/alerts.md#regions-lack-a-replica
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
       - alert: RaftyardDiskSlow
         expr: sum by (cluster) (raftyard_health_problems{kind=~"store-slow|store-hangs"}) > 0
         for: 1m
@@ -104,6 +125,7 @@ groups:
         annotations:
           summary: "Look at the disk of the store that `raftyard ctl health` names: the disk is slow or hangs."
           runbook: docs/alerts.md#requests-are-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardLowOnSpace
         expr: sum by (cluster) (raftyard_health_problems{kind="low-on-space"}) > 0
         for: 5m
@@ -111,6 +133,7 @@ groups:
         annotations:
           summary: "Free space on the stores that `raftyard ctl health` names, or add a store: no repair can place a replica there."
           runbook: docs/alerts.md#repairs-cannot-proceed
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#repairs-cannot-proceed"
       - alert: RaftyardRepairsStandStill
         expr: sum by (cluster) (raftyard_health_problems{kind="repairs-stalled"}) > 0
         for: 5m
@@ -118,6 +141,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl health`: a drain, a replacement or an operator stands still, or repairs are switched off."
           runbook: docs/alerts.md#repairs-cannot-proceed
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#repairs-cannot-proceed"
       - alert: RaftyardHealthUnknown
         expr: sum by (cluster) (raftyard_health_problems{kind=~"status-silent|not-checked|pd-silent"}) > 0
         for: 5m
@@ -125,6 +149,7 @@ groups:
         annotations:
           summary: "Let the coordinator reach all status ports: the alerts miss what `raftyard ctl health` cannot examine."
           runbook: docs/alerts.md#health-is-not-known
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#health-is-not-known"
 
       - alert: RaftyardRequestsFail
         expr: >-
@@ -135,6 +160,7 @@ groups:
         annotations:
           summary: "Find the kind of request that fails on the dashboard, and read the errors that its clients got."
           runbook: docs/alerts.md#requests-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-refused"
       - alert: RaftyardStoreBusy
         expr: sum by (cluster, store) (rate(raftyard_grpc_region_error_total{reason="server_is_busy"}[5m])) > 1
         for: 5m
@@ -142,6 +168,7 @@ groups:
         annotations:
           summary: "Add a store, or have clients send less: store {{ $labels.store }} refuses requests."
           runbook: docs/alerts.md#requests-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-refused"
       - alert: RaftyardConnectionsRefused
         expr: rate(raftyard_grpc_connection_refused_total[5m]) > 0
         for: 5m
@@ -149,6 +176,7 @@ groups:
         annotations:
           summary: "Give the process at {{ $labels.instance }} more open files, or have clients open fewer connections."
           runbook: docs/alerts.md#requests-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-refused"
       - alert: RaftyardFilesRunOut
         expr: process_open_fds{job=~"raftyard-.+"} / process_max_fds > 0.8
         for: 5m
@@ -156,14 +184,17 @@ groups:
         annotations:
           summary: "Raise the limit of open files of the process at {{ $labels.instance }}, and start the process again."
           runbook: docs/alerts.md#requests-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-refused"
 
       - alert: RaftyardRequestsSlow
-        expr: cluster_type:raftyard_request_seconds:p99_5m{type=~"raw_(get|put)|kv_(get|prewrite|commit)"} > 1
+        # The kinds that are left out wait for a lock, or work through a whole region.
+        expr: cluster_type:raftyard_request_seconds:p99_5m{type!~"kv_(pessimistic|scan|resolve)_lock|.+_range|raw_checksum|other"} > 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Look on the dashboard of stores for the slow store: one {{ $labels.type }} in a hundred takes over a second."
           runbook: docs/alerts.md#requests-are-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardLogSyncSlow
         expr: rate(raftyard_engine_log_sync_seconds_total[5m]) / rate(raftyard_engine_log_sync_total[5m]) > 0.1
         for: 10m
@@ -171,6 +202,7 @@ groups:
         annotations:
           summary: "Check what else uses the disk of store {{ $labels.store }}: every write waits long for the disk."
           runbook: docs/alerts.md#requests-are-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardWritesStalled
         expr: rate(raftyard_engine_state_stall_seconds_total[5m]) > 0.1
         for: 10m
@@ -178,6 +210,7 @@ groups:
         annotations:
           summary: "Send store {{ $labels.store }} fewer writes, or give the store a faster disk: compactions do not keep up."
           runbook: docs/alerts.md#requests-are-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
 
       - alert: RaftyardFollowersBehind
         expr: raftyard_follower_lag_entries > 10000
@@ -186,6 +219,7 @@ groups:
         annotations:
           summary: "Find the slow or silent store that has followers of regions led by store {{ $labels.store }}."
           runbook: docs/alerts.md#followers-are-behind
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#followers-are-behind"
 
       - alert: RaftyardDiskFull
         expr: raftyard_store_disk_full > 0
@@ -193,6 +227,7 @@ groups:
         annotations:
           summary: "Free space on the disk of store {{ $labels.store }}, or delete data: the store takes no writes that grow."
           runbook: docs/alerts.md#a-disk-fills-up
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardDiskNearlyFull
         expr: >-
           (raftyard_store_size_bytes{type="available"} unless ignoring (type) raftyard_store_disk_full > 0)
@@ -202,6 +237,7 @@ groups:
         annotations:
           summary: "Free space on the disk of store {{ $labels.store }} now: less than a twentieth is free."
           runbook: docs/alerts.md#a-disk-fills-up
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardDiskFullSoon
         expr: predict_linear(raftyard_store_size_bytes{type="available"}[6h], 3 * 86400) < 0
         for: 1h
@@ -209,6 +245,7 @@ groups:
         annotations:
           summary: "Add a store or enlarge the disk of store {{ $labels.store }}: the disk is full within three days."
           runbook: docs/alerts.md#a-disk-fills-up
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardCoordinatorDiskFullSoon
         expr: raftyard_pd_disk_bytes{type="available"} / ignoring (type) raftyard_pd_disk_bytes{type="capacity"} < 0.1
         for: 10m
@@ -216,6 +253,7 @@ groups:
         annotations:
           summary: "Free space on the disk of the coordinator at {{ $labels.instance }}: less than a tenth is free."
           runbook: docs/alerts.md#a-disk-fills-up
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
 
       - alert: RaftyardReplicasDiffer
         expr: increase(raftyard_inconsistent_regions_total[1d]) > 0
@@ -223,6 +261,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl consistency-check`, and replace the replica that it names on store {{ $labels.store }}."
           runbook: docs/alerts.md#replicas-differ
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#replicas-differ"
 
       - alert: RaftyardSafePointStandsStill
         # Under pd-server there is no verdict, and applications may collect by their own times: a day is too long for all of them.
@@ -234,6 +273,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl health`, and remove what holds the GC safe point: old versions fill the disks."
           runbook: docs/alerts.md#old-versions-stay
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#old-versions-stay"
       - alert: RaftyardStaleLocks
         expr: sum by (cluster) (raftyard_health_problems{kind="stale-locks"}) > 0
         for: 5m
@@ -241,6 +281,7 @@ groups:
         annotations:
           summary: "Stop the program that advances the GC safe point without resolving locks; `raftyard ctl locks` lists the keys."
           runbook: docs/alerts.md#locks-outlive-the-collection
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#locks-outlive-the-collection"
 
       - alert: RaftyardOperatorsTimeOut
         expr: increase(raftyard_pd_operator_total{event="timed_out"}[1h]) > 5
@@ -248,6 +289,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl operator history`, and look at the stores whose operators take too long."
           runbook: docs/alerts.md#operators-take-too-long
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#operators-take-too-long"
 
       - alert: RaftyardStoreSlow
         # A store that relapses is slow and recovering in turn.
@@ -257,6 +299,7 @@ groups:
         annotations:
           summary: "Look at the disk and the processors of store {{ $labels.store }}: the store is slow, and gets no leaders."
           runbook: docs/alerts.md#a-store-is-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-is-slow"
       - alert: RaftyardStoresOverloaded
         expr: sum by (cluster) (raftyard_pd_store_status{status="overloaded"}) > 0
         for: 5m
@@ -264,6 +307,7 @@ groups:
         annotations:
           summary: "Add a store, or have clients send less: {{ $value }} stores are slow, too many to take their leaders away."
           runbook: docs/alerts.md#a-store-is-slow
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-is-slow"
       - alert: RaftyardStoreShedsReplicas
         expr: raftyard_pd_store_status{status="shedding"} > 0
         for: 15m
@@ -271,6 +315,7 @@ groups:
         annotations:
           summary: "Free space on the disk of store {{ $labels.store }}, or add a store: the disk stays nearly full."
           runbook: docs/alerts.md#a-disk-fills-up
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardStoreStaysEvicted
         expr: raftyard_pd_store_status{status="evicted"} > 0
         for: 6h
@@ -278,6 +323,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl scheduler unevict {{ $labels.store }}` if the maintenance has ended: the store leads nothing."
           runbook: docs/alerts.md#balancing-is-held-back
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#balancing-is-held-back"
       - alert: RaftyardSchedulerStaysPaused
         expr: raftyard_pd_scheduler_state{state="paused"} > 0
         for: 6h
@@ -285,6 +331,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl scheduler resume {{ $labels.scheduler }}` if the pause is no longer needed."
           runbook: docs/alerts.md#balancing-is-held-back
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#balancing-is-held-back"
       - alert: RaftyardSchedulersWait
         expr: sum by (cluster) (raftyard_pd_scheduler_state{state="unprepared"}) > 0
         for: 15m
@@ -292,6 +339,7 @@ groups:
         annotations:
           summary: "Run `raftyard ctl health`: too many regions have not reported, so nothing is balanced."
           runbook: docs/alerts.md#balancing-is-held-back
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#balancing-is-held-back"
       - alert: RaftyardNoStoreFits
         expr: raftyard_pd_regions_unplaced > 0
         for: 15m
@@ -299,6 +347,7 @@ groups:
         annotations:
           summary: "Add a store that fits, or change the rule that `raftyard ctl health` names: {{ $value }} regions cannot get a replica."
           runbook: docs/alerts.md#no-store-fits
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#no-store-fits"
 
       - alert: RaftyardCertificateEndsSoon
         expr: (raftyard_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
@@ -306,6 +355,7 @@ groups:
         annotations:
           summary: "Renew the certificate of {{ $labels.instance }}: it ends within 30 days."
           runbook: docs/alerts.md#a-certificate-ends
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-certificate-ends"
 
       - alert: RaftyardVersionsMixed
         expr: count by (cluster) (count by (cluster, version) (raftyard_build_info)) > 1
@@ -314,3 +364,4 @@ groups:
         annotations:
           summary: "Finish the upgrade: restart the processes of the older version with the newer one."
           runbook: docs/alerts.md#versions-are-mixed
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#versions-are-mixed"

@@ -25,7 +25,7 @@ while (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do port=$((port + 1)); done
 sed 's/_interval: 15s/_interval: 2s/' "$here/prometheus.yml" >"$dir/prometheus.yml"
 cp "$here/recording.yml" "$here/alerts.yml" "$dir"
 prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" --web.listen-address="127.0.0.1:$port" \
-  2>"$dir/prometheus.log" &
+  --web.external-url="http://127.0.0.1:$port" --web.user-assets="$here/../../docs" 2>"$dir/prometheus.log" &
 prometheus=$!
 
 # The addresses for status requests in what the playground says, from lines with this beginning.

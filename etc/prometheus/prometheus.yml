@@ -13,6 +13,11 @@ rule_files: [recording.yml, alerts.yml]
 scrape_configs:
   - job_name: raftyard-store
     file_sd_configs: [{files: [stores.yml]}]
+    # Or let the seeds name all stores, in place of the line above. With certificates, each entry needs https and the tls_config.
+    # http_sd_configs:
+    #   - url: http://10.0.0.1:20180/targets?cluster=raftyard
+    #   - url: http://10.0.0.2:20180/targets?cluster=raftyard
+    #   - url: http://10.0.0.3:20180/targets?cluster=raftyard
   - job_name: raftyard-coordinator
     file_sd_configs: [{files: [coordinators.yml]}]
 

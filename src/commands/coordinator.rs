@@ -84,10 +84,13 @@ pub fn run(args: &CoordinatorArgs) -> Result<(), Failure> {
     let recover_from = args.recover_from.clone();
     let recover_from = recover_from.map(|addresses| RecoverFrom { addresses, incomplete: args.recover_incomplete });
     let start = {
-        let logger = logger.clone();
-        move || match recover_from {
-            None => CoordinatorNode::start(&config, &Registry::new(), &logger),
-            Some(from) => CoordinatorNode::recover(&config, &from, &Registry::new(), &logger),
+        let (logger, level) = (logger.clone(), logging.level().clone());
+        move || {
+            let started = match recover_from {
+                None => CoordinatorNode::start(&config, &Registry::new(), &logger),
+                Some(from) => CoordinatorNode::recover(&config, &from, &Registry::new(), &logger),
+            };
+            started.inspect(|node| node.offer_log_level(&level))
         }
     };
     match run_node(&logging, start, CoordinatorNode::failure)? {

@@ -40,6 +40,9 @@ pub struct ProcessArgs {
     /// Check the configuration, the ports, the files and the data directory, and end. Changes nothing.
     #[arg(long)]
     config_check: bool,
+    /// Print the settings that a start would have, from the file, the environment and the flags, and end.
+    #[arg(long, conflicts_with_all = ["config_check", "print_sample_config"])]
+    print_config: bool,
     /// Print every setting with its default and end.
     #[arg(long)]
     print_sample_config: bool,
@@ -76,7 +79,7 @@ impl ProcessArgs {
             return Ok(None);
         }
         let record = |log: &LogConfig, failure: &Failure| {
-            if !self.config_check {
+            if !self.config_check && !self.print_config {
                 logging::record(log, failure);
             }
         };
@@ -90,6 +93,11 @@ impl ProcessArgs {
         set(&mut loaded.config.log.file, &self.log_file);
         apply(&mut loaded.config);
         loaded.validate().map_err(Failure::from).inspect_err(|failure| record(&loaded.config.log, failure))?;
+        if self.print_config {
+            warn(&loaded);
+            crate::stdout::write(loaded.config.to_toml()?.as_bytes())?;
+            return Ok(None);
+        }
         if self.config_check {
             return check(&loaded, role).map(|()| None);
         }
@@ -106,14 +114,19 @@ impl ProcessArgs {
     }
 }
 
-/// Finds what a start would fail at, and changes nothing.
-fn check(loaded: &Loaded, role: NodeRole) -> Result<(), Failure> {
+/// Prints the warnings that a start would log.
+fn warn(loaded: &Loaded) {
     for warning in loaded.warnings() {
         eprintln!("raftyard: warning: {warning}");
     }
     if let Some(lowered) = loaded.config.raftstore.store_config(0).fit_to_transport() {
         eprintln!("raftyard: warning: {lowered}");
     }
+}
+
+/// Finds what a start would fail at, and changes nothing.
+fn check(loaded: &Loaded, role: NodeRole) -> Result<(), Failure> {
+    warn(loaded);
     let log = logging::check(&loaded.config.log).err();
     let problems = log.into_iter().chain(check::start(&loaded.config, role).into_iter().map(Failure::from));
     match problems.reduce(Failure::and) {

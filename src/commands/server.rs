@@ -76,8 +76,8 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     let logger = logging.logger();
     info!(logger, "raftyard server"; "version" => env!("CARGO_PKG_VERSION"), "data_dir" => %config.server.data_dir.display());
     let start = {
-        let logger = logger.clone();
-        move || StoreNode::start(&config, &Registry::new(), &logger)
+        let (logger, level) = (logger.clone(), logging.level().clone());
+        move || StoreNode::start(&config, &Registry::new(), &logger).inspect(|node| node.offer_log_level(&level))
     };
     match run_node(&logging, start, StoreNode::failure)? {
         None => Ok(()),

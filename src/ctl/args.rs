@@ -11,6 +11,7 @@ use overview::Ailment;
 use super::backup::BulkCommand;
 use super::data::DataCommand;
 use super::error::CtlError;
+use super::range::RangeArgs;
 
 /// The default addresses of a playground or a single coordinator, and of a server.
 pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
@@ -118,7 +119,7 @@ pub enum CtlCommand {
     Top,
     /// Show the locks of transactions that have run for a while, and the transactions that wait for them.
     Locks(LocksArgs),
-    /// Show stores, remove a store, or cancel a removal.
+    /// Show stores, remove a store, or take its leaders away.
     Store(StoreArgs),
     /// Show regions.
     Region(RegionArgs),
@@ -146,12 +147,17 @@ pub enum CtlCommand {
         /// The stores' ids; all stores when none is given.
         #[arg(value_name = "STORE")]
         stores: Vec<u64>,
-        /// The start of the range.
-        #[arg(long, value_name = "KEY")]
-        from: Option<String>,
-        /// The end of the range, exclusive.
-        #[arg(long, value_name = "KEY")]
-        to: Option<String>,
+        #[command(flatten)]
+        range: RangeArgs,
+    },
+    /// Show the level of the stores' logs, or change it until their next start.
+    LogLevel {
+        /// The lowest level that is logged.
+        #[arg(value_parser = ["trace", "debug", "info", "warn", "error", "fatal"], ignore_case = true)]
+        level: Option<String>,
+        /// Only these stores, with commas between their ids.
+        #[arg(long = "store", value_name = "STORE,…", value_delimiter = ',')]
+        stores: Vec<u64>,
     },
     /// Show the snapshots in progress.
     Snapshots {
@@ -183,6 +189,7 @@ impl CtlCommand {
             Self::Config(args) => matches!(args.command, Some(ConfigCommand::Set { .. })),
             Self::Scheduler(args) => !matches!(args.command, None | Some(SchedulerCommand::Show)),
             Self::Rule(args) => !matches!(args.command, None | Some(RuleCommand::Show)),
+            Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
             Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } => true,
@@ -195,7 +202,7 @@ impl CtlCommand {
         match self {
             Self::Operator(args) => matches!(args.command, Some(OperatorCommand::Add(NewOperator::Split { .. }))),
             Self::ConsistencyCheck { regions } => regions.is_empty(),
-            Self::Compact { from, to, .. } => from.is_some() || to.is_some(),
+            Self::Compact { range, .. } => range.given().next().is_some(),
             Self::Locks(_) | Self::Region(_) | Self::Rule(_) | Self::Split { .. } => true,
             _ => false,
         }
@@ -222,12 +229,8 @@ pub struct LocksArgs {
     /// Only the locks of transactions that began at least so long ago, such as 0s, 90s or 30m.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = age)]
     pub older_than: Duration,
-    /// The first key.
-    #[arg(long, value_name = "KEY")]
-    pub from: Option<String>,
-    /// The end of the range, exclusive.
-    #[arg(long, value_name = "KEY")]
-    pub to: Option<String>,
+    #[command(flatten)]
+    pub range: RangeArgs,
     /// The maximum number of locks.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=MAX_LOCKS))]
     pub limit: u32,
@@ -262,6 +265,16 @@ pub enum StoreCommand {
     },
     /// Cancel the removal of a store that is being drained.
     Keep {
+        /// The store's id.
+        store: u64,
+    },
+    /// Take all leaders from a store before maintenance. The same as `scheduler evict`.
+    Evict {
+        /// The store's id.
+        store: u64,
+    },
+    /// Let an evicted store lead again. The same as `scheduler unevict`.
+    Unevict {
         /// The store's id.
         store: u64,
     },

@@ -1,5 +1,5 @@
-//! `raftyard ctl get`, `put`, `delete` and `scan`: keys and values over the public protocol, as every client reads and writes them.
-//! In a transactional cluster each command is one transaction.
+//! `raftyard ctl get`, `put`, `delete`, `delete-range` and `scan`: keys and values over the public protocol, as every client reads and
+//! writes them. In a transactional cluster each command but `delete-range` is one transaction.
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
@@ -15,9 +15,11 @@ use types::range::HexKey;
 use types::{ClusterKind, ErrorCode, KeyRange, RequestError};
 
 use super::args::CtlArgs;
+use super::confirm::confirm;
 use super::error::{CtlError, STATUS_REFUSED, STATUS_UNREACHABLE};
 use super::keys::Notation;
 use super::output::{Output, Side, table, tell_decision};
+use super::range::RangeArgs;
 use crate::commands::Failure;
 use crate::key_client::{KeyClient, KeyClientError};
 use crate::stdout;
@@ -74,14 +76,18 @@ pub enum DataCommand {
         /// The key.
         key: String,
     },
+    /// Remove all keys of a range. Cannot be undone, and is not atomic: repeat the command after a failure.
+    DeleteRange {
+        #[command(flatten)]
+        range: RangeArgs,
+        /// Remove every key of the cluster.
+        #[arg(long, conflicts_with_all = ["prefix", "from", "to"])]
+        all: bool,
+    },
     /// List keys and values by key.
     Scan {
-        /// The first key; without it, the list begins with the first key that there is.
-        #[arg(long, value_name = "KEY")]
-        from: Option<String>,
-        /// The end of the range, exclusive.
-        #[arg(long, value_name = "KEY")]
-        to: Option<String>,
+        #[command(flatten)]
+        range: RangeArgs,
         /// The maximum number of pairs. After 64 MiB the list ends early, and says how to go on.
         #[arg(long, value_name = "N", default_value_t = SCAN_LIMIT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SCAN_PAIRS)))]
@@ -200,8 +206,9 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, command: &Da
             let ((), id, _) = ask(args, cluster, &key, keys, delete).await?;
             output.of(id).show(&json!({ "key": hex(&key) }), || format!("'{}' is deleted", keys.show(&key)))?;
         }
-        DataCommand::Scan { from, to, limit, reverse } => {
-            let range = output.range(from.as_deref(), to.as_deref())?;
+        DataCommand::DeleteRange { range, all } => delete_range(args, cluster, output, range, *all).await?,
+        DataCommand::Scan { range, limit, reverse } => {
+            let range = range.parse(keys)?;
             let scan = async |client: KeyClient| pairs(&client, range.clone(), *limit as usize, *reverse).await;
             let Found { pairs, next } = ask(args, cluster, &range.start, keys, scan).await?.0;
             let shown: Vec<_> =
@@ -213,6 +220,31 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, command: &Da
         }
     }
     Ok(())
+}
+
+async fn delete_range(
+    args: &CtlArgs,
+    cluster: &Cluster,
+    output: Output,
+    range: &RangeArgs,
+    all: bool,
+) -> Result<(), CtlError> {
+    // An empty key means no bound, and an unset variable of a script gives one.
+    if range.given().any(String::is_empty) || (range.given().next().is_none() && !all) {
+        return Err(CtlError::Usage(
+            "give --prefix, --from or --to, and no empty key; --all deletes every key".to_owned(),
+        ));
+    }
+    let range = range.parse(output.keys)?;
+    let shown = output.keys.range(&range);
+    confirm(args.yes, &format!("This deletes all keys from {shown} in the cluster at {}.", args.pd.join(", ")))?;
+    let delete = async |client: KeyClient| {
+        let warn = |_: &_| eprintln!("some keys may be deleted, and the command may be repeated");
+        client.delete_range(range.clone()).await.inspect_err(warn)
+    };
+    let ((), id, _) = ask(args, cluster, &range.start, output.keys, delete).await?;
+    let answer = json!({ "start_key": hex(&range.start), "end_key": hex(&range.end) });
+    Ok(output.of(id).show(&answer, || format!("the keys from {shown} are deleted"))?)
 }
 
 /// The client of the coordinator that the flags name.

@@ -1,16 +1,17 @@
-//! What is asked of many stores at a time: `snapshots`, `compact`, and the replicas that differ.
+//! What is asked of many stores at a time: `snapshots`, `compact`, `log-level`, and the replicas that differ.
 
 use std::time::Duration;
 
 use client::admin::{Gathered, signed};
 use client::http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use types::range::HexKey;
 
 use super::answers::{Compaction, Differing, Snapshot};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, Side, bytes, duration, table};
+use super::range::RangeArgs;
 use super::store::chosen;
 use client::admin::{Cluster, read};
 
@@ -36,13 +37,8 @@ pub async fn differing(cluster: &Cluster, output: Output) -> Result<(), CtlError
 }
 
 /// Compacts a range on stores, or all.
-pub async fn compact(
-    cluster: &Cluster,
-    output: Output,
-    stores: &[u64],
-    (from, to): (Option<&str>, Option<&str>),
-) -> Result<(), CtlError> {
-    let range = output.range(from, to)?;
+pub async fn compact(cluster: &Cluster, output: Output, stores: &[u64], range: &RangeArgs) -> Result<(), CtlError> {
+    let range = range.parse(output.keys)?;
     let [start, end] = [range.start, range.end].map(|key| output.borders.stored(key));
     let path = format!("/compact?start_key={}&end_key={}", HexKey(&start), HexKey(&end));
     let stores = chosen(cluster, stores).await?;
@@ -51,6 +47,17 @@ pub async fn compact(
     let answer = json!(signed.collect::<Vec<_>>());
     let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;
     output.show(&answer, || compacted(&compactions))?;
+    Ok(gathered.check()?)
+}
+
+/// Shows the levels of the stores' logs, after it has set them to `level` if there is one.
+pub async fn log_level(cluster: &Cluster, output: Output, stores: &[u64], level: Option<&str>) -> Result<(), CtlError> {
+    let (method, query) = level.map_or((Method::Get, String::new()), |level| (Method::Post, format!("?level={level}")));
+    let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, method, &format!("/log-level{query}")).await;
+    let levels: Vec<Value> = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone())).collect();
+    let row = |answer: &Value| [answer["store_id"].to_string(), answer["level"].as_str().unwrap_or("?").to_owned()];
+    let columns = [("store", Side::Right), ("level", Side::Left)];
+    output.show(&json!(levels), || table(columns, levels.iter().map(row).collect(), "no store has told its level"))?;
     Ok(gathered.check()?)
 }
 

@@ -3,8 +3,8 @@
 use std::fmt::{self, Write};
 
 use bytes::Bytes;
-use types::hex;
 use types::range::HexKey;
+use types::{KeyRange, hex};
 
 /// Text that is not a valid key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,6 +63,11 @@ impl Notation {
     /// The upper bound of a range.
     pub fn end(self, key: &[u8]) -> String {
         if key.is_empty() { "(last)".to_owned() } else { self.show(key) }
+    }
+
+    /// Both bounds of a range.
+    pub fn range(self, range: &KeyRange) -> String {
+        format!("{} to {}", self.start(&range.start), self.end(&range.end))
     }
 
     /// How to go on behind a list that was cut: with this flag and key.

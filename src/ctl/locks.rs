@@ -19,7 +19,7 @@ use crate::waiting::Waiting;
 
 /// Lists locks by key.
 pub async fn run(args: &CtlArgs, kind: ClusterKind, output: Output, wanted: &LocksArgs) -> Result<(), CtlError> {
-    let (range, limit) = (output.range(wanted.from.as_deref(), wanted.to.as_deref())?, wanted.limit as usize);
+    let (range, limit) = (wanted.range.parse(output.keys)?, wanted.limit as usize);
     let mut locks = match kind {
         ClusterKind::TXN => {
             let timeout = Duration::from_secs(args.timeout);

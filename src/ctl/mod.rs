@@ -20,6 +20,7 @@ pub mod keys;
 mod locks;
 pub mod operator;
 mod output;
+mod range;
 mod region;
 mod rule;
 mod rule_file;
@@ -130,7 +131,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
         CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
-        CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
+        CtlCommand::Store(args) => store::run(cluster, output, args, yes, timeout, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,
         CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
         CtlCommand::Scheduler(scheduler) => scheduler::run(cluster, output, scheduler.command.as_ref(), timeout).await,
@@ -140,8 +141,9 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
             let answer = cluster.command(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
             Ok(output.show(&answer, || format!("region {region} is led by store {store}"))?)
         }
-        CtlCommand::Compact { stores, from, to } => {
-            everywhere::compact(cluster, output, stores, (from.as_deref(), to.as_deref())).await
+        CtlCommand::Compact { stores, range } => everywhere::compact(cluster, output, stores, range).await,
+        CtlCommand::LogLevel { level, stores } => {
+            everywhere::log_level(cluster, output, stores, level.as_deref()).await
         }
         CtlCommand::Snapshots { stores } => everywhere::snapshots(cluster, output, stores).await,
         CtlCommand::ConsistencyCheck { regions } if regions.is_empty() => everywhere::differing(cluster, output).await,

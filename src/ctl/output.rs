@@ -9,7 +9,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::BinaryBytes;
 use serde_json::Value;
-use types::{ClusterKind, KeyRange};
+use types::ClusterKind;
 
 use super::error::CtlError;
 use super::keys::Notation;
@@ -41,21 +41,6 @@ impl Output {
     /// When the text is no key.
     pub fn border(self, text: &str) -> Result<Bytes, CtlError> {
         Ok(self.borders.stored(self.keys.parse(text)?))
-    }
-
-    /// The keys from `from` on and before `to`, as people write them.
-    ///
-    /// # Errors
-    /// When one of them is no key, or no key lies between them.
-    pub fn range(self, from: Option<&str>, to: Option<&str>) -> Result<KeyRange, CtlError> {
-        let key = |text: Option<&str>| self.keys.parse(text.unwrap_or_default());
-        let range = KeyRange::new(key(from)?, key(to)?);
-        if range.is_empty() {
-            let [from, to] = [&range.start, &range.end].map(|key| self.keys.show(key));
-            let problem = format!("no key lies between --from {from} and --to {to}: the first is to be smaller");
-            return Err(CtlError::Usage(problem));
-        }
-        Ok(range)
     }
 
     /// Shows an answer: as it came, or as a table.

@@ -143,7 +143,7 @@ pub fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
             leader(region),
             list(members(region).into_iter().map(peer)),
             size(region),
-            region.approximate_keys.to_string(),
+            key_count(region, ""),
             bytes(region.written_bytes),
             health(region),
         ]
@@ -162,7 +162,7 @@ fn one(region: &Region, keys: Notation) -> String {
         ("leader", leader(region)),
         ("peers", list(members(region).into_iter().map(|known| format!("{} on store {}", known.id, peer(known))))),
         ("size", size(region)),
-        ("keys", format!("about {}", region.approximate_keys)),
+        ("keys", key_count(region, "about ")),
         ("written", format!("{} in {} keys", bytes(region.written_bytes), region.written_keys)),
         ("read", format!("{} in {} keys", bytes(region.read_bytes), region.read_keys)),
         ("health", health(region)),
@@ -174,6 +174,14 @@ fn size(region: &Region) -> String {
     match region.approximate_size {
         1 => "≤ 1 MiB".to_owned(),
         size => bytes(size << 20),
+    }
+}
+
+/// An empty region reports one key, because zero means "not measured" to the coordinator.
+fn key_count(region: &Region, about: &str) -> String {
+    match region.approximate_keys {
+        1 => "≤ 1".to_owned(),
+        keys => format!("{about}{keys}"),
     }
 }
 
@@ -267,6 +275,11 @@ mod tests {
         {
             assert!(shown.contains(part), "{part} is missing in\n{shown}");
         }
+    }
+
+    #[test]
+    fn an_empty_region_is_not_said_to_have_a_key() {
+        assert!(one(&Region { approximate_keys: 1, ..region() }, Notation::Escaped).contains("keys     ≤ 1\n"));
     }
 
     #[test]

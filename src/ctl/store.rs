@@ -7,14 +7,22 @@ use client::http::Method;
 use types::StoreId;
 
 use super::answers::{Draining, Store, StoreStatus, Stores};
-use super::args::{StoreArgs, StoreCommand};
+use super::args::{SchedulerCommand, StoreArgs, StoreCommand};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::output::{Output, Side, bytes, card, duration, list, table};
+use super::scheduler;
 use client::admin::{Cluster, read};
 
 /// Shows stores, or lets one leave or stay. `yes` answers the question before a store is given up. `now_ms` is the time of day.
-pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, yes: bool, now_ms: u64) -> Result<(), CtlError> {
+pub async fn run(
+    cluster: &Cluster,
+    output: Output,
+    args: &StoreArgs,
+    yes: bool,
+    timeout: Duration,
+    now_ms: u64,
+) -> Result<(), CtlError> {
     match (&args.command, args.store) {
         (Some(StoreCommand::Remove { store, lost: true }), _) => {
             confirm(yes, &format!("This gives up store {store} and its replicas for good. It cannot be undone."))?;
@@ -32,6 +40,12 @@ pub async fn run(cluster: &Cluster, output: Output, args: &StoreArgs, yes: bool,
         (Some(StoreCommand::Keep { store }), _) => {
             let answer = cluster.pd(Method::Post, &format!("/store/{store}/state?state=Up"), None).await?;
             output.show(&answer, || format!("store {store} stays"))?;
+        }
+        (&Some(StoreCommand::Evict { store }), _) => {
+            scheduler::run(cluster, output, Some(&SchedulerCommand::Evict { store }), timeout).await?;
+        }
+        (&Some(StoreCommand::Unevict { store }), _) => {
+            scheduler::run(cluster, output, Some(&SchedulerCommand::Unevict { store }), timeout).await?;
         }
         (None, Some(store)) => {
             let mut answer = cluster.pd(Method::Get, &format!("/store/{store}"), None).await?;

@@ -66,6 +66,8 @@ pub struct Surroundings {
     pub interrupt: Interrupt,
     /// The log.
     pub logger: Logger,
+    /// The level of that log, which all nodes share.
+    pub log_level: observe::LevelControl,
 }
 
 /// The running cluster. Each process of it has a metric registry of its own, as if it were one.
@@ -98,7 +100,10 @@ impl Cluster {
         let numbers = numbers(plan.stores, &known);
         let mut settings = coordinator_config(plan, numbers.len());
         let entrance = if settings.coordinator.data_dir.is_dir() {
-            let start = |config: &Config| CoordinatorNode::start(config, &Registry::new(), &around.logger);
+            let start = |config: &Config| {
+                CoordinatorNode::start(config, &Registry::new(), &around.logger)
+                    .inspect(|node| node.offer_log_level(&around.log_level))
+            };
             Entrance::Single(Box::new(ports::start_at_free_ports(&mut settings, start)?))
         } else {
             Entrance::hosted(&around.runtime)?
@@ -183,10 +188,12 @@ impl Cluster {
         started: SyncSender<Started>,
     ) -> Result<(), PlaygroundError> {
         let (logger, network) = (self.around.logger.clone(), self.network.clone());
+        let level = self.around.log_level.clone();
         let start = move || {
             let node = ports::start_at_free_ports(&mut config, |config| {
                 let through = |from, outside| network.seen_from(from, outside);
                 StoreNode::start_through(config, &Registry::new(), &logger, through)
+                    .inspect(|node| node.offer_log_level(&level))
             });
             // The receiver is gone when the process ends.
             let _ = started.send(Started { config, number, node });

@@ -98,7 +98,12 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(CLIENT_THREADS).thread_name("playground").enable_all().build();
     let runtime = runtime.map_err(PlaygroundError::Threads)?;
-    let around = Surroundings { runtime: runtime.handle().clone(), interrupt, logger: logger.clone() };
+    let around = Surroundings {
+        runtime: runtime.handle().clone(),
+        interrupt,
+        logger: logger.clone(),
+        log_level: logging.level().clone(),
+    };
 
     writeln!(io::stdout(), "data in {}, log in {}", data_dir.path().display(), log_file.display())?;
     let result = play(args, &data_dir, around);

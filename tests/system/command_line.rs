@@ -25,6 +25,21 @@ fn the_sample_configuration_is_one() {
 }
 
 #[test]
+fn the_settings_in_force_are_printed_as_a_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let print = ["server", "--print-config", "-C", file.path().to_str().unwrap()];
+    std::fs::write(&file, "[coprocessor]\nregion-split-size = '1GB'\n[log]\nlevel = 'warn'").unwrap();
+    let (status, printed) =
+        run(&[&print[..], &["--single", "--log-level", "debug", "--labels", "zone=a"]].concat(), "");
+    assert_eq!(status, Some(0), "{printed}");
+    for line in ["region-max-size = 1610612736", "level = \"debug\"", "zone = \"a\"", "tick-ms = 50"] {
+        assert!(printed.contains(line), "{line} is missing in {printed}");
+    }
+    std::fs::write(&file, &printed).unwrap();
+    assert_eq!(run(&print, ""), (Some(0), printed));
+}
+
+#[test]
 fn keys_of_tikv_without_effect_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let [file, log, data] = ["tikv.toml", "log", "data"].map(|name| dir.path().join(name).to_str().unwrap().to_owned());

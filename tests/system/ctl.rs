@@ -13,7 +13,7 @@ use crate::support::process::Process;
 use crate::support::program::run;
 use crate::support::program::terminal::Terminal;
 use crate::support::wait::until;
-use crate::support::{Cluster, ClusterShape};
+use crate::support::{Cluster, ClusterShape, http};
 
 /// `raftyard ctl` against one cluster.
 struct Ctl {
@@ -85,6 +85,7 @@ fn a_cluster_is_looked_at_and_given_orders() {
         let ctl = Ctl::new(&cluster);
         stores_are_shown(&ctl, &cluster);
         keys_are_written_and_read(&ctl);
+        ranges_are_listed_and_deleted(&ctl);
         assert!(ctl.fails(4, &["locks"]).contains("of the kind raw"));
         orders_name_their_cluster(&ctl);
         tables_fit(&ctl);
@@ -92,6 +93,8 @@ fn a_cluster_is_looked_at_and_given_orders() {
         regions_are_cut(&ctl).await;
         leaders_are_handed_over(&ctl).await;
         stores_do_as_they_are_told(&ctl);
+        the_log_level_changes(&ctl, &cluster).await;
+        prometheus_finds_the_stores(&cluster).await;
         settings_are_shown_and_set(&ctl);
         refusals_have_statuses_of_their_own(&ctl);
         regions_merge(&ctl).await;
@@ -123,6 +126,7 @@ fn a_transactional_cluster_has_plain_keys_and_shows_what_holds_old_versions() {
         let (pd, now) = (cluster.pd().await, client.timestamp().await.unwrap());
         pd.set_barrier(&"backup".into(), now, Duration::from_secs(3600)).await.unwrap();
         keys_are_written_and_read(&ctl);
+        ranges_are_listed_and_deleted(&ctl);
         regions_are_shown(&ctl);
         regions_are_cut(&ctl).await;
         rules_and_operators_have_plain_keys(&ctl).await;
@@ -225,7 +229,7 @@ async fn a_store_is_evicted(ctl: &Ctl) {
     assert!(status == Some(6) && said.contains(&format!("Store {store} is evicted, and still leads")), "{said}");
 
     ctl.says(&["scheduler", "resume", "evict"]);
-    assert!(ctl.says(&["--timeout", "120", "scheduler", "evict", &store]).contains("maintenance can begin"));
+    assert!(ctl.says(&["--timeout", "120", "store", "evict", &store]).contains("maintenance can begin"));
     assert_eq!(ctl.json(&["store", &store])["status"]["leader_count"], 0);
     let shown = ctl.says(&["scheduler"]);
     assert!(shown.contains("paused for ") && shown.lines().any(|row| row.ends_with(" evicted")), "{shown}");
@@ -428,6 +432,58 @@ async fn regions_merge(ctl: &Ctl) {
     assert!(ctl.fails(4, &["operator", "add", "merge", &target, &at("a")]).contains("no neighbours"));
 }
 
+fn ranges_are_listed_and_deleted(ctl: &Ctl) {
+    let keys = |flags: &[&str]| {
+        let shown = ctl.says(&[&["scan"], flags].concat());
+        shown.lines().skip(1).filter_map(|row| row.split(' ').next()).collect::<Vec<_>>().join(" ")
+    };
+    for key in ["a", "b/", r"b/\377", "b0", "x", "y"] {
+        ctl.says(&["put", key, "1"]);
+    }
+    assert_eq!(keys(&["--prefix", "b/"]), r"b/ b/\377");
+    assert_eq!(keys(&["--prefix", "b/", "--from", "b/1"]), r"b/\377");
+    assert!(ctl.fails(2, &["scan", "--prefix", "b/", "--from", "c"]).contains("whole keys"));
+    for unbounded in [&[][..], &["--prefix", ""], &["--from", "b", "--to", ""]] {
+        assert!(ctl.fails(2, &[&["delete-range"], unbounded].concat()).contains("--all"));
+    }
+    assert_eq!(ctl.says(&["delete-range", "--prefix", "b/"]), "the keys from b/ to b0 are deleted");
+    assert_eq!(keys(&[]), "a b0 x y");
+    // Across the border of two regions.
+    ctl.says(&["delete-range", "--from", "b0", "--to", "y"]);
+    assert_eq!(keys(&[]), "a y");
+    ctl.says(&["delete-range", "--all"]);
+    assert_eq!(keys(&[]), "");
+}
+
+async fn the_log_level_changes(ctl: &Ctl, cluster: &Cluster) {
+    let (process, port) = (&cluster.stores[0], &cluster.stores[0].status_address);
+    let store = id(&http::json(port, "/status").await.unwrap()["store_id"]);
+    ctl.says(&["log-level", "error", "--store", &store]);
+    assert_eq!(ctl.says(&["log-level"]).matches("error").count(), 1);
+    assert_eq!(http::json(port, "/config").await.unwrap()["log"]["level"], "error");
+    ctl.says(&["--hex", "compact", &store, "--from", "FFAAAA"]);
+    ctl.says(&["log-level", "info"]);
+    ctl.says(&["--hex", "compact", &store, "--from", "FFBBBB"]);
+    let compactions =
+        || process.whole_log().lines().filter(|line| line.contains("compaction begins")).collect::<String>();
+    testkit::wait::until("the second compaction is logged", || compactions().contains("BB"));
+    assert!(!compactions().contains("AA"));
+    let (status, said) =
+        http::send(&cluster.coordinator.status_address, "POST", "/log-level?level=loud", "").await.unwrap();
+    assert!(status == 400 && said.contains("debug"), "{said}");
+    assert_eq!(cluster.coordinator.get("/log-level").await.unwrap().0, 200);
+}
+
+async fn prometheus_finds_the_stores(cluster: &Cluster) {
+    until("a store names all stores", async || {
+        let group = http::json(&cluster.stores[0].status_address, "/targets?cluster=shop").await?[0].take();
+        assert_eq!(group["labels"], json!({ "cluster": "shop" }));
+        let is_named = |store: &Process| group["targets"].as_array().unwrap().contains(&json!(store.status_address));
+        if cluster.stores.iter().all(is_named) { Ok(()) } else { Err(group.to_string()) }
+    })
+    .await;
+}
+
 fn stores_do_as_they_are_told(ctl: &Ctl) {
     let shown = ctl.says(&["compact"]);
     assert_eq!(shown.lines().count(), 1 + 3, "{shown}");
@@ -464,7 +520,8 @@ fn refusals_have_statuses_of_their_own(ctl: &Ctl) {
     assert_eq!(ctl.ends(&["region", "top", "0"]).0, Some(2));
     assert_eq!(ctl.ends(&["operator", "add", "fly", "1"]).0, Some(2));
     assert!(ctl.fails(4, &["region", "999"]).contains("no region 999"));
-    assert!(ctl.fails(4, &["store", "999"]).contains("999"));
+    let unknown = ctl.fails(4, &["store", "999"]);
+    assert!(unknown.contains("999") && unknown.contains("(RY-COORDINATOR-009)"), "{unknown}");
     assert!(ctl.fails(4, &["operator", "cancel", "999"]).contains("999"));
     let (status, said) = run(&["ctl", "--pd", "127.0.0.1:1", "store"], "");
     assert_eq!(status, Some(3), "{said}");

@@ -74,6 +74,8 @@ fn every_alert_has_a_test_and_a_section_for_operators() {
             .map(anchor)
             .collect();
         assert!(headings.contains(section), "{name} names {section:?}, and {page} has {headings:?}");
+        let url = format!("{{{{ $externalURL }}}}/user/viewer.html?{}#{section}", page.trim_start_matches("docs/"));
+        assert!(alert.contains(&format!("runbook_url: {url:?}")), "{name} lacks the link {url}");
         assert!(alert.contains(" summary: "), "{name} does not say what to do");
         let test = tests.split("- name: ").find(|test| test.lines().next() == Some(name));
         let test = test.unwrap_or_else(|| panic!("{name} has no test"));
@@ -137,6 +139,10 @@ fn every_panel_and_every_alert_has_an_answer() {
     runtime.block_on(async {
         let mut waiting = panel_expressions();
         waiting.extend(alert_expressions(&prometheus).await);
+        for path in ["/user/viewer.html", "/user/alerts.md"] {
+            let answer = request(&prometheus, Method::Get, path, None, TIMEOUT, &Security::default()).await.unwrap();
+            assert_eq!(answer.status, 200, "the alerts link to {path}");
+        }
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut without_value = Vec::new();

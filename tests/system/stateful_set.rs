@@ -6,6 +6,7 @@ use serde_json::Value;
 use testkit::ports::free_port;
 
 use crate::support::program::{Program, run};
+use crate::support::{self, http};
 
 const MANIFEST: &str = include_str!("../../etc/kubernetes/raftyard.yml");
 
@@ -66,6 +67,11 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
 
     drop(pods.pop());
     health_says(all, &format!("2 of 3 voters: store {} is out of reach", id(2)));
+    // Prometheus must keep the dead store.
+    support::run(async {
+        let ports: Vec<Value> = stores.iter().map(|store| store["status_address"].clone()).collect();
+        assert_eq!(http::json(ports[0].as_str().unwrap(), "/targets").await.unwrap()[0]["targets"], Value::from(ports));
+    });
     drop(pods.pop());
     health_says(first, "The coordinator has no leader");
     // The system region is no user region.

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use crate::ctl::range::RangeArgs;
+
 /// The commands that move many keys.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BulkCommand {
@@ -79,17 +81,6 @@ pub struct FolderArgs {
     /// For S3: if the environment has no credentials, ask the metadata service of this machine.
     #[arg(long)]
     pub instance_role: bool,
-}
-
-/// A range of keys.
-#[derive(Clone, Debug, Args)]
-pub struct RangeArgs {
-    /// The first key.
-    #[arg(long, value_name = "KEY")]
-    pub from: Option<String>,
-    /// The end of the range, exclusive.
-    #[arg(long, value_name = "KEY")]
-    pub to: Option<String>,
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

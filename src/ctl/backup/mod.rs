@@ -13,11 +13,11 @@ use backup::{Backup, BackupError, BackupOptions, Cluster, Contents, Folder, Rest
 use folders::S3Options;
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
+use types::ClusterKind;
 use types::range::HexKey;
-use types::{ClusterKind, KeyRange};
 
 pub use self::args::BulkCommand;
-use self::args::{BackupCommand, FolderArgs, RangeArgs};
+use self::args::{BackupCommand, FolderArgs};
 use self::regions::ClusterRegions;
 use super::args::CtlArgs;
 use super::confirm::confirm;
@@ -25,6 +25,7 @@ use super::data;
 use super::error::CtlError;
 use super::keys::Notation;
 use super::output::{Output, bytes, card, duration};
+use super::range::RangeArgs;
 
 /// One of these commands, with the flags of all commands.
 struct Bulk<'a> {
@@ -60,7 +61,7 @@ fn limit(rate: u64) -> Option<u64> {
 
 impl Bulk<'_> {
     async fn create(&self, folder: &FolderArgs, range: &RangeArgs, rate: u64) -> Result<(), CtlError> {
-        let (folder, range) = (open(folder)?, self.range(range)?);
+        let (folder, range) = (open(folder)?, range.parse(self.output.keys)?);
         let (cluster, output) = self.connect(ClusterKind::Raw).await?;
         let run = Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
         let options = BackupOptions { range, rate: limit(rate), progress: Some(progress::listener()) };
@@ -77,11 +78,12 @@ impl Bulk<'_> {
     }
 
     async fn restore(&self, folder: &FolderArgs, range: &RangeArgs, replace: bool, rate: u64) -> Result<(), CtlError> {
-        let (folder, range) = (open(folder)?, self.range(range)?);
+        let (folder, range) = (open(folder)?, range.parse(self.output.keys)?);
         let backup = Backup::open(&*folder).await?;
         let (cluster, output) = self.connect(backup.header().kind).await?;
         if replace {
-            let (keys, id) = (self.keys(&range.intersect(&backup.header().range)), output.cluster.unwrap_or_default());
+            let (keys, id) =
+                (output.keys.range(&range.intersect(&backup.header().range)), output.cluster.unwrap_or_default());
             confirm(self.args.yes, &format!("The backup replaces all data of cluster {id} in the range {keys}."))?;
         }
         let options = RestoreOptions { range, replace, rate: limit(rate), progress: Some(progress::listener()) };
@@ -109,7 +111,7 @@ impl Bulk<'_> {
     }
 
     async fn export(&self, file: Option<&Path>, range: &RangeArgs) -> Result<(), CtlError> {
-        let range = self.range(range)?;
+        let range = range.parse(self.output.keys)?;
         let (cluster, output) = self.connect(ClusterKind::Raw).await?;
         let contents = files::export(&cluster, &range, file, self.notation()).await?;
         let summary = format!("exported {}", self.summary(contents));
@@ -131,16 +133,8 @@ impl Bulk<'_> {
         Ok((Cluster::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions), output))
     }
 
-    fn range(&self, range: &RangeArgs) -> Result<KeyRange, CtlError> {
-        self.output.range(range.from.as_deref(), range.to.as_deref())
-    }
-
     fn notation(&self) -> backup::Notation {
         if self.output.keys == Notation::Hex { backup::Notation::Hex } else { backup::Notation::Text }
-    }
-
-    fn keys(&self, range: &KeyRange) -> String {
-        format!("{} to {}", self.output.keys.start(&range.start), self.output.keys.end(&range.end))
     }
 
     fn amounts(&self, contents: Contents) -> Value {
@@ -177,7 +171,7 @@ impl Bulk<'_> {
         let rows = [
             ("backup", folder.name()),
             ("kind", kind),
-            ("keys", self.keys(&header.range)),
+            ("keys", output.keys.range(&header.range)),
             ("began", format!("{} ago", duration(age))),
             ("files", bytes(backup.stored_bytes())),
             (done, self.summary(backup.contents())),

@@ -270,6 +270,12 @@ pub struct StateStatistics {
     pub pending_compaction_bytes: u64,
     /// How long writes were held up by flushes and compactions that did not keep up, in microseconds, all together.
     pub stall_micros: u64,
+    /// Bytes in the block cache.
+    pub cache_bytes: u64,
+    /// Blocks that were found in the cache.
+    pub cache_hits: u64,
+    /// Blocks that were not, and came from a file.
+    pub cache_misses: u64,
     /// Bytes that the engine holds on disk, about.
     pub disk_bytes: u64,
 }

@@ -25,6 +25,7 @@ mod tests;
 mod timestamp;
 
 pub use label::{ByLabel, Label};
+pub use line::level_name;
 pub use log_file::Reopen;
 pub use logging::{
     LevelControl, LogConfig, LogError, LogFormat, Logging, closure_logger, critical_logger, discard_logger,

@@ -104,7 +104,7 @@ fn write_json(
 }
 
 /// The names of the unified log format.
-pub(crate) fn level_name(level: Level) -> &'static str {
+pub fn level_name(level: Level) -> &'static str {
     match level {
         Level::Critical => "FATAL",
         Level::Error => "ERROR",

@@ -18,6 +18,11 @@ pub fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
+/// A copy of a borrowed key or value.
+pub fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}
+
 impl KeyRange {
     /// The range of all keys.
     pub const fn all() -> Self {
@@ -27,6 +32,14 @@ impl KeyRange {
     /// The keys from `start` to `end`.
     pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self { start: start.into(), end: end.into() }
+    }
+
+    /// The keys that begin with a prefix.
+    pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
+        let start = copied(prefix);
+        let last = start.iter().rposition(|byte| *byte < u8::MAX);
+        let end = last.map(|at| [&start[..at], &[start[at] + 1]].concat()).unwrap_or_default();
+        Self::new(start, end)
     }
 
     /// Whether the key lies in the range.

@@ -27,7 +27,7 @@ pub struct Connection {
     preface: Seen,
     /// `None` for connections that were opened here: the side that opens a connection probes it.
     silence: Option<Silence>,
-    #[expect(dead_code, reason = "its drop says that the connection is closed")]
+    /// `None` for the same connections.
     slot: Option<Slot>,
 }
 
@@ -68,6 +68,13 @@ impl Connection {
         }
     }
 
+    fn count_sent(&self, bytes: usize) -> usize {
+        if let Some(slot) = &self.slot {
+            slot.metrics.sent_bytes.inc_by(bytes as u64);
+        }
+        bytes
+    }
+
     /// Whether the other side has shown a certificate of one of the authorities, with a name that is allowed.
     pub fn has_allowed_certificate(&self) -> bool {
         let (Io::Encrypted(stream), Some(own)) = (&self.io, self.security.certificates()) else { return false };
@@ -78,11 +85,14 @@ impl Connection {
     /// Whether the connection begins with these bytes, which are read then. Otherwise they are still to be read.
     pub(crate) async fn begins_with(&mut self, preface: &Preface) -> io::Result<bool> {
         while self.preface.count < preface.len() {
-            let Self { io, preface: seen, .. } = self;
+            let Self { io, preface: seen, slot, .. } = self;
             let mut rest = ReadBuf::new(&mut seen.bytes[seen.count..]);
             std::future::poll_fn(|cx| io.poll_read(cx, &mut rest)).await?;
             let read = rest.filled().len();
             seen.count += read;
+            if let Some(slot) = slot {
+                slot.metrics.received_bytes.inc_by(read as u64);
+            }
             if read == 0 || seen.bytes[..seen.count] != preface[..seen.count] {
                 return Ok(false);
             }
@@ -119,8 +129,12 @@ impl AsyncRead for Connection {
             seen.given += count;
             return Poll::Ready(Ok(()));
         }
+        let before = buffer.filled().len();
         match this.io.poll_read(cx, buffer) {
             Poll::Ready(read) => {
+                if let Some(slot) = &this.slot {
+                    slot.metrics.received_bytes.inc_by((buffer.filled().len() - before) as u64);
+                }
                 if let Some(silence) = &mut this.silence {
                     silence.end();
                 }
@@ -146,6 +160,7 @@ impl AsyncWrite for Connection {
             Io::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
             Io::Encrypted(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
+        .map_ok(|sent| self.count_sent(sent))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -171,6 +186,7 @@ impl AsyncWrite for Connection {
             Io::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, buffers),
             Io::Encrypted(stream) => Pin::new(stream).poll_write_vectored(cx, buffers),
         }
+        .map_ok(|sent| self.count_sent(sent))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -181,7 +197,7 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Counts a connection as open. Dropping it lets the port accept another one.
+/// Counts a connection as open, and its bytes. Dropping it lets the port accept another one.
 pub(crate) struct Slot {
     _permit: OwnedSemaphorePermit,
     metrics: ConnectionMetrics,

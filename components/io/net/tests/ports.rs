@@ -67,6 +67,15 @@ async fn refusal(address: &str, security: &Security) -> String {
 }
 
 #[tokio::test]
+async fn each_byte_counts_once() {
+    let looks_at_prefaces = |port: Port| port.diverting(*b"not this", Arc::new(|_, _| unreachable!()));
+    let served = serve(Bounds::clients(), Security::plain(), looks_at_prefaces).await;
+    let mut connection = connect(&served.address, Protocol::Frames, TIMEOUT, &Security::plain()).await.unwrap();
+    say(&mut connection, &[7; 100]).await.unwrap();
+    assert_eq!((served.metrics.received_bytes.get(), served.metrics.sent_bytes.get()), (100, 100));
+}
+
+#[tokio::test]
 async fn those_with_certificates_of_one_authority_speak() {
     let (dir, authority) = (TempDir::new().unwrap(), Authority::new("ours"));
     let server = open(&authority.issue(dir.path(), "server", |_| {}));

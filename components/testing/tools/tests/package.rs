@@ -40,6 +40,7 @@ fn check_documents(package: &Path) {
         "install.md",
         "tour.md",
         "operations.md",
+        "ctl.md",
         "alerts.md",
         "failures.md",
         "configuration.md",

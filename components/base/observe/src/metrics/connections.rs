@@ -15,6 +15,10 @@ pub struct ConnectionMetrics {
     pub refused: IntCounter,
     /// Connections that were closed because of how they began: without the right certificate, or with nothing at all.
     pub strangers: IntCounter,
+    /// Bytes that came over the port's connections.
+    pub received_bytes: IntCounter,
+    /// Bytes that left over them.
+    pub sent_bytes: IntCounter,
 }
 
 impl Default for ConnectionMetrics {
@@ -37,6 +41,11 @@ impl ConnectionMetrics {
             strangers: scope.counter(
                 "grpc_connection_strangers_total",
                 "Connections that were closed because of how they began: without the right certificate, or with nothing.",
+            ),
+            received_bytes: scope.counter("port_received_bytes_total", "Bytes that clients and other stores have sent to this port."),
+            sent_bytes: scope.counter(
+                "port_sent_bytes_total",
+                "Bytes of this port's answers. Raft messages and snapshots count at the port that receives them.",
             ),
         }
     }

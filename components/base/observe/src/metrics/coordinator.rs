@@ -279,7 +279,7 @@ impl CoordinatorMetrics {
             regions_waiting: scope.gauge("pd_regions_waiting", "Regions that wait for a limit to get an operator."),
             operators_limited: scope
                 .counter("pd_operator_limited_total", "How often a limit kept a region from getting an operator."),
-            orders: scope.counter("pd_order_total", "Orders given to stores, repetitions included."),
+            orders: scope.counter("pd_order_total", "Operator steps sent to stores, repetitions included."),
             scheduled: scope.counters("pd_scheduler_operator_total", "Operators that a scheduler has begun."),
             scheduler_operators: scope.gauges("pd_scheduler_operators", "Operators of a scheduler that are under way."),
             scheduler_states: ByLabel::new(|scheduler: SchedulerLabel| {

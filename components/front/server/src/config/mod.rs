@@ -100,6 +100,16 @@ impl Config {
         settings.coordinator_config(fresh)
     }
 
+    /// The text of a file with all of these settings.
+    ///
+    /// # Errors
+    /// When TOML cannot hold a value, such as a path that is not UTF-8.
+    pub fn to_toml(&self) -> Result<String, ConfigError> {
+        let unfit =
+            |error| ConfigError::Value { key: "a setting".to_owned(), problem: format!("cannot be printed: {error}") };
+        toml::to_string(self).map_err(unfit)
+    }
+
     /// Checks every value.
     ///
     /// # Errors

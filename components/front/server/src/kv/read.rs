@@ -78,7 +78,9 @@ impl RawRequest for RawGetKeyTtlRequest {
     }
 
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawGetKeyTtlResponse>, RequestError> {
-        Err(invalid("ttl is not enabled, keys have no ttl to get"))
+        Err(invalid(
+            "ttl is not enabled, keys have no ttl to get: Raftyard has no keys that expire, and no setting for them",
+        ))
     }
 }
 

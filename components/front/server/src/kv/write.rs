@@ -14,7 +14,8 @@ use types::{CommandOutput, KeyRange, RequestError};
 use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 
 /// What the ecosystem's stores answer; clients show it as it is.
-const NO_TTL: &str = "ttl is not enabled, but get put request with ttl";
+const NO_TTL: &str =
+    "ttl is not enabled, but get put request with ttl: Raftyard has no keys that expire, and no setting for them";
 
 fn refuse_ttl(ttl: u64) -> Result<(), RequestError> {
     if ttl == 0 { Ok(()) } else { Err(invalid(NO_TTL)) }

@@ -100,6 +100,11 @@ impl CoordinatorNode {
         self.serving.status_address()
     }
 
+    /// Lets operators change the level of this log at the status port.
+    pub fn offer_log_level(&self, control: &observe::LevelControl) {
+        self.serving.status.offer_log_level(control);
+    }
+
     /// Why it cannot go on, if it cannot.
     pub fn failure(&self) -> Option<String> {
         self.serving.failure()
@@ -219,7 +224,7 @@ async fn start(
     info!(logger, "coordinator serves";
         "cluster_id" => ident.cluster.0, "address" => &main.advertised, "status_address" => &side.advertised);
     let (address, status_address) = (main.advertised, side.advertised);
-    Ok(Started { running, address, status_address, failed, logger })
+    Ok(Started { running, address, status_address, status, failed, logger })
 }
 
 /// Makes the cluster where there is none: draws its id, and gives the coordinator a region of its own.

@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use super::error::NodeError;
 use super::runtime::NodeRuntime;
+use crate::status::StatusPort;
 
 /// What a start brings about.
 pub(super) struct Started {
@@ -14,6 +15,7 @@ pub(super) struct Started {
     pub(super) address: String,
     /// Where its status is told.
     pub(super) status_address: String,
+    pub(super) status: StatusPort,
     /// Why it cannot go on, once it cannot.
     pub(super) failed: watch::Receiver<Option<String>>,
     pub(super) logger: Logger,
@@ -23,6 +25,7 @@ pub(super) struct Started {
 pub(super) struct Serving {
     /// Declared first, so that it ends first: no task outlives the store that it serves.
     runtime: NodeRuntime,
+    pub(super) status: StatusPort,
     running: RunningStore,
     address: String,
     status_address: String,
@@ -32,8 +35,8 @@ pub(super) struct Serving {
 
 impl Serving {
     pub(super) fn new(runtime: NodeRuntime, started: Started) -> Self {
-        let Started { running, address, status_address, failed, logger } = started;
-        Self { runtime, running, address, status_address, failed, logger }
+        let Started { running, address, status_address, status, failed, logger } = started;
+        Self { runtime, status, running, address, status_address, failed, logger }
     }
 
     pub(super) fn address(&self) -> &str {

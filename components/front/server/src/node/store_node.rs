@@ -113,6 +113,11 @@ impl StoreNode {
         self.serving.status_address()
     }
 
+    /// Lets operators change the level of this log at the status port.
+    pub fn offer_log_level(&self, control: &observe::LevelControl) {
+        self.serving.status.offer_log_level(control);
+    }
+
     /// Why it cannot go on, if it cannot.
     pub fn failure(&self) -> Option<String> {
         self.serving.failure()
@@ -303,16 +308,23 @@ async fn start(
     if let Some(collection) = collection.clone() {
         runtime.spawn(collection.watch(logger.clone()));
     }
+    let targets = status::targets::routes({
+        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        move || match hosted.roster() {
+            Some(roster) => roster.live().map(|(_, store)| store.status_address.clone()).collect(),
+            None => addresses.to_ask().into_iter().map(|known| known.store.status_address).collect(),
+        }
+    });
     status.show(
         Arc::new(source.with_readiness(readiness).with_collection(collection).with_hosted(hosted_metrics)),
-        operations.merge(page),
+        operations.merge(page).merge(targets),
     );
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok((
-        Started { running, address: main.advertised, status_address: side.advertised, failed, logger },
+        Started { running, address: main.advertised, status_address: side.advertised, status, failed, logger },
         hosted,
         services,
     ))

@@ -38,7 +38,7 @@ impl Refusal {
 impl From<CoordinatorError> for Refusal {
     fn from(error: CoordinatorError) -> Self {
         match header_type(&error) {
-            Some(kind) => Self::header(kind, error),
+            Some(kind) => Self::header(kind, with_code(&error)),
             None => Self::Call(status(&error)),
         }
     }
@@ -48,6 +48,11 @@ impl From<ConvertError> for Refusal {
     fn from(error: ConvertError) -> Self {
         Self::invalid(error)
     }
+}
+
+/// The message, and the code under which the manual has the remedy.
+fn with_code(error: &CoordinatorError) -> String {
+    format!("{error} ({})", error.code())
 }
 
 /// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
@@ -72,7 +77,7 @@ pub(super) fn http_status(status: &Status) -> StatusCode {
 /// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.
 pub(super) fn status(error: &CoordinatorError) -> Status {
     use CoordinatorError as E;
-    let message = error.to_string();
+    let message = with_code(error);
     match error {
         E::NotLeader | E::NotWritten(_) | E::Undetermined => Status::unavailable(message),
         E::Placement(PlacementError::NoId) => Status::unavailable(message),

@@ -7,6 +7,8 @@
 //! | `/livez` | 200 for as long as the process answers at all |
 //! | `/readyz` | 200 while it serves and has caught up since its start, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
 //! | `/config` | its configuration, as JSON |
+//! | `/log-level` | the level of its log; a POST with `?level=` changes it |
+//! | `/targets` | the status addresses of all stores, for Prometheus |
 //! | `/regions` | a store's regions as of their last change, as a JSON array |
 //! | `/regions/{id}`, `/region/{id}` | one of them, asked at this moment |
 //! | `/snapshots` | a store's snapshots in flight, as a JSON array |
@@ -32,6 +34,7 @@ mod differing;
 pub(crate) mod health;
 mod heat;
 mod history;
+mod log_level;
 mod operations;
 pub(crate) mod page;
 pub(crate) mod process;
@@ -42,6 +45,7 @@ mod snapshots;
 mod source;
 mod starting;
 mod store;
+pub(crate) mod targets;
 mod traffic;
 
 use std::io;
@@ -58,7 +62,7 @@ use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use axum::{Extension, Json, Router};
 use net::{Bounds, Connection, Port, Security};
-use observe::ConnectionMetrics;
+use observe::{ConnectionMetrics, LevelControl};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use slog::Logger;
@@ -75,6 +79,7 @@ pub use source::{RegionAnswer, StatusSource};
 pub use starting::Starting;
 pub use store::StoreStatus;
 
+use log_level::LogLevel;
 use refused::{Object, Refused, refuse};
 
 use crate::http::Guard;
@@ -86,12 +91,17 @@ use crate::http::guard::keep_out;
 pub struct StatusPort {
     shown: Arc<RwLock<Router>>,
     guard: Guard,
+    log_level: LogLevel,
 }
 
 impl StatusPort {
     /// A port that tells the status of `source`, and answers `others`.
     pub fn new(source: Arc<dyn StatusSource>, others: Router) -> Self {
-        Self { shown: Arc::new(RwLock::new(router(source, others))), guard: Guard::default() }
+        Self {
+            shown: Arc::new(RwLock::new(router(source, others))),
+            guard: Guard::default(),
+            log_level: LogLevel::default(),
+        }
     }
 
     /// Keeps foreign web pages out in this way. Without it, browsers reach the port by its IP address alone.
@@ -103,6 +113,11 @@ impl StatusPort {
     /// Tells the status of another source from here on.
     pub fn show(&self, source: Arc<dyn StatusSource>, others: Router) {
         *self.shown.write() = router(source, others);
+    }
+
+    /// Lets callers see and change the level of this log.
+    pub(crate) fn offer_log_level(&self, control: &LevelControl) {
+        self.log_level.attach(control);
     }
 
     /// Answers at `listener` for as long as that stands. Where connections are encrypted, commands are taken only from callers that
@@ -120,6 +135,7 @@ impl StatusPort {
                 Refused::from(refuse(StatusCode::FORBIDDEN, reason)).into_response()
             } else {
                 request.extensions_mut().insert(own.clone());
+                request.extensions_mut().insert(self.log_level.clone());
                 let mut shown = self.shown.read().clone();
                 shown.call(request).await.unwrap_or_else(|never| match never {})
             };
@@ -183,7 +199,7 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .route("/status", get(status))
         .route("/livez", get(async || Json(json!({ "live": true }))))
         .route("/readyz", get(ready))
-        .route("/config", get(async |State(source): Source| Json(source.config())))
+        .route("/config", get(settings))
         .route("/regions", get(regions))
         .route("/regions/{id}", get(region))
         .route("/snapshots", get(in_flight))
@@ -191,6 +207,7 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .route("/region/{id}", get(region))
         .with_state(source)
         .method_not_allowed_fallback(async || -> Refused { refuse(StatusCode::METHOD_NOT_ALLOWED, "use GET") })
+        .route("/log-level", log_level::methods())
         .merge(others)
         .fallback(async || -> Refused { refuse(StatusCode::NOT_FOUND, "no such path") })
 }
@@ -209,6 +226,14 @@ async fn status(State(source): Source, Extension(security): Extension<Security>,
         status["vitals"] = json!(vitals);
     }
     Json(status)
+}
+
+async fn settings(State(source): Source, Extension(log): Extension<LogLevel>) -> Json<Value> {
+    let mut config = source.config();
+    if let Some(level) = log.name() {
+        config["log"]["level"] = level.into();
+    }
+    Json(config)
 }
 
 /// Waits for fresh values for half of the time that Prometheus gives. A scrape that fails would make the process look dead.

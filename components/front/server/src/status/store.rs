@@ -210,6 +210,9 @@ struct EngineMetrics {
     state_pending_compaction_bytes: IntGauge,
     state_stall_seconds: Counter,
     state_disk_bytes: IntGauge,
+    state_cache_bytes: IntGauge,
+    state_cache_hits: IntCounter,
+    state_cache_misses: IntCounter,
 }
 
 impl EngineMetrics {
@@ -240,6 +243,12 @@ impl EngineMetrics {
                 "How long writes to the state engine were held up, because flushes and compactions did not keep up.",
             ),
             state_disk_bytes: scope.gauge("engine_state_disk_bytes", "Bytes that the state engine holds on disk."),
+            state_cache_bytes: scope.gauge("engine_state_block_cache_bytes", "Bytes in the state engine's block cache."),
+            state_cache_hits: scope.counter("engine_state_block_cache_hit_total", "Blocks that were found in the cache."),
+            state_cache_misses: scope.counter(
+                "engine_state_block_cache_miss_total",
+                "Blocks that were read from files. Rises when the cache is too small, and with compactions and backups.",
+            ),
         }
     }
 
@@ -255,6 +264,9 @@ impl EngineMetrics {
         set(&self.state_pending_compaction_bytes, state.pending_compaction_bytes);
         raise_seconds(&self.state_stall_seconds, state.stall_micros);
         set(&self.state_disk_bytes, state.disk_bytes);
+        set(&self.state_cache_bytes, state.cache_bytes);
+        raise(&self.state_cache_hits, state.cache_hits);
+        raise(&self.state_cache_misses, state.cache_misses);
     }
 }
 

@@ -35,7 +35,7 @@ pub enum ClientError {
         reason: String,
     },
     /// An answer makes no sense.
-    #[error("store {store} answered without sense: {problem}")]
+    #[error("store {store} sent an invalid answer: {problem}")]
     Answer {
         /// The store.
         store: u64,

@@ -242,6 +242,9 @@ impl StateEngine for RocksStateEngine {
             unflushed_bytes: gauges.memtable_bytes,
             pending_compaction_bytes: gauges.pending_compaction_bytes,
             stall_micros: self.options.get_ticker_count(Ticker::StallMicros),
+            cache_bytes: gauges.block_cache_bytes,
+            cache_hits: self.options.get_ticker_count(Ticker::BlockCacheHit),
+            cache_misses: self.options.get_ticker_count(Ticker::BlockCacheMiss),
             disk_bytes: gauges.file_bytes,
         }
     }

@@ -213,6 +213,11 @@ mod tests {
         let taken = taken.map(|bytes| engine.options.get_ticker_count(bytes));
         assert!(taken[0] > 0 && taken[1] > 0);
         assert!(taken[0] + taken[1] < 32 << 10, "a filter of 125,000 bytes, and an index: {taken:?}");
+        let first = engine.statistics();
+        assert!(first.cache_bytes > 0 && first.cache_misses > 0, "{first:?}");
+        engine.get(ColumnFamily::Default.into(), b"050000").unwrap();
+        let second = engine.statistics();
+        assert!(second.cache_hits > first.cache_hits && second.cache_misses == first.cache_misses, "{second:?}");
     }
 
     #[test]

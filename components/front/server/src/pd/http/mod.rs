@@ -201,6 +201,7 @@ fn done(message: &str) -> Json<Value> {
 
 impl From<CoordinatorError> for Refused {
     fn from(error: CoordinatorError) -> Self {
-        refuse(http_status(&status(&error)), error)
+        let status = status(&error);
+        refuse(http_status(&status), status.message())
     }
 }

@@ -1,0 +1,51 @@
+//! The flags that choose a range of keys.
+
+use clap::Args;
+use types::KeyRange;
+
+use super::error::CtlError;
+use super::keys::Notation;
+
+/// A range of keys. Each flag narrows it.
+#[derive(Clone, Debug, Args)]
+pub struct RangeArgs {
+    /// Only the keys that begin with this.
+    #[arg(long, value_name = "KEY")]
+    prefix: Option<String>,
+    /// The first key.
+    #[arg(long, value_name = "KEY")]
+    from: Option<String>,
+    /// The end of the range, exclusive.
+    #[arg(long, value_name = "KEY")]
+    to: Option<String>,
+}
+
+impl RangeArgs {
+    /// The values of the flags that were given.
+    pub fn given(&self) -> impl Iterator<Item = &String> {
+        [&self.prefix, &self.from, &self.to].into_iter().flatten()
+    }
+
+    /// The range; all keys without a flag.
+    ///
+    /// # Errors
+    /// When a value is no key, or the range has no key.
+    pub fn parse(&self, keys: Notation) -> Result<KeyRange, CtlError> {
+        let key = |text: &Option<String>| keys.parse(text.as_deref().unwrap_or_default());
+        let (range, prefix) = (KeyRange::new(key(&self.from)?, key(&self.to)?), key(&self.prefix)?);
+        let narrowed = range.intersect(&KeyRange::prefix(&prefix));
+        if !narrowed.is_empty() {
+            return Ok(narrowed);
+        }
+        Err(CtlError::Usage(if range.is_empty() {
+            let [from, to] = [&range.start, &range.end].map(|key| keys.show(key));
+            format!("no key lies between --from {from} and --to {to}: the first is to be smaller")
+        } else {
+            format!(
+                "no key from {} begins with {}: give --from and --to as whole keys",
+                keys.range(&range),
+                keys.show(&prefix)
+            )
+        }))
+    }
+}
