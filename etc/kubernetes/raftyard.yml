@@ -82,6 +82,8 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: "1", memory: 4Gi}
+            # A store sizes its caches by this limit, and without one by the whole node.
+            limits: {memory: 4Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

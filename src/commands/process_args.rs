@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use server::config::{Config, Loaded, LogConfig, SAMPLE};
+use server::config::{Config, Loaded, LogConfig, Machine, SAMPLE};
 use server::node::check;
 use server::node::role::NodeRole;
 
@@ -92,6 +92,9 @@ impl ProcessArgs {
         set(&mut loaded.config.log.level, &self.log_level);
         set(&mut loaded.config.log.file, &self.log_file);
         apply(&mut loaded.config);
+        if role == NodeRole::Store {
+            loaded.fit(Machine::of_process());
+        }
         loaded.validate().map_err(Failure::from).inspect_err(|failure| record(&loaded.config.log, failure))?;
         if self.print_config {
             warn(&loaded);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use observe::Registry;
 use server::config::Config;
-use server::node::StoreNode;
 use server::node::role::NodeRole;
+use server::node::{NodeError, StoreNode};
 use slog::{Logger, error, info};
 use store::StopProgress;
 use types::ErrorCode;
@@ -75,6 +75,12 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     let config = loaded.config;
     let logger = logging.logger();
     info!(logger, "raftyard server"; "version" => env!("CARGO_PKG_VERSION"), "data_dir" => %config.server.data_dir.display());
+    if let Some(machine) = loaded.machine {
+        let chosen: Vec<String> = loaded.chosen.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        info!(logger, "settings chosen for this machine";
+            "cores" => machine.cores, "memory_bytes" => machine.memory_bytes, "settings" => chosen.join(" "));
+    }
+    server::memory::watch(config.server.memory_usage_limit).map_err(NodeError::Runtime)?;
     let start = {
         let (logger, level) = (logger.clone(), logging.level().clone());
         move || StoreNode::start(&config, &Registry::new(), &logger).inspect(|node| node.offer_log_level(&level))

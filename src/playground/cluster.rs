@@ -10,7 +10,7 @@ use std::time::Duration;
 use client::admin::Borders;
 use observe::Registry;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use server::config::Config;
+use server::config::{Config, Machine};
 use server::node::{CoordinatorNode, NodeError, StoreNode, intent};
 use slog::{Logger, info};
 use store::StopProgress;
@@ -115,7 +115,7 @@ impl Cluster {
         let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, around };
         let (sender, started) = sync_channel(numbers.len());
         for (before, number) in numbers.iter().enumerate() {
-            let mut config = store_config(&plan.data_dir, cluster.entrance.addresses().0, *number);
+            let mut config = store_config(&plan.data_dir, cluster.entrance.addresses().0, *number, numbers.len());
             if may_found && before == 0 {
                 (config.server.founds, config.coordinator) = (true, settings.coordinator.clone());
             }
@@ -164,7 +164,7 @@ impl Cluster {
         }
         let number = (1..).find(|number| !taken.contains(number)).expect("numbers do not end");
         let before: BTreeSet<StoreId> = self.members.keys().copied().collect();
-        let config = store_config(&self.data_dir, self.entrance.addresses().0, number);
+        let config = store_config(&self.data_dir, self.entrance.addresses().0, number, taken.len() + 1);
         let (sender, started) = sync_channel(1);
         self.start_in_background(config, number, sender)?;
         loop {
@@ -401,13 +401,17 @@ fn coordinator_config(plan: &ClusterPlan, stores: usize) -> Config {
     config
 }
 
-fn store_config(data_dir: &Path, endpoint: &str, number: usize) -> Config {
+/// Shares of the machine that stay free for stores that are added later.
+const SPARE_SHARES: usize = 2;
+
+fn store_config(data_dir: &Path, endpoint: &str, number: usize, stores: usize) -> Config {
     let mut config = Config::default();
     let server = &mut config.server;
     server.addr = ports::store(number);
     server.status_addr = ports::store_status(number);
     server.data_dir = store_dir(data_dir, number);
     server.pd_endpoints = vec![endpoint.to_owned()];
+    config.fit(Machine::of_process().shared_by(stores + SPARE_SHARES), |_| false);
     config
 }
 
@@ -457,7 +461,7 @@ mod tests {
 
     #[test]
     fn stores_have_their_own_places() {
-        let [one, two] = [1, 2].map(|number| store_config(Path::new("/d"), "127.0.0.1:2379", number).server);
+        let [one, two] = [1, 2].map(|number| store_config(Path::new("/d"), "127.0.0.1:2379", number, 2).server);
         assert_ne!((&one.addr, &one.status_addr, &one.data_dir), (&two.addr, &two.status_addr, &two.data_dir));
         assert_eq!(one.pd_endpoints, ["127.0.0.1:2379"]);
     }

@@ -19,6 +19,7 @@ mod hosted;
 mod hostile;
 mod lost_coordinator;
 mod moves;
+mod overload;
 mod overview;
 mod playground;
 mod power_cuts;

@@ -420,6 +420,12 @@ pub trait LogEngine: Send + Sync + 'static {
     /// wait for many of them.
     fn set_low_on_space(&self, _: bool) {}
 
+    /// Lets the engine move entries from memory to tables, if this is a cheap moment. The store calls it regularly, right after it
+    /// has deleted the entries that it can.
+    fn tidy(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Frees the space of deleted entries, if they are a large part of the engine. Blocks until that is done. An engine with
     /// many writes frees the space by itself.
     fn reclaim(&self) -> Result<()> {

@@ -323,6 +323,9 @@ pub trait StateEngine: StateRead + 'static {
     /// soon, and not once there is much of it.
     fn set_low_on_space(&self, _: bool) {}
 
+    /// Lets the engine adapt to the amount of its data. The store calls it regularly.
+    fn adapt(&self) {}
+
     /// About how many bytes the compactions that wait may write before they delete anything (D18).
     fn compaction_bytes(&self) -> u64 {
         0

@@ -52,12 +52,14 @@ impl Upkeep {
         let is_short = self.disk.status().is_full;
         self.env.engines.log.set_low_on_space(is_short);
         self.env.engines.state.set_low_on_space(is_short);
+        self.env.engines.state.adapt();
         self.snapshots.expire(now);
         self.reads.expire_exports(now);
         if self.must_flush(now) {
             self.flush()?;
         }
-        self.delete_passed(now)
+        self.delete_passed(now)?;
+        Ok(self.env.engines.log.tidy()?)
     }
 
     /// Makes everything that is applied durable, and deletes what it allows to be deleted.

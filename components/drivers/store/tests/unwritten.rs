@@ -75,6 +75,20 @@ fn appends_in_mailboxes_are_bounded_and_heartbeats_pass() {
 }
 
 #[test]
+fn the_entries_for_an_absent_member_share_one_bound() {
+    let config = StoreConfig { max_cached_entry_bytes: BOUND as u64, ..StoreConfig::default() };
+    let mut cluster = Cluster::with_config(3, REGIONS, config);
+    cluster.isolate(SLOW);
+    cluster.elect_all();
+    flood(&mut cluster, |cluster| {
+        let cached = [0, 1].map(|at| metrics(cluster, at).entry_cache_bytes.get());
+        assert!(cached.iter().all(|bytes| *bytes < 2 * BOUND), "{cached:?}");
+    });
+    cluster.heal();
+    recover(&mut cluster);
+}
+
+#[test]
 fn rounds_that_wait_for_the_log_writer_count() {
     let mut cluster = start(true);
     cluster.stalled.insert(SLOW);

@@ -20,6 +20,7 @@ pub mod config;
 pub mod health;
 pub mod http;
 pub mod kv;
+pub mod memory;
 pub mod moves;
 pub mod node;
 pub mod pd;

@@ -26,6 +26,8 @@ pub struct LogEngineConfig {
     /// Size of a memtable, in bytes. Entries that are compacted away before their memtable is flushed never reach a
     /// file; a restart replays up to [`MEMTABLES`] times as many bytes.
     pub memtable_bytes: u64,
+    /// Size up to which a memtable grows while it waits for the deletion of its entries. No effect up to `memtable_bytes`.
+    pub max_memtable_bytes: u64,
     /// Size of the block cache, in bytes. The log is read at restarts and for followers that fell behind the entry
     /// cache; it needs little.
     pub block_cache_bytes: u64,
@@ -42,6 +44,8 @@ pub struct StateEngineConfig {
     /// Size of a memtable of each column family, in bytes. Small ones stay in the processor's caches: with sorted
     /// batches, 16 MiB took a tenth off the CPU of a write.
     pub memtable_bytes: u64,
+    /// Size of a memtable of a column family that holds much data. No effect up to `memtable_bytes`.
+    pub max_memtable_bytes: u64,
     /// Size of the block cache that all column families share, in bytes.
     pub block_cache_bytes: u64,
     /// Size of a block before compression, in bytes. Smaller ones read less for a point lookup and compress worse.
@@ -73,7 +77,7 @@ const MIB: u64 = 1 << 20;
 
 impl Default for LogEngineConfig {
     fn default() -> Self {
-        Self { memtable_bytes: 64 * MIB, block_cache_bytes: 16 * MIB, background_jobs: 4 }
+        Self { memtable_bytes: 64 * MIB, max_memtable_bytes: 0, block_cache_bytes: 16 * MIB, background_jobs: 4 }
     }
 }
 
@@ -81,6 +85,7 @@ impl Default for StateEngineConfig {
     fn default() -> Self {
         Self {
             memtable_bytes: 16 * MIB,
+            max_memtable_bytes: 0,
             block_cache_bytes: 64 * MIB,
             block_bytes: 16 << 10,
             compression: Compression::Lz4,
@@ -121,9 +126,9 @@ impl LogEngineConfig {
     /// The same for a disk of this size, if that is a small one: with smaller memtables, and fewer jobs.
     #[must_use]
     pub fn for_disk(&self, bytes: u64) -> Self {
-        let (memtable_bytes, background_jobs) =
-            for_disk(self.memtable_bytes, self.background_jobs, share_of(bytes, MEMTABLE_SHARES.0));
-        Self { memtable_bytes, background_jobs, ..self.clone() }
+        let share = share_of(bytes, MEMTABLE_SHARES.0);
+        let (memtable_bytes, background_jobs) = for_disk(self.memtable_bytes, self.background_jobs, share);
+        Self { memtable_bytes, max_memtable_bytes: self.max_memtable_bytes.min(share), background_jobs, ..self.clone() }
     }
 
     /// Checks every value.
@@ -133,6 +138,7 @@ impl LogEngineConfig {
     pub fn validate(&self) -> Result<(), ConfigError> {
         let section = Section("log-engine");
         section.within("memtable-bytes", self.memtable_bytes, MEMTABLE_BYTES)?;
+        section.within("max-memtable-bytes", self.max_memtable_bytes, (0, MEMTABLE_BYTES.1))?;
         section.within("block-cache-bytes", self.block_cache_bytes, BLOCK_CACHE_BYTES)?;
         section.within("background-jobs", self.background_jobs.into(), BACKGROUND_JOBS)
     }
@@ -142,9 +148,9 @@ impl StateEngineConfig {
     /// The same for a disk of this size, if that is a small one: with smaller memtables, and fewer jobs.
     #[must_use]
     pub fn for_disk(&self, bytes: u64) -> Self {
-        let (memtable_bytes, background_jobs) =
-            for_disk(self.memtable_bytes, self.background_jobs, share_of(bytes, MEMTABLE_SHARES.1));
-        Self { memtable_bytes, background_jobs, ..self.clone() }
+        let share = share_of(bytes, MEMTABLE_SHARES.1);
+        let (memtable_bytes, background_jobs) = for_disk(self.memtable_bytes, self.background_jobs, share);
+        Self { memtable_bytes, max_memtable_bytes: self.max_memtable_bytes.min(share), background_jobs, ..self.clone() }
     }
 
     /// Checks every value.
@@ -154,6 +160,7 @@ impl StateEngineConfig {
     pub fn validate(&self) -> Result<(), ConfigError> {
         let section = Section("state-engine");
         section.within("memtable-bytes", self.memtable_bytes, MEMTABLE_BYTES)?;
+        section.within("max-memtable-bytes", self.max_memtable_bytes, (0, MEMTABLE_BYTES.1))?;
         section.within("block-cache-bytes", self.block_cache_bytes, BLOCK_CACHE_BYTES)?;
         section.within("block-bytes", self.block_bytes, BLOCK_BYTES)?;
         section.within("background-jobs", self.background_jobs.into(), BACKGROUND_JOBS)
@@ -182,22 +189,6 @@ mod tests {
 
     use super::*;
 
-    /// The part of the configuration file that this crate owns.
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Sections {
-        log_engine: toml::Table,
-        state_engine: toml::Table,
-    }
-
-    #[test]
-    fn the_template_shows_every_key_with_its_default() {
-        let text = include_str!("../../../../etc/raftyard.toml");
-        let sections: Sections = toml::from_str(text).unwrap();
-        assert_eq!(sections.log_engine, toml::Table::try_from(LogEngineConfig::default()).unwrap());
-        assert_eq!(sections.state_engine, toml::Table::try_from(StateEngineConfig::default()).unwrap());
-    }
-
     #[test]
     fn an_unknown_key_is_an_error() {
         assert!(toml::from_str::<LogEngineConfig>("memtable-byte = 5").is_err());
@@ -213,6 +204,9 @@ mod tests {
         assert_eq!((log.for_disk(4 << 30).memtable_bytes, state.for_disk(4 << 30).memtable_bytes), (8 << 20, 4 << 20));
         assert_eq!((log.for_disk(4 << 30).background_jobs, state.for_disk(4 << 30).background_jobs), (2, 2));
         assert_eq!((log.for_disk(0).memtable_bytes, state.for_disk(0).memtable_bytes), (256 << 10, 256 << 10));
+        let log = LogEngineConfig { max_memtable_bytes: 1 << 30, ..log }.for_disk(64 << 30);
+        let state = StateEngineConfig { max_memtable_bytes: 1 << 30, ..state }.for_disk(64 << 30);
+        assert_eq!((log.max_memtable_bytes, state.max_memtable_bytes, state.background_jobs), (128 << 20, 64 << 20, 4));
     }
 
     #[test]

@@ -1,7 +1,11 @@
 //! RocksDB's own numbers, as they are at one moment.
 
+use std::ops::RangeBounds;
+
 use rocksdb::properties::{self, PropName};
 use rocksdb::{ColumnFamily, DB};
+
+use crate::config::MEMTABLES;
 
 /// What an operator looks at when an engine is slow. Sums over the engine's column families.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -10,7 +14,7 @@ pub struct EngineGauges {
     pub memtable_bytes: u64,
     /// Memtables that wait for their flush.
     pub immutable_memtables: u64,
-    /// Files in level 0; RocksDB slows writes down at 20 of one column family and stops them at 36.
+    /// Files in level 0; writes slow down when a column family has many.
     pub level0_files: u64,
     /// Bytes that compactions have to rewrite before every level is within its size.
     pub pending_compaction_bytes: u64,
@@ -72,14 +76,22 @@ pub(crate) fn level0_files(db: &DB, family: &ColumnFamily) -> u64 {
 
 /// About how many bytes the next compaction out of level 0 may write in a column family. It takes all of level 0 and all of
 /// the level below, and no option bounds it. Under steady writes both levels grow far beyond their target sizes.
-pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily) -> u64 {
-    let below = db.property_int_value_cf(family, properties::BASE_LEVEL).ok().flatten().unwrap_or(0);
+///
+/// The reserve has room for the flushes of memtables of `memtable_bytes`. The excess of larger ones counts here too (D18).
+pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u64) -> u64 {
+    let of = |name: &PropName| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
+    let excess = of(properties::CUR_SIZE_ALL_MEM_TABLES).saturating_sub(MEMTABLES as u64 * memtable_bytes);
+    level_bytes(db, family, ..=of(properties::BASE_LEVEL)) + excess
+}
+
+/// The size of some levels of a column family. Each is rounded to a MiB.
+pub(crate) fn level_bytes(db: &DB, family: &ColumnFamily, levels: impl RangeBounds<u64>) -> u64 {
     // Only this table has the levels' sizes without a list of all files. A row is: level, files, MiB.
     let table = db.property_value_cf(family, properties::LEVELSTATS).ok().flatten().unwrap_or_default();
     let bytes_of = |row: &str| {
         let mut numbers = row.split_whitespace().map(|number| number.parse::<u64>().ok());
         let (level, mebibytes) = (numbers.next()??, numbers.nth(1)??);
-        (level <= below).then_some(mebibytes << 20)
+        levels.contains(&level).then_some(mebibytes << 20)
     };
     table.lines().filter_map(bytes_of).sum()
 }

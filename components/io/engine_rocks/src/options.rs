@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rocksdb::{BlockBasedOptions, Cache, ColumnFamily, DB, DBCompressionType, Error, InfoLogger, LogLevel, Options};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, InfoLogger, LogLevel, Options};
 use slog::Logger;
 
 use crate::config::{Compression, MEMTABLES, MEMTABLES_PER_COMPACTION};
@@ -49,17 +49,12 @@ pub(crate) fn database(background_jobs: u32, file_system: FileSystem, logger: &L
 /// Files of the first level that are compacted together.
 pub(crate) const COMPACTION_TRIGGER: i32 = 4;
 
-/// Has compactions begin early, or as usual again. While the disk is low on space, each file of the first level is compacted at
-/// once: what it deletes then counts in the size of its level, and sinks until it has met what it hides.
-pub(crate) fn hurry_compactions<'a>(
-    db: &DB,
-    families: impl IntoIterator<Item = &'a ColumnFamily>,
-    hurry: bool,
-) -> Result<(), Error> {
-    let trigger = if hurry { 1 } else { COMPACTION_TRIGGER }.to_string();
-    let changed = [("level0_file_num_compaction_trigger", trigger.as_str())];
-    families.into_iter().try_for_each(|family| db.set_options_cf(family, &changed))
-}
+/// The same while the disk is low on space. Each file is compacted at once: what it deletes then counts in the size of its level, and
+/// sinks until it has met what it hides.
+pub(crate) const HURRIED_TRIGGER: i32 = 1;
+
+/// RocksDB's name of this number.
+pub(crate) const TRIGGER_OPTION: &str = "level0_file_num_compaction_trigger";
 
 /// Options of one column family, over others that are its engine's own.
 pub(crate) fn column_family(mut options: Options, memtable_bytes: u64, table: &BlockBasedOptions) -> Options {
@@ -137,7 +132,7 @@ pub(crate) fn info_logger(logger: Logger) -> InfoLogger {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use rocksdb::ColumnFamilyDescriptor;
+    use rocksdb::{ColumnFamilyDescriptor, DB};
     use slog::{Discard, o};
 
     use super::*;

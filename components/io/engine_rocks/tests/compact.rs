@@ -1,10 +1,12 @@
 //! Compaction by hand gives the space of what was deleted back.
 
+use std::os::unix::fs::MetadataExt;
+
 use engine::conformance::sample::{all_entries, append, entry_with, noise, write};
 use engine::{Family, LogEngine, LogOp, StateBatch, StateEngine, StateRead};
 use engine_rocks::{LogEngineConfig, RocksLogEngine};
 use testkit::wait::until;
-use types::{ColumnFamily, KeyRange, PeerId, RegionId, Round};
+use types::{ColumnFamily, KeyRange, LogIndex, PeerId, RegionId, Round};
 
 use crate::common::{logger, open_state};
 
@@ -63,4 +65,27 @@ fn the_log_engine_gives_back_the_room_of_regions_that_have_left() {
         until("the space", || (log.statistics().disk_bytes < 2 * LOG_BYTES).then_some(()));
         assert_eq!(all_entries(&log, 1, 1), entries(1));
     }
+}
+
+#[test]
+fn a_memtable_of_the_log_that_may_grow_writes_few_entries_twice() {
+    const MIB: u64 = 1 << 20;
+    let directory = tempfile::tempdir().unwrap();
+    let config = LogEngineConfig { memtable_bytes: MIB, max_memtable_bytes: 64 * MIB, ..LogEngineConfig::default() };
+    let open = || RocksLogEngine::open(directory.path(), &config, logger()).unwrap();
+    let entry = |index| entry_with(index, 1, noise(index, MIB as usize / 4));
+    let log = open();
+    for index in 1..=16 {
+        write(&log, vec![append(1, 1, vec![entry(index)])]);
+        log.tidy().unwrap();
+    }
+    assert_eq!(log.gauges().file_bytes, 0);
+    let taken: u64 =
+        directory.path().read_dir().unwrap().map(|file| file.unwrap().metadata().unwrap().blocks() * 512).sum();
+    assert!(taken < 32 * MIB, "{taken} bytes: the log takes little space in advance (D18)");
+    write(&log, vec![LogOp::DeleteTo { region: RegionId(1), peer: PeerId(1), end: LogIndex(16) }]);
+    log.tidy().unwrap();
+    until("a table with one entry", || (MIB / 4..MIB / 2).contains(&log.gauges().file_bytes).then_some(()));
+    drop(log);
+    assert_eq!(all_entries(&open(), 1, 1), [entry(16)]);
 }

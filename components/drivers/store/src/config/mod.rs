@@ -34,6 +34,8 @@ pub struct StoreConfig {
     /// Most bytes of appends, writes and committed entries that wait for the engines, in all regions together. At the bound appends
     /// are dropped, and writes are refused as busy.
     pub max_unwritten_bytes: u64,
+    /// Bytes in the entry caches of all regions from which on a leader keeps no entries in memory for members that lag.
+    pub max_cached_entry_bytes: u64,
     /// Whether the log is written by a thread of its own rather than by the poller.
     pub log_writer_thread: bool,
     /// The read workers.
@@ -44,6 +46,9 @@ pub struct StoreConfig {
     pub max_unflushed_log_bytes: u64,
     /// Age of the oldest unflushed round at which a flush is forced.
     pub max_unflushed_age: Duration,
+    /// Most deletions of one region's log that wait for the flush watermark, from 2. With fewer than the region has between two
+    /// flushes, entries stay for one more flush.
+    pub max_deferred_deletions: usize,
     /// How much of the disk is kept back for what the store itself has to write.
     pub reserve: Reserve,
     /// Whether the regions refuse what makes their data grow once the rest of the disk is taken. For a store whose records are
@@ -73,11 +78,13 @@ impl Default for StoreConfig {
             messages_per_round: 4096,
             mailbox_capacity: 16 << 10,
             max_unwritten_bytes: 256 << 20,
+            max_cached_entry_bytes: u64::MAX,
             log_writer_thread: false,
             reads: ReadConfig::default(),
             upkeep_interval: Duration::from_secs(1),
             max_unflushed_log_bytes: 512 << 20,
             max_unflushed_age: Duration::from_secs(600),
+            max_deferred_deletions: 2,
             reserve: Reserve::default(),
             refuses_growth: true,
             fence_wait: Duration::from_millis(100),

@@ -11,21 +11,17 @@ use crate::error::StoreError;
 
 /// Log deletions that wait for the watermark, and how far each writer is durable.
 ///
-/// Bounded: at most two deletions wait for each region, its oldest and its newest; those in between say nothing more.
-#[derive(Default)]
+/// Bounded: when a region has `most_deferred` deletions, a new one replaces the newest, which it includes.
 pub(crate) struct Watermark {
+    most_deferred: usize,
     inner: Mutex<Inner>,
 }
 
 #[derive(Default)]
 struct Inner {
-    waiting: BTreeMap<RegionId, Waiting>,
+    /// The oldest first.
+    waiting: BTreeMap<RegionId, Vec<Truncation>>,
     writers: BTreeMap<WriterId, Progress>,
-}
-
-struct Waiting {
-    oldest: Truncation,
-    newest: Option<Truncation>,
 }
 
 /// How far a writer of the state engine has written, and how far that is known to be durable.
@@ -44,14 +40,17 @@ impl Progress {
 }
 
 impl Watermark {
+    pub(crate) fn new(most_deferred: usize) -> Self {
+        // The oldest must stay: the watermark may never reach the newest.
+        Self { most_deferred: most_deferred.max(2), inner: Mutex::default() }
+    }
+
     /// Notes a region's compaction; its log may be deleted once the round is durable.
     pub(crate) fn defer(&self, truncation: Truncation) {
         let mut inner = self.inner.lock();
-        if let Some(waiting) = inner.waiting.get_mut(&truncation.region) {
-            waiting.newest = Some(truncation);
-        } else {
-            inner.waiting.insert(truncation.region, Waiting { oldest: truncation, newest: None });
-        }
+        let waiting = inner.waiting.entry(truncation.region).or_default();
+        waiting.truncate(self.most_deferred - 1);
+        waiting.push(truncation);
     }
 
     /// Forgets what waits for a region: its log goes as a whole, or is reset.
@@ -101,20 +100,11 @@ impl Watermark {
         }
         let passed = |truncation: &Truncation| truncation.writer == writer && truncation.round <= durable;
         let mut ready = Vec::new();
-        inner.waiting.retain(|_, waiting| match waiting.newest {
-            Some(newest) if passed(&newest) => {
-                ready.push(newest);
-                false
+        inner.waiting.retain(|_, waiting| {
+            if let Some(last) = waiting.iter().rposition(passed) {
+                ready.extend(waiting.drain(..=last).next_back());
             }
-            newest if passed(&waiting.oldest) => {
-                ready.push(waiting.oldest);
-                waiting.newest = None;
-                newest.is_some_and(|newest| {
-                    waiting.oldest = newest;
-                    true
-                })
-            }
-            _ => true,
+            !waiting.is_empty()
         });
         assert!(ready.iter().all(passed), "no log is deleted before the watermark has passed (D5)");
         ready
@@ -200,7 +190,7 @@ mod tests {
 
     #[test]
     fn nothing_leaves_before_its_round_is_durable() {
-        let watermark = Watermark::default();
+        let watermark = Watermark::new(2);
         watermark.wrote(WRITER, Round(5), Instant(0));
         watermark.defer(truncation(10, 5));
         assert!(passed(&watermark, 4).is_empty());
@@ -214,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_region_that_compacts_often_is_still_cleaned() {
-        let watermark = Watermark::default();
+        let watermark = Watermark::new(2);
         for round in 1..=9 {
             watermark.wrote(WRITER, Round(round), Instant(0));
             watermark.defer(truncation(round * 10, round));
@@ -222,6 +212,13 @@ mod tests {
         assert_eq!(passed(&watermark, 4), [10], "the oldest waits on its own, the newest replaces the ones between");
         assert_eq!(passed(&watermark, 9), [90]);
         assert!(watermark.inner.lock().waiting.is_empty());
+    }
+
+    #[test]
+    fn with_room_for_all_deletions_a_flush_frees_all_that_it_covers() {
+        let watermark = Watermark::new(9);
+        (1..=9).for_each(|round| watermark.defer(truncation(round * 10, round)));
+        assert_eq!([7, 7, 9].map(|durable| passed(&watermark, durable)), [vec![70], vec![], vec![90]]);
     }
 
     #[test]
@@ -244,7 +241,7 @@ mod tests {
 
     #[test]
     fn the_lag_is_what_is_not_durable() {
-        let watermark = Watermark::default();
+        let watermark = Watermark::new(2);
         assert_eq!(watermark.lag(), (0, None));
         watermark.wrote(WRITER, Round(3), Instant(7));
         watermark.wrote(WRITER, Round(4), Instant(9));

@@ -104,6 +104,13 @@ impl RaftActor {
         }
     }
 
+    /// See [`Region::shed_cache`].
+    pub(crate) fn shed_cache(&mut self) {
+        if let Machine::Runs(region) = &mut self.machine {
+            region.shed_cache();
+        }
+    }
+
     /// The peer, while it rests.
     pub(crate) fn resting(&mut self) -> Option<&mut Rest> {
         match &mut self.machine {

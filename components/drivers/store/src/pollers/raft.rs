@@ -285,6 +285,9 @@ impl Handler<RaftActor> for RaftPoller {
         if self.supervisor.check(outcome, self.current).is_none() {
             return;
         }
+        if self.env.metrics.entry_cache_bytes.get().unsigned_abs() > self.env.config.max_cached_entry_bytes {
+            actors.iter_mut().for_each(|actor| actor.shed_cache());
+        }
         // After the write: its completions may change what a region waits for (Q1).
         for actor in actors {
             if let Some((old, new)) = actor.take_changed_share(self.started) {

@@ -45,7 +45,7 @@ impl Shared {
         let router = Arc::new(Router::new(&env));
         let liveness = Arc::new(Liveness::new(&env, &regions, &router));
         let disk = Arc::new(DiskWatch::new(&env, &liveness));
-        let watermark = Arc::new(Watermark::default());
+        let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
         let snapshots = Arc::new(Snapshots::new(&env, &router, &disk, next_snapshot));
         let reads = Arc::new(Reads::new(&env, &regions, &router));

@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 use super::derived::{self, Name};
 use super::tikv::Meaning;
-use super::{Config, ConfigError, ENVIRONMENT_PREFIX, Origin, defaults, known, text, tikv, value};
+use super::{Chosen, Config, ConfigError, ENVIRONMENT_PREFIX, Machine, Origin, defaults, known, text, tikv, value};
 
 /// A configuration as a file and the environment give it. Flags may still change it.
 #[derive(Clone, Debug, Default)]
@@ -17,16 +17,26 @@ pub struct Loaded {
     pub config: Config,
     /// Keys and sections of a TiKV configuration that have no effect here.
     pub ignored: BTreeSet<&'static str>,
+    /// The machine that the configuration was [fitted](Self::fit) to.
+    pub machine: Option<Machine>,
+    /// The settings that follow from this machine.
+    pub chosen: Chosen,
     read: Config,
     places: BTreeMap<String, Origin>,
     names: BTreeMap<String, Name>,
 }
 
 impl Loaded {
+    /// Fits the settings of a store that are not written to a machine.
+    pub fn fit(&mut self, machine: Machine) {
+        self.chosen = self.config.fit(machine, |key| self.names.contains_key(key));
+        self.machine = Some(machine);
+    }
+
     /// What works, but not as the writer of the settings may expect: one sentence for each case.
     pub fn warnings(&self) -> Vec<String> {
         let Config { server, raftstore, security, .. } = &self.config;
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.machine.and_then(|machine| self.config.memory_warning(machine)));
         if !self.ignored.is_empty() {
             let names: Vec<&str> = self.ignored.iter().copied().collect();
             warnings.push(format!("these keys of a TiKV configuration have no effect here: {}", names.join(", ")));
@@ -111,7 +121,7 @@ pub(super) fn load(
     let Loading { table, places, names, ignored, .. } = loading;
     let mut config: Config = table.try_into().expect("each setting was checked by itself");
     derived::complete(&mut config.raftstore, |key| names.get(&format!("raftstore.{key}")).copied());
-    Ok(Loaded { read: config.clone(), config, ignored, places, names })
+    Ok(Loaded { read: config.clone(), config, ignored, places, names, ..Loaded::default() })
 }
 
 /// Keys may be written in capitals, and with underscores for dashes.

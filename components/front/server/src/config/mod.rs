@@ -2,8 +2,9 @@
 //!
 //! `etc/raftyard.toml` shows every key with its default; a test holds the two equal. A section has a file here. `load` takes settings
 //! as people write them, with the help of `text` and `value`; `derived` fills in what follows from them; `tikv` knows the keys of
-//! a TiKV configuration.
+//! a TiKV configuration. `budget` fits the settings that are not written to the `machine`.
 
+mod budget;
 mod coordinator;
 mod derived;
 mod error;
@@ -11,6 +12,7 @@ mod gc;
 mod known;
 mod load;
 mod log;
+mod machine;
 pub(crate) mod paths;
 mod raftstore;
 mod server;
@@ -26,11 +28,13 @@ use serde::{Deserialize, Serialize};
 use store::StoreConfig;
 use types::ClusterId;
 
+pub use self::budget::Chosen;
 pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
 pub use self::gc::{GcConfig, Walks};
 pub use self::load::Loaded;
 pub use self::log::LogConfig;
+pub use self::machine::Machine;
 pub use self::raftstore::RaftstoreConfig;
 pub use self::server::ServerConfig;
 pub use self::storage::{Api, StorageConfig};
@@ -39,6 +43,9 @@ use crate::security::SecurityConfig;
 /// What environment variables that set configuration keys begin with: `RAFTYARD__<SECTION>__<KEY>`, in capitals, with
 /// underscores for dashes.
 pub const ENVIRONMENT_PREFIX: &str = "RAFTYARD__";
+
+/// More than the compactions of one region's log while a large memtable of the state engine fills.
+const DEFERRED_DELETIONS: usize = 64;
 
 /// Everything that may be configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +91,8 @@ impl Config {
         snapshots.limits.incoming = server.concurrent_recv_snap_limit;
         snapshots.bytes_per_second = server.snap_io_max_bytes_per_sec;
         config.reserve = server.reserve();
+        config.max_cached_entry_bytes = self.cached_entry_bytes();
+        config.max_deferred_deletions = DEFERRED_DELETIONS;
         config
     }
 
@@ -141,7 +150,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn load(text: &str, environment: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
+    pub(super) fn load(text: &str, environment: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -153,7 +162,14 @@ mod tests {
         let config = load(SAMPLE, &[]).unwrap().config;
         assert_eq!(config, Config::default());
         config.validate().unwrap();
-        let shown: toml::Table = SAMPLE.parse().unwrap();
+        // A key that follows the machine stands right behind a `#`, with its value on the machine that the sample names.
+        let lines =
+            SAMPLE.lines().map(|line| line.strip_prefix('#').filter(|rest| !rest.starts_with(' ')).unwrap_or(line));
+        let all = lines.collect::<Vec<_>>().join("\n");
+        let mut fitted = config;
+        fitted.fit(Machine { cores: 4, memory_bytes: 16 << 30 }, |_| false);
+        assert_eq!(load(&all, &[]).unwrap().config, fitted);
+        let shown: toml::Table = all.parse().unwrap();
         for (section, keys) in &defaults() {
             for key in keys.as_table().unwrap().keys() {
                 assert!(shown[section].as_table().unwrap().contains_key(key), "{section}.{key} is not in the sample");

@@ -24,6 +24,8 @@ pub struct RaftstoreConfig {
     pub raft_pollers: usize,
     /// Threads that execute committed entries.
     pub apply_pollers: usize,
+    /// Threads for short reads.
+    pub read_threads: usize,
     /// Whether the log is written by a thread of its own.
     pub log_writer_thread: bool,
     /// Whether a leader serves reads under a lease.
@@ -96,6 +98,7 @@ impl Default for RaftstoreConfig {
             heartbeat_ticks: store.region.heartbeat_ticks,
             raft_pollers: store.raft_pollers,
             apply_pollers: store.apply_pollers,
+            read_threads: store.reads.quick_threads,
             log_writer_thread: store.log_writer_thread,
             lease_reads: store.region.lease_reads,
             inline_read_keys: store.reads.max_inline_keys,
@@ -153,6 +156,7 @@ impl RaftstoreConfig {
         };
         let region = &mut config.region;
         (region.lease_reads, region.sleep) = (self.lease_reads, self.sleep);
+        config.reads.quick_threads = self.read_threads;
         config.reads.max_inline_keys = self.inline_read_keys;
         region.election_ticks = self.election_ticks;
         region.heartbeat_ticks = self.heartbeat_ticks;
@@ -196,6 +200,7 @@ impl RaftstoreConfig {
         least("election-ticks", self.election_ticks.into(), u64::from(self.heartbeat_ticks) * 2)?;
         least("raft-pollers", self.raft_pollers as u64, 1)?;
         least("apply-pollers", self.apply_pollers as u64, 1)?;
+        least("read-threads", self.read_threads as u64, 1)?;
         least("regions-per-round", self.regions_per_round as u64, 1)?;
         least("mailbox-capacity", self.mailbox_capacity as u64, 16)?;
         least("max-unwritten-bytes", self.max_unwritten_bytes, 1 << 20)?;

@@ -48,6 +48,8 @@ pub struct ServerConfig {
     pub founds: bool,
     /// The store's labels, such as `zone = "a"`.
     pub labels: BTreeMap<String, String>,
+    /// The memory that a store plans with, in bytes; 0 for three quarters of what the process may use.
+    pub memory_usage_limit: u64,
     /// Threads that serve gRPC.
     pub grpc_threads: usize,
     /// Largest message that is taken, in bytes, and most bytes of unfinished messages of all clients. Requests are checked against
@@ -77,6 +79,7 @@ impl Default for ServerConfig {
             single: false,
             founds: false,
             labels: BTreeMap::new(),
+            memory_usage_limit: 0,
             grpc_threads: 2,
             max_message_bytes: 1 << 30,
             max_answer_bytes: 256 << 20,

@@ -16,7 +16,8 @@ enum Unit {
 
 impl Unit {
     fn of(key: &str) -> Self {
-        const SIZES: [&str; 5] = ["-bytes", "-size", "-check-diff", "-byte-threshold", "-bytes-per-sec"];
+        const SIZES: [&str; 6] =
+            ["-bytes", "-size", "-check-diff", "-byte-threshold", "-bytes-per-sec", "-usage-limit"];
         if key.ends_with("-ms") || key.ends_with("-time") {
             Self::Milliseconds
         } else if SIZES.iter().any(|end| key.ends_with(end)) {
@@ -135,6 +136,7 @@ mod tests {
             "raftstore.mailbox-capacity",
             "raftstore.newcomer-ticks",
             "raftstore.raft-pollers",
+            "raftstore.read-threads",
             "raftstore.region-max-keys",
             "raftstore.region-split-keys",
             "raftstore.regions-per-round",

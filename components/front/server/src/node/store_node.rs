@@ -35,9 +35,9 @@ use super::serving::{Serving, Started};
 use super::survey::SurveyService;
 use super::transactions::Attachment;
 use super::{check, early_port, engines, unix_seconds};
-use crate::config::{Config, RaftstoreConfig, ServerConfig};
+use crate::config::{Config, RaftstoreConfig};
 use crate::http::Guard;
-use crate::kv::{Forwarder, KvConfig, TikvService};
+use crate::kv::{Forwarder, TikvService};
 use crate::moves::Splits;
 use crate::pd::PdServices;
 use crate::status::{CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
@@ -215,7 +215,7 @@ async fn start(
         Arc::new(PdResolver { hosted: hosted.clone(), pd: pd.clone(), addresses: Arc::clone(&addresses) }),
     );
     let transport = Arc::new(Transport::start(
-        TransportConfig { security: security.clone(), ..TransportConfig::default() },
+        TransportConfig { security: security.clone(), ..config.transport_config() },
         runtime.handle().clone(),
         StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
         Collaborators { receiver: local.clone(), resolver, instances: local.clone(), clock: Arc::clone(&clock) },
@@ -279,7 +279,7 @@ async fn start(
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
-    let kv = TikvService::new(handle.clone(), splits.clone(), transactions, kv_config(server), metrics);
+    let kv = TikvService::new(handle.clone(), splits.clone(), transactions, config.kv_config(), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
         move |address| match hosted.roster() {
@@ -288,6 +288,8 @@ async fn start(
         }
     });
     let router = grpc::server()
+        .initial_connection_window_size(config.connection_window_bytes())
+        .initial_stream_window_size(config.connection_window_bytes() / 2)
         .accept_http1(true)
         .add_routes(routes)
         .add_service(kv.layers_server())
@@ -340,14 +342,6 @@ fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u
         election_ticks: store.region.election_ticks,
         split: store.split,
         started_unix_s,
-    }
-}
-
-fn kv_config(server: &ServerConfig) -> KvConfig {
-    KvConfig {
-        max_message_bytes: server.max_message_bytes,
-        max_answer_bytes: server.max_answer_bytes,
-        ..KvConfig::default()
     }
 }
 

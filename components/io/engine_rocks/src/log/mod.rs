@@ -1,8 +1,9 @@
 //! The log engine: one RocksDB with one column family and an fsynced write-ahead log.
 //!
-//! Reading order: [`table`] (what is in memory), [`stage`] (how a batch is laid out), this file, [`wal`], [`recover`].
+//! Reading order: [`table`] (what is in memory), [`stage`] (how a batch is laid out), this file, [`flushes`], [`wal`], [`recover`].
 
 pub(crate) mod entry;
+mod flushes;
 pub(crate) mod options;
 mod record_batch;
 mod recover;
@@ -40,7 +41,7 @@ use crate::keys::{
     parse_instance_key,
 };
 use crate::manifest::{Manifest, ManifestNotes};
-use crate::options::hurry_compactions;
+use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
 use crate::{format, in_use};
 
 /// The version of the records that this module lays out itself.
@@ -54,6 +55,7 @@ const DEAD_SHARE: u64 = 4;
 /// Raft logs of all regions of a store, on RocksDB.
 pub struct RocksLogEngine {
     db: DB,
+    config: LogEngineConfig,
     /// The options that the database was opened with; they hold its statistics.
     options: Options,
     synced: WriteOptions,
@@ -74,6 +76,8 @@ pub struct RocksLogEngine {
     poison: OnceLock<String>,
     /// About how many bytes of deleted entries may still be on disk.
     dead_bytes: AtomicU64,
+    /// The size of all logs at the last call of `tidy`.
+    logs_before: AtomicU64,
     is_low_on_space: AtomicBool,
     /// Held while the `FORMAT` file is replaced.
     format: Mutex<()>,
@@ -112,6 +116,7 @@ impl RocksLogEngine {
         let is_low_on_space = AtomicBool::new(false);
         Ok(Self {
             db,
+            config: config.clone(),
             options,
             synced,
             buffered,
@@ -123,6 +128,7 @@ impl RocksLogEngine {
             regions_in_use,
             poison,
             dead_bytes,
+            logs_before: AtomicU64::new(0),
             is_low_on_space,
             format: Mutex::default(),
             logger,
@@ -290,12 +296,23 @@ impl LogEngine for RocksLogEngine {
     }
 
     fn set_low_on_space(&self, is_short: bool) {
-        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
+        let trigger = if is_short { HURRIED_TRIGGER } else { COMPACTION_TRIGGER };
         if self.is_low_on_space.swap(is_short, Ordering::AcqRel) != is_short
-            && let Err(error) = hurry_compactions(&self.db, family, is_short)
+            && let Err(error) = self.db.set_options(&[(TRIGGER_OPTION, &trigger.to_string())])
         {
             warn!(self.logger, "compactions of the log engine go on as before"; "cause" => %error);
         }
+    }
+
+    fn tidy(&self) -> Result<()> {
+        if self.config.max_memtable_bytes <= self.config.memtable_bytes {
+            return Ok(());
+        }
+        let memtable = self.db.property_int_value(properties::CUR_SIZE_ACTIVE_MEM_TABLE).ok().flatten().unwrap_or(0);
+        // A small memtable is not worth a walk over all regions.
+        let logs = if memtable < self.config.memtable_bytes { 0 } else { self.table.bytes() };
+        let sizes = flushes::Sizes { memtable, logs, logs_before: self.logs_before.swap(logs, Ordering::Relaxed) };
+        if flushes::is_due(&self.config, sizes) { self.flush() } else { Ok(()) }
     }
 
     fn reclaim(&self) -> Result<()> {
@@ -312,7 +329,9 @@ impl LogEngine for RocksLogEngine {
     }
 
     fn compaction_bytes(&self) -> u64 {
-        self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).map_or(0, |family| compaction_bytes(&self.db, family))
+        self.db
+            .cf_handle(DEFAULT_COLUMN_FAMILY_NAME)
+            .map_or(0, |family| compaction_bytes(&self.db, family, self.config.memtable_bytes))
     }
 
     fn statistics(&self) -> LogStatistics {

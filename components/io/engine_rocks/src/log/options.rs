@@ -25,6 +25,9 @@ pub(crate) fn database(config: &LogEngineConfig, path: &Path, logger: &Logger) -
     // A record is in the file when the write returns, so that a synced one makes the buffered ones before it durable.
     options.set_manual_wal_flush(false);
     options.set_unordered_write(false);
+    // With one column family this only bounds the space that a file of the log takes in advance. A whole large memtable's worth
+    // would use up the space that a start on a full disk has (D18).
+    options.set_max_total_wal_size(config.memtable_bytes + config.memtable_bytes / 10);
     options
 }
 
@@ -33,6 +36,7 @@ pub(crate) fn entries(config: &LogEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
     let table: BlockBasedOptions = options::table(BLOCK_BYTES, &cache);
     let mut options = options::column_family(options::keyed_by_region(), config.memtable_bytes, &table);
+    options.set_write_buffer_size(config.memtable_bytes.max(config.max_memtable_bytes) as usize);
     // What sinks below the second level was kept back for a member that is away; it compresses well.
     options.set_compression_per_level(&options::compression_per_level(Compression::Lz4));
     options

@@ -120,6 +120,11 @@ impl RegionTable {
         all
     }
 
+    /// About how many bytes all logs have.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.regions.read().values().map(RegionRecord::bytes).sum()
+    }
+
     /// Takes over what was written. Returns about how many bytes the logs have become shorter.
     pub(crate) fn publish(&self, records: Vec<(RegionId, RegionRecord)>) -> u64 {
         let mut table = self.regions.write();

@@ -144,7 +144,7 @@ struct MemtableAmount {
     bytes: u64,
 }
 
-/// The crate's estimate leaves memtables out. They are small: their keys in the range are counted one by one.
+/// The crate's estimate leaves memtables out. Their keys in the range are counted one by one.
 fn memtable_amount(db: &DB, of: Family, range: &KeyRange) -> Result<MemtableAmount> {
     let mut options = options::total_order();
     options.set_read_tier(ReadTier::Memtable);

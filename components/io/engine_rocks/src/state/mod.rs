@@ -1,19 +1,20 @@
 //! The state engine: one RocksDB with four column families, no write-ahead log, atomic flush (D2).
 //!
-//! Reading order: [`options`], this file, [`batch`], [`files`], then [`snapshot`] and [`iterator`],
+//! Reading order: [`options`], this file, [`shape`], [`pace`], [`batch`], [`files`], then [`snapshot`] and [`iterator`],
 //! [`sst`] and [`reader`].
 
 mod batch;
 mod files;
 mod iterator;
 pub(crate) mod options;
+mod pace;
 mod reader;
+mod shape;
 mod snapshot;
 mod sst;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use engine::{
@@ -23,20 +24,21 @@ use engine::{
 use parking_lot::Mutex;
 use rocksdb::statistics::{Histogram, Ticker};
 use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions};
-use slog::{Logger, warn};
+use slog::Logger;
 use types::{KeyRange, Round};
 
 use self::files::FileList;
 use self::iterator::{RocksIterator, read_options};
 pub use self::options::Keys;
+use self::pace::Pace;
 use self::reader::RocksFileReader;
+use self::shape::Shapes;
 use self::snapshot::RocksSnapshot;
 use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::error::Engine;
 use crate::gauges::{EngineGauges, compaction_bytes, level0_files};
 use crate::manifest::{Manifest, ManifestNotes};
-use crate::options::hurry_compactions;
 use crate::{format, in_use};
 
 /// The data of a store, on RocksDB.
@@ -53,7 +55,9 @@ pub struct RocksStateEngine {
     file_list: FileList,
     manifest: ManifestNotes,
     flushing: Mutex<()>,
-    is_low_on_space: AtomicBool,
+    config: StateEngineConfig,
+    shapes: Mutex<Shapes>,
+    pace: Pace,
     logger: Logger,
 }
 
@@ -80,7 +84,7 @@ impl RocksStateEngine {
         let db = DB::open_cf_descriptors(&options, path, options::families(keys, config))
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
-        Ok(Self {
+        let engine = Self {
             db: Arc::new(db),
             options,
             write_options: options::write(),
@@ -91,9 +95,13 @@ impl RocksStateEngine {
             file_list: FileList::default(),
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
-            is_low_on_space: AtomicBool::new(false),
+            config: config.clone(),
+            shapes: Mutex::default(),
+            pace: Pace::default(),
             logger,
-        })
+        };
+        engine.adapt();
+        Ok(engine)
     }
 
     /// Looks for the damage that [`open`](Self::open) would find, and changes nothing. A store asks before it opens its other
@@ -114,6 +122,11 @@ impl RocksStateEngine {
     /// RocksDB's own numbers, for metrics.
     pub fn gauges(&self) -> EngineGauges {
         EngineGauges::read(&self.db, self.families())
+    }
+
+    /// The files in level 0 of the column family that has most.
+    fn level0_files(&self) -> u64 {
+        self.families().into_iter().map(|family| level0_files(&self.db, family)).max().unwrap_or(0)
     }
 
     fn families(&self) -> [&ColumnFamily; 4] {
@@ -152,6 +165,7 @@ impl StateRead for RocksStateEngine {
 
 impl StateEngine for RocksStateEngine {
     fn write(&self, batch: &StateBatch) -> Result<()> {
+        self.pace.wait(batch.bytes() as u64, || self.level0_files());
         let batch = batch::write_batch(&self.db, batch)?;
         self.db.write_opt(batch, &self.write_options).map_err(|error| Engine::State.error("write", error))
     }
@@ -196,8 +210,7 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn is_crowded(&self) -> bool {
-        let crowded = |family| level0_files(&self.db, family) >= options::CROWDED_LEVEL0_FILES;
-        self.families().iter().any(|family| crowded(family))
+        self.level0_files() >= options::CROWDED_LEVEL0_FILES
     }
 
     fn compact(&self, range: &KeyRange) {
@@ -205,15 +218,18 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn set_low_on_space(&self, is_short: bool) {
-        if self.is_low_on_space.swap(is_short, Ordering::AcqRel) != is_short
-            && let Err(error) = hurry_compactions(&self.db, self.families(), is_short)
-        {
-            warn!(self.logger, "compactions of the state engine go on as before"; "cause" => %error);
+        let was_short = std::mem::replace(&mut self.shapes.lock().is_low_on_space, is_short);
+        if was_short != is_short {
+            self.adapt();
         }
     }
 
+    fn adapt(&self) {
+        self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
+    }
+
     fn compaction_bytes(&self) -> u64 {
-        self.families().iter().map(|family| compaction_bytes(&self.db, family)).sum()
+        self.families().iter().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes)).sum()
     }
 
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {
@@ -241,7 +257,7 @@ impl StateEngine for RocksStateEngine {
             flushes: self.options.get_histogram_data(Histogram::FlushTime).count(),
             unflushed_bytes: gauges.memtable_bytes,
             pending_compaction_bytes: gauges.pending_compaction_bytes,
-            stall_micros: self.options.get_ticker_count(Ticker::StallMicros),
+            stall_micros: self.options.get_ticker_count(Ticker::StallMicros) + self.pace.waited_micros(),
             cache_bytes: gauges.block_cache_bytes,
             cache_hits: self.options.get_ticker_count(Ticker::BlockCacheHit),
             cache_misses: self.options.get_ticker_count(Ticker::BlockCacheMiss),

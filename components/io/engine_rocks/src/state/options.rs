@@ -12,6 +12,7 @@ use rocksdb::{
 use slog::Logger;
 use types::ColumnFamily;
 
+use super::pace;
 use crate::config::StateEngineConfig;
 use crate::options::{self, FileSystem};
 
@@ -22,11 +23,15 @@ const FILTER_BITS_PER_KEY: f64 = 10.0;
 /// sorts them all again, which takes a third of a millisecond for a thousand. Fewer would make more and smaller files.
 const MEMTABLE_RANGE_DELETIONS: u32 = 2_000;
 
+/// A memtable is flushed when one move of an iterator passes so many deleted or overwritten entries in it. A small memtable holds
+/// about as many in all, so a large one makes no scan much slower.
+pub(super) const MEMTABLE_DEAD_ENTRIES: u32 = 200_000;
+
 /// A file is compacted soon when so many of so many neighbours in it are deletions: a scan passes over each of them.
 const CROWDED_DELETIONS: usize = 10_000;
 const CROWDED_NEIGHBOURS: usize = 2 * CROWDED_DELETIONS;
 
-/// Files in level 0 of a column family from which on few more should be added: RocksDB slows writes down at 20.
+/// Files in level 0 of a column family from which on few more should be added: each one [slows writes](pace).
 pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 
 /// Share of a memtable that its filter takes: about ten bits for an entry of 60 bytes.
@@ -92,7 +97,10 @@ fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
     let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
+    let bounded = options::with(bounded, &format!("memtable_op_scan_flush_trigger={MEMTABLE_DEAD_ENTRIES}"));
     let mut options = options::column_family(bounded, config.memtable_bytes, &table);
+    options.set_level_zero_slowdown_writes_trigger(pace::SLOWDOWN_FILES);
+    options.set_level_zero_stop_writes_trigger(pace::STOP_FILES);
     options.add_compact_on_deletion_collector_factory(CROWDED_NEIGHBOURS, CROWDED_DELETIONS, 0.0);
     options.set_compression_per_level(&options::compression_per_level(config.compression));
     options.set_bottommost_compression_type(options::compression_type(config.bottommost_compression));

@@ -266,6 +266,11 @@ impl Log {
         self.applies.shrink();
         core.raft_mut().raft_log.unstable.entries.shrink_to_fit();
         core.raft_mut().maybe_free_inflight_buffers();
+        self.shed_cache(core);
+    }
+
+    /// Drops the entries from memory that apply has got.
+    pub(crate) fn shed_cache(&self, core: &mut Core) {
         // A follower may still wait for the commit of its last entries, and would have to read them from the disk.
         core.storage_mut().evict(0, self.handed_out());
     }

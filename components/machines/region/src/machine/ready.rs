@@ -98,6 +98,11 @@ impl Region {
         self.log.trim_cache(&mut self.core);
     }
 
+    /// Frees the memory of the entries that are cached only for members that lag. These members then get them from the log engine.
+    pub fn shed_cache(&mut self) {
+        self.log.shed_cache(&mut self.core);
+    }
+
     /// Entries are applied, and visible in the state engine.
     pub(super) fn on_applied(
         &mut self,

@@ -1,0 +1,154 @@
+//! The sizes of a column family's memtables and first levels follow its amount of data.
+//!
+//! Small memtables stay in the processor's caches, and hold few overwritten values for a scan to pass. But compactions rewrite a byte
+//! more often the smaller the first levels are beside the last. So a family gets large ones once it holds much data. The files are
+//! the same in each shape.
+
+use engine::Family;
+use rocksdb::DB;
+use slog::{Logger, warn};
+
+use super::family;
+use crate::config::StateEngineConfig;
+use crate::gauges::level_bytes;
+use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
+
+/// A family is large from so many small memtables below level 0, and small again below half as many. Level 0 does not count: its
+/// files may all hold the same keys.
+const LARGE_FROM_MEMTABLES: u64 = 8;
+
+/// Files of level 0 that a large family compacts together. More would save writes, but a scan seeks in each of them.
+const LARGE_TRIGGER: i32 = 8;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Shape {
+    /// What a family is opened with.
+    #[default]
+    Small,
+    Large,
+    /// Small, for a disk that is low on space (D18).
+    Hurried,
+}
+
+/// The shapes of all families.
+#[derive(Debug, Default)]
+pub(super) struct Shapes {
+    families: [Shape; Family::ALL.len()],
+    pub is_low_on_space: bool,
+}
+
+impl Shapes {
+    /// Gives each family the shape that fits it now.
+    pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
+        let (small, large) = (config.memtable_bytes, config.max_memtable_bytes);
+        for (of, shape) in Family::ALL.into_iter().zip(&mut self.families) {
+            let least = LARGE_FROM_MEMTABLES * small / if *shape == Shape::Large { 2 } else { 1 };
+            let (wanted, memtable, trigger) = if self.is_low_on_space {
+                (Shape::Hurried, small, HURRIED_TRIGGER)
+            } else if large > small && level_bytes(db, family(db, of), 1..) >= least {
+                (Shape::Large, large, LARGE_TRIGGER)
+            } else {
+                (Shape::Small, small, COMPACTION_TRIGGER)
+            };
+            if std::mem::replace(shape, wanted) == wanted {
+                continue;
+            }
+            let level = memtable * trigger.max(COMPACTION_TRIGGER) as u64;
+            let [memtable, trigger, level] = [memtable, trigger as u64, level].map(|number| number.to_string());
+            let options =
+                [("write_buffer_size", &*memtable), (TRIGGER_OPTION, &trigger), ("max_bytes_for_level_base", &level)];
+            if let Err(error) = db.set_options_cf(family(db, of), &options) {
+                warn!(logger, "compactions of the state engine go on as before"; "cause" => %error);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::path::Path;
+
+    use engine::conformance::sample::{batch, noise};
+    use engine::{IterRange, StateEngine, StateRead};
+    use rocksdb::WaitForCompactOptions;
+    use slog::{Discard, o};
+    use types::{ColumnFamily, KeyRange};
+
+    use super::super::RocksStateEngine;
+    use super::super::options::MEMTABLE_DEAD_ENTRIES;
+    use super::Shape::{Hurried, Large, Small};
+    use super::*;
+
+    const MEMTABLE: u64 = 256 << 10;
+
+    fn open(path: &Path, max_memtable_bytes: u64) -> RocksStateEngine {
+        let config = StateEngineConfig { memtable_bytes: MEMTABLE, max_memtable_bytes, ..StateEngineConfig::default() };
+        RocksStateEngine::open(path, &config, Logger::root(Discard, o!())).unwrap()
+    }
+
+    /// Writes so many small memtables of scattered keys. Compactions keep up.
+    fn fill(engine: &RocksStateEngine, memtables: u64) {
+        for seed in 0..memtables * 16 {
+            batch(engine, |batch| {
+                batch.put(ColumnFamily::Default, noise(seed, 8), noise(seed, MEMTABLE as usize / 16))
+            });
+            engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            engine.adapt();
+        }
+    }
+
+    #[test]
+    fn a_large_family_rewrites_less() {
+        let [small, large] = [0, 4 * MEMTABLE].map(|most| {
+            let directory = tempfile::tempdir().unwrap();
+            let engine = open(directory.path(), most);
+            fill(&engine, 64);
+            engine.statistics().compacted_bytes
+        });
+        assert!(2 * large < small, "{large} and {small} bytes");
+    }
+
+    #[test]
+    fn the_shape_follows_the_data_and_the_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        fill(&open(directory.path(), 0), 16);
+        let engine = open(directory.path(), 64 * MEMTABLE);
+        let shapes = || engine.shapes.lock().families;
+        assert_eq!(shapes(), [Large, Small, Small, Small]);
+
+        engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        let before = engine.compaction_bytes();
+        fill(&engine, 16);
+        assert!(engine.compaction_bytes() >= before + 12 * MEMTABLE, "the flush of a large memtable needs space (D18)");
+
+        engine.set_low_on_space(true);
+        assert_eq!(shapes(), [Hurried; 4]);
+        engine.set_low_on_space(false);
+        assert_eq!(shapes()[0], Large);
+
+        batch(&engine, |batch| batch.delete_range(ColumnFamily::Default, KeyRange::all()));
+        engine.compact(&KeyRange::all());
+        engine.adapt();
+        assert_eq!(shapes(), [Small; 4]);
+    }
+
+    #[test]
+    fn a_scan_over_many_deletions_ends_a_large_memtable() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = StateEngineConfig { memtable_bytes: 128 << 20, ..StateEngineConfig::default() };
+        let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+        let keys = (0..=MEMTABLE_DEAD_ENTRIES).map(|number| number.to_be_bytes().to_vec());
+        batch(&engine, |batch| keys.for_each(|key| batch.delete(ColumnFamily::Default, key)));
+        assert!(!engine.iter(ColumnFamily::Default.into(), IterRange::default()).unwrap().seek_to_first().unwrap());
+        for key in ["one write asks for the flush", "the next one begins it"] {
+            batch(&engine, |batch| {
+                batch.put(ColumnFamily::Default, key, "");
+                batch.set_round(engine::WriterId::Apply(0), types::Round(7));
+            });
+        }
+        engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        assert_eq!(engine.persisted_round(engine::WriterId::Apply(0)).unwrap().0, 7, "all families are flushed (D2)");
+    }
+}
