@@ -26,8 +26,10 @@ pub struct Options {
     pub large: bool,
     /// How many stores the model of placement has, if not the usual number.
     pub stores: Option<u64>,
-    /// The keys of `garbage` and the regions of `walks`, if not the usual numbers.
+    /// The keys of `garbage` and `sustained`, and the regions of `walks`, if not the usual numbers.
     pub size: Option<u64>,
+    /// Whether `sustained` has one store instead of three.
+    pub single: bool,
     /// Only name the targets.
     pub list: bool,
     wanted: Vec<String>,
@@ -56,6 +58,7 @@ impl Options {
             large: false,
             stores: (stores != 0).then_some(stores),
             size: None,
+            single: false,
             list: false,
             wanted: Vec::new(),
         };
@@ -64,13 +67,16 @@ impl Options {
                 // Cargo says this to every bench.
                 "--bench" => {}
                 "--large" => options.large = true,
+                "--single" => options.single = true,
                 "--list" => options.list = true,
                 flag if flag.starts_with("--size=") => {
                     let size = flag["--size=".len()..].parse().ok().filter(|size| *size >= 2);
                     options.size = Some(size.ok_or_else(|| format!("{flag}: give a number from 2"))?);
                 }
                 flag if flag.starts_with('-') => {
-                    return Err(format!("{flag} is unknown: give ids of targets, --list, --large or --size=N"));
+                    return Err(format!(
+                        "{flag} is unknown: give ids of targets, --list, --large, --single or --size=N"
+                    ));
                 }
                 id => options.wanted.push(id.to_lowercase()),
             }

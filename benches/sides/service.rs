@@ -25,6 +25,8 @@ const START: Duration = Duration::from_secs(60);
 pub struct Service {
     /// The single coordinator, then the stores.
     processes: Vec<Process>,
+    /// How many stores there are. Each has a replica of every region.
+    stores: usize,
     program: PathBuf,
     directory: PathBuf,
     /// The gRPC and status addresses of the stores, then those of the coordinator.
@@ -41,7 +43,21 @@ impl Service {
     /// # Errors
     /// When a process does not start, or a region does not serve.
     pub fn start(program: &Path, directory: &Path, regions: usize, runtime: &Runtime) -> Result<Self, String> {
-        let mut service = Self::launch(program, directory, regions, None)?;
+        Self::with_stores(REPLICAS, program, directory, regions, runtime)
+    }
+
+    /// The same with up to three stores.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn with_stores(
+        stores: usize,
+        program: &Path,
+        directory: &Path,
+        regions: usize,
+        runtime: &Runtime,
+    ) -> Result<Self, String> {
+        let mut service = Self::launch(stores, program, directory, regions, None)?;
         let mut left: Vec<usize> = (0..regions).collect();
         service.await_service(|service| {
             let Ok(client) = service.connect(1, runtime) else { return false };
@@ -62,7 +78,8 @@ impl Service {
         runtime: &Runtime,
     ) -> Result<Self, String> {
         let settings = settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        let mut service = Self::launch(Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, regions, Some(settings))?;
+        let mut service =
+            Self::launch(REPLICAS, Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, regions, Some(settings))?;
         service.await_transactions(runtime)?;
         Ok(service)
     }
@@ -101,19 +118,21 @@ impl Service {
         let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
         let endpoints = vec![addresses[REPLICAS].0.clone()];
         let (program, directory) = (program.to_owned(), directory.to_owned());
-        Ok(Self { processes: Vec::new(), program, directory, addresses, endpoints, transactional })
+        Ok(Self { processes: Vec::new(), stores: REPLICAS, program, directory, addresses, endpoints, transactional })
     }
 
     fn launch(
+        stores: usize,
         program: &Path,
         directory: &Path,
         regions: usize,
         transactional: Option<Vec<(&'static str, String)>>,
     ) -> Result<Self, String> {
-        let mut service = Self::plan(program, directory, transactional)?;
+        let mut service = Self { stores, ..Self::plan(program, directory, transactional)? };
         let split_keys: Vec<String> =
             (1..regions).map(|region| String::from_utf8_lossy(&first_key(region)).into()).collect();
         let mut coordinator = service.command("coordinator", "coordinator", REPLICAS);
+        coordinator.env("RAFTYARD__COORDINATOR__REPLICAS", stores.to_string());
         if !split_keys.is_empty() {
             coordinator.args(["--split-keys", &split_keys.join(",")]);
         }
@@ -133,7 +152,7 @@ impl Service {
     }
 
     fn start_stores(&mut self) -> Result<(), String> {
-        for at in 0..REPLICAS {
+        for at in 0..self.stores {
             let name = format!("store-{at}");
             let mut store = self.command("server", &name, at);
             store.args(["--pd-endpoints", &self.endpoints.join(",")]);
@@ -177,7 +196,7 @@ impl Service {
 
     /// The data directories of the stores.
     pub fn data_directories(&self) -> impl Iterator<Item = PathBuf> {
-        (0..REPLICAS).map(|at| self.directory.join(format!("store-{at}")))
+        (0..self.stores).map(|at| self.directory.join(format!("store-{at}")))
     }
 
     /// Where clients begin.
@@ -196,7 +215,7 @@ impl Service {
     /// When a store does not answer, or has no such metric.
     pub fn metric(&self, name: &str, runtime: &Runtime) -> Result<f64, String> {
         let (mut sum, security) = (None, Security::plain());
-        for (_, address) in &self.addresses[..REPLICAS] {
+        for (_, address) in &self.addresses[..self.stores] {
             let page = runtime.block_on(http::request(address, Method::Get, "/metrics", None, START, &security));
             let page = page.map_err(|error| error.to_string())?.body;
             for line in String::from_utf8_lossy(&page).lines() {

@@ -14,6 +14,7 @@ mod regions;
 mod restart;
 mod snapshots;
 mod storm;
+mod sustained;
 mod timestamps;
 mod transactions;
 mod turns;
@@ -55,6 +56,7 @@ pub const ALL: &[Target] = &[
     Target { id: "R10", what: "linearizable reads against raw; reads over the protocol", measure: reads::measure },
     Target { id: "R11", what: "how long a region's writes go unanswered", measure: unavailability::measure },
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
+    Target { id: "SUSTAINED", what: "writes to stores with gigabytes", measure: sustained::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },
