@@ -48,7 +48,7 @@ fn number(value: &Bytes) -> Fallible<i64> {
 }
 
 async fn balance(txn: &Transaction, key: &str) -> Fallible<i64> {
-    number(&txn.get(key.to_owned()).await?.ok_or_else(|| format!("there is no {key}"))?)
+    number(&txn.get(key).await?.ok_or_else(|| format!("there is no {key}"))?)
 }
 
 async fn add(txn: &Transaction, key: String, amount: i64) -> Fallible<()> {

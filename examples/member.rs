@@ -1,4 +1,4 @@
-//! One member of an embedded cluster, as a process of its own: [docs/embedding.md](../docs/embedding.md) builds it step by step.
+//! One member of an embedded cluster, as a process of its own: `docs/embedded-clusters.md` explains its parts.
 //!
 //! ```sh
 //! member 1 new data 1=10.0.0.1:7400 2=10.0.0.2:7400 3=10.0.0.3:7400

@@ -19,10 +19,9 @@
 //! };
 //! let stores = [open(members[0], true)?, open(members[1], true)?, open(members[2], true)?];
 //!
-//! stores[0].put("colour", "green").wait()?;
-//! let swap = stores[1].compare_and_swap("colour", Some("green".into()), Some("blue".into())).wait()?;
-//! assert!(swap.swapped);
-//! assert_eq!(stores[2].get("colour").wait()?.as_deref(), Some(&b"blue"[..]));
+//! stores[0].raw().put("colour", "green").wait()?;
+//! stores[1].raw().batch().if_equal("colour", "green").put("colour", "blue").commit().wait()?;
+//! assert_eq!(stores[2].raw().get("colour").wait()?.as_deref(), Some(&b"blue"[..]));
 //! # Ok(())
 //! # }
 //! ```
@@ -54,6 +53,14 @@ struct Tour;
 struct Embedding;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/embedded-raw.md")]
+struct EmbeddedRaw;
+
+#[cfg(doctest)]
+#[doc = include_str!("../docs/embedded-clusters.md")]
+struct EmbeddedClusters;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedded-transactions.md")]
 struct EmbeddedTransactions;
 
@@ -68,7 +75,9 @@ pub use embed::parts::engine_rocks::{Compression, LogEngineConfig, StateEngineCo
 pub use embed::parts::observe::{Registry, closure_logger};
 pub use embed::parts::region::Role;
 pub use embed::parts::slog::{Level, Logger};
-pub use embed::parts::store::{RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState};
+pub use embed::parts::store::{
+    RegionEvent, RegionView, Signal, StopProgress, StoreConfig, StoreError, StoreHandle, StoreState,
+};
 pub use embed::*;
 #[cfg(feature = "tcp")]
 pub use net::{CertificateFiles, Security, SecurityError};

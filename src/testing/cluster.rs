@@ -14,7 +14,7 @@ use embed::parts::node::layers::AnyLayer;
 use embed::transactions::border;
 use sim::run::Settings;
 use sim::{Guests, Members, Profile, Report};
-use types::{Instant, StoreId};
+use types::{Instant, KeyGroups, StoreId};
 
 use super::node::Node;
 use super::residents::{Residents, Service};
@@ -34,6 +34,7 @@ const LIFE_TIME: Duration = Duration::from_secs(30);
 pub struct Scenario {
     settings: Settings,
     split_keys: Vec<Bytes>,
+    groups: KeyGroups,
     timeout: Duration,
     service: Service,
     replicas: Option<usize>,
@@ -45,7 +46,15 @@ impl Scenario {
     pub fn new(seed: u64) -> Self {
         let settings = Settings { stores: 3, regions: 1, ..Settings::new(seed, Profile::Calm) };
         let timeout = Duration::from_secs(10);
-        Self { settings, split_keys: Vec::new(), timeout, service: Service::Raw, replicas: None, spares: 0 }
+        Self {
+            settings,
+            split_keys: Vec::new(),
+            groups: KeyGroups::NONE,
+            timeout,
+            service: Service::Raw,
+            replicas: None,
+            spares: 0,
+        }
     }
 
     /// How many stores the cluster has, 1 to 9.
@@ -58,6 +67,18 @@ impl Scenario {
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.split_keys = keys.into_iter().map(Into::into).collect();
         self.settings.regions = self.split_keys.len() + 1;
+        self
+    }
+
+    /// Like [`Config::keep_together`](crate::Config::keep_together).
+    pub fn keep_together(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.groups.add(prefix, None);
+        self
+    }
+
+    /// Like [`Config::keep_each_together`](crate::Config::keep_each_together).
+    pub fn keep_each_together(mut self, prefix: impl AsRef<[u8]>, separator: u8) -> Self {
+        self.groups.add(prefix, Some(separator));
         self
     }
 
@@ -96,6 +117,7 @@ impl Scenario {
     }
 
     fn check(&self) -> Result<(), String> {
+        self.groups.check(matches!(self.service, Service::Raw), &self.split_keys)?;
         let stores = self.settings.stores;
         match (&self.service, self.replicas) {
             (_, Some(replicas)) if !(1..=stores.min(MAX_REPLICAS)).contains(&replicas) => {
@@ -118,7 +140,7 @@ impl Scenario {
         if let Err(what) = self.check() {
             return Err(Box::new(Failure { seed: settings.seed, what, at: Instant::ORIGIN, trace: String::new() }));
         }
-        let residents = Residents::new(settings.seed, timeout, self.service.clone());
+        let residents = Residents::new(settings.seed, timeout, self.service.clone(), self.groups.clone());
         let (mut split_keys, mut replicas) = (self.split_keys.clone(), self.replicas);
         if let Service::Transactions(_) = self.service {
             split_keys = split_keys.into_iter().map(border).collect();

@@ -16,7 +16,7 @@ use futures::future::LocalBoxFuture;
 use observe::Registry;
 use sim::{Guests, Host, OpenMember, Programs};
 use types::seed::{Rng, Seed};
-use types::{ClusterKind, Instant, StoreId};
+use types::{ClusterKind, Instant, KeyGroups, StoreId};
 
 use super::network::WireNetwork;
 use super::node::Node;
@@ -32,6 +32,7 @@ struct Inner {
     seed: Seed,
     timeout: Duration,
     service: Service,
+    groups: KeyGroups,
     /// The transactions of the member that is being opened.
     opening: Option<Unstarted>,
     /// Counts processes, for their streams of random numbers.
@@ -58,9 +59,10 @@ struct Home {
 }
 
 impl Residents {
-    pub(super) fn new(seed: u64, timeout: Duration, service: Service) -> Self {
+    pub(super) fn new(seed: u64, timeout: Duration, service: Service, groups: KeyGroups) -> Self {
         let (programs, nodes, homes) = Default::default();
-        let inner = Inner { seed: Seed(seed), timeout, service, opening: None, processes: 0, programs, nodes, homes };
+        let inner =
+            Inner { seed: Seed(seed), timeout, service, groups, opening: None, processes: 0, programs, nodes, homes };
         Self(Rc::new(RefCell::new(inner)))
     }
 
@@ -100,6 +102,7 @@ impl Inner {
     }
 
     fn start_programs(&mut self, node: Node) {
+        node.store().handle().attach_groups(self.groups.clone());
         for program in &self.programs {
             node.spawn(program(node.clone()));
         }

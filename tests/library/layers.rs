@@ -50,7 +50,7 @@ fn lone(data: &Path) -> Config {
 }
 
 fn refusal(config: Config) -> String {
-    Store::open(config).err().expect("the store is refused").to_string()
+    Store::open(config).expect_err("the store is refused").to_string()
 }
 
 /// Pushes until a push succeeds. Returns the number of the message.

@@ -9,9 +9,14 @@ mod bank;
 #[expect(dead_code, reason = "only the example's test runs here")]
 #[path = "../../examples/counter.rs"]
 mod counter;
+#[expect(dead_code, reason = "`services` tests the example without its network")]
+#[path = "../../examples/jobs.rs"]
+mod jobs;
 mod layers;
 mod public_api;
 #[path = "../../examples/queue.rs"]
 mod queue;
+mod raw;
+mod services;
 mod testing;
 mod transactions;

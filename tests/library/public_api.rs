@@ -189,6 +189,7 @@ fn a_store_that_fails_tells_its_program() {
     assert_eq!(refused.code(), failure.code());
     // The log has the code, too: for programs that only log.
     assert!(logged.try_iter().any(|line: String| line.contains(failure.code().0)));
+    assert_eq!(store.events().wait().next(), None);
     // Once, however much fails behind the first error.
     assert!(told.try_recv().is_err());
 }

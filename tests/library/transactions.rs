@@ -120,7 +120,7 @@ fn a_transaction_fails_at_once_when_its_store_is_closed() {
 #[test]
 fn mistakes_are_named() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let refusal = |config: Config| Store::open(config).err().expect("the store is refused").to_string();
+    let refusal = |config: Config| Store::open(config).expect_err("the store is refused").to_string();
     let transactional = || lone(data.path()).transactions();
     assert!(refusal(transactional().layer(crate::queue::Queues)).contains("Config::layer"));
     assert!(refusal(transactional().life_time(Duration::ZERO)).contains("Config::life_time"));

@@ -9,8 +9,11 @@ pub const ENTRY_VERSION: u32 = 2;
 /// The version of entries that freeze, thaw or absorb a region.
 pub const MERGE_ENTRY_VERSION: u32 = 3;
 
-/// The version of entries that change records of the system region (C1), and the newest that this build reads.
+/// The version of entries that change records of the system region (C1).
 pub const RECORDS_ENTRY_VERSION: u32 = 4;
+
+/// The version of entries with a guarded batch, and the newest that this build reads.
+pub const GUARDED_ENTRY_VERSION: u32 = 5;
 
 /// The oldest version of entries that this build reads.
 pub const OLDEST_ENTRY_VERSION: u32 = 1;

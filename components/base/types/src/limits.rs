@@ -16,6 +16,9 @@ pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - 1024;
 /// Most operations in one batch.
 pub const MAX_BATCH_OPERATIONS: usize = 64 << 10;
 
+/// Most guards of one batch. Each costs every replica a read, while other writes wait.
+pub const MAX_BATCH_GUARDS: usize = 1024;
+
 /// Most key-value pairs that one scan may ask for.
 pub const MAX_SCAN_PAIRS: u32 = 10_240;
 

@@ -1,10 +1,13 @@
 //! Key ranges.
 
 use std::fmt;
+use std::ops::{Range, RangeFrom, RangeFull};
 
 use bytes::Bytes;
 
 /// The keys from `start` (included) to `end` (excluded). An empty `end` means that there is no upper bound.
+///
+/// `{:?}` shows the keys as text, and `{}` in hex, as logs do.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct KeyRange {
     /// The first key of the range.
@@ -85,15 +88,34 @@ impl KeyRange {
     }
 }
 
+/// As in Rust, a range that ends at the empty key is empty.
+impl<K: AsRef<[u8]>> From<Range<K>> for KeyRange {
+    fn from(Range { start, end }: Range<K>) -> Self {
+        if end.as_ref().is_empty() { Self::new("\0", "\0") } else { Self::new(copied(start), copied(end)) }
+    }
+}
+
+impl<K: AsRef<[u8]>> From<RangeFrom<K>> for KeyRange {
+    fn from(range: RangeFrom<K>) -> Self {
+        Self::new(copied(range.start), "")
+    }
+}
+
+impl From<RangeFull> for KeyRange {
+    fn from(_: RangeFull) -> Self {
+        Self::all()
+    }
+}
+
 impl fmt::Debug for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "[{}, {})", HexKey(&self.start), HexKey(&self.end))
+        write!(f, "[\"{}\", \"{}\")", self.start.escape_ascii(), self.end.escape_ascii())
     }
 }
 
 impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
+        write!(f, "[{}, {})", HexKey(&self.start), HexKey(&self.end))
     }
 }
 
@@ -123,6 +145,21 @@ mod tests {
         assert!(range("b", "a").is_empty());
         assert!(range("a", "a").is_empty());
         assert!(!range("a", "").is_empty());
+    }
+
+    #[test]
+    fn a_prefix_holds_exactly_the_keys_that_begin_with_it() {
+        let keys: [&[u8]; 9] = [b"", b"\0", b"a", b"a\0", b"a\xff", b"a\xff\xff", b"b", b"\xff", b"\xff\xff"];
+        for (prefix, key) in keys.iter().flat_map(|prefix| keys.map(|key| (prefix, key))) {
+            assert_eq!(KeyRange::prefix(prefix).contains(key), key.starts_with(prefix), "{prefix:?}, {key:?}");
+        }
+    }
+
+    #[test]
+    fn ranges_of_rust_keep_their_meaning() {
+        assert_eq!([range("a", "c"), range("a", ""), range("", "")], [("a".."c").into(), ("a"..).into(), (..).into()]);
+        assert!(KeyRange::from("a".."").is_empty());
+        assert_eq!(format!("{0:?} {0}", range("a\n", "b")), r#"["a\n", "b") [610A, 62)"#);
     }
 
     #[test]

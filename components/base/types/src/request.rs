@@ -42,6 +42,13 @@ pub enum CommandOutput {
         /// The value before the command; `None` when there was none.
         previous: Option<Bytes>,
     },
+    /// A guarded batch had no effect.
+    GuardFailed {
+        /// The position of the first guard that did not hold.
+        guard: u32,
+        /// The value of its key.
+        found: Option<Bytes>,
+    },
 }
 
 /// An applied command's output.

@@ -69,6 +69,11 @@ pub trait Regions: Send + Sync {
     /// Has a region begin at a key. May be repeated.
     fn split(&self, border: Bytes) -> Served<'_, ()>;
 
+    /// The groups of keys that no split may part.
+    fn groups(&self) -> types::KeyGroups {
+        types::KeyGroups::NONE
+    }
+
     /// Lets the new region in front of a border move to other stores. A failure costs only speed.
     fn scatter(&self, _border: Bytes) -> BoxFuture<'_, ()> {
         Box::pin(async {})

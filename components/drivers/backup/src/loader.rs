@@ -80,7 +80,7 @@ impl Loader<'_> {
     }
 
     /// Ends the version under which a region had this range, by a split. Apply then refuses every write that carries the
-    /// version (K8). False if the range has room for only one key.
+    /// version (K8). False if the range has room for only one key, or one group of keys.
     pub(crate) async fn fence(&self, region: &KeyRange, pairs: &[Pair]) -> Result<bool> {
         let middle = pairs.get(pairs.len() / 2).map(|(key, _)| key.clone());
         let start = &region.start;
@@ -92,7 +92,9 @@ impl Loader<'_> {
             .rposition(|byte| *byte < u8::MAX)
             .map(|at| Bytes::from([&start[..at], &[start[at] + 1]].concat()));
         let is_inside = |key: &Bytes| *key > region.start && region.is_below_end(key) && key.len() <= MAX_KEY_BYTES;
-        let Some(key) = middle.into_iter().chain(longer).chain(raised).find(is_inside) else { return Ok(false) };
+        let (mut keys, groups) =
+            (middle.into_iter().chain(longer).chain(raised).filter(is_inside), self.cluster.regions.groups());
+        let Some(key) = keys.find_map(|key| groups.border_near(key, region)) else { return Ok(false) };
         self.cluster.split(&key).await.map(|_| true)
     }
 }

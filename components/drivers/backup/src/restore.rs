@@ -131,6 +131,8 @@ impl Restore<'_> {
     async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
         let (cluster, mut walk) = (self.loader.cluster, self.walk(entry).await?);
         let lengths = 1..=Limits::of(cluster.kind()).key;
+        let groups = cluster.regions.groups();
+        let border = border.map(|border| groups.parted_by(border).map_or_else(|| border.clone(), |group| group.end));
         let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
         while let Some(sides) = walk.next(cluster).await? {
             let border = border.take().filter(|_| sides.found.is_empty());
@@ -140,7 +142,7 @@ impl Restore<'_> {
             // Before the new region is made: both parts of a fenced region need no further split.
             self.fence(&sides.range).await?;
             if let Some(border) = border {
-                cluster.regions.scatter(cluster.split(border).await?).await;
+                cluster.regions.scatter(cluster.split(&border).await?).await;
             }
             if self.replace {
                 self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
@@ -162,7 +164,7 @@ impl Restore<'_> {
                 Some(region) => region,
                 None => {
                     let region = cluster.range_at(&range.start).await?;
-                    // A region of one key stays as it is. To refuse it would bar every restore until it has merged.
+                    // A region of one key or group stays as it is. To refuse it would bar every restore until it has merged.
                     self.loader.fence(&region, &[]).await?;
                     // The region may have merged with fenced ones, which must not hide it.
                     fenced.retain(|start, _| !region.contains(start));

@@ -1,5 +1,6 @@
 //! Why an operation of an embedded store failed.
 
+use bytes::Bytes;
 use engine::EngineError;
 use store::StoreError;
 use types::{ErrorCode, RequestError, StoreId};
@@ -8,6 +9,7 @@ use crate::failure::StoreFailure;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// The configuration is wrong.
     #[error("configuration: {0}")]
@@ -54,7 +56,10 @@ pub enum Error {
     #[error("the store has stopped: {0}")]
     Stopped(StoreFailure),
     /// The keys of one atomic operation lie in several regions.
-    #[error("the keys of one atomic operation lie in regions {first} and {second}: split the operation at {key}")]
+    #[error(
+        "the keys of one atomic operation lie in regions {first} and {second}: split the operation at {key}, or \
+         give its keys a prefix that Config::keep_together names before the data grow"
+    )]
     AcrossRegions {
         /// The region of the first key.
         first: u64,
@@ -62,6 +67,25 @@ pub enum Error {
         second: u64,
         /// Where the other region begins, in hex.
         key: String,
+    },
+    /// A guard of a batch did not hold. The batch had no effect.
+    #[error("key \"{}\" is not as the batch expects; the batch had no effect: read the key, and decide again", .key.escape_ascii())]
+    GuardFailed {
+        /// The key of the first guard that did not hold.
+        key: Bytes,
+        /// Its value.
+        found: Option<Bytes>,
+    },
+    /// The operation is newer than the release of a member. It had no effect.
+    #[error(
+        "{operation} needs version 0.2 at all members, and store {store} has not been seen with it: upgrade and start that member, \
+         or replace it"
+    )]
+    NeedsUpgrade {
+        /// The operation, for people.
+        operation: &'static str,
+        /// The member.
+        store: StoreId,
     },
     /// The request was refused for good.
     #[error(transparent)]
@@ -102,6 +126,8 @@ impl Error {
             Self::OtherDisk { .. } => ErrorCode("RY-EMBED-006"),
             Self::DiskFull { .. } => ErrorCode("RY-EMBED-007"),
             Self::Disagreement { .. } => ErrorCode("RY-EMBED-008"),
+            Self::GuardFailed { .. } => ErrorCode("RY-EMBED-009"),
+            Self::NeedsUpgrade { .. } => ErrorCode("RY-EMBED-010"),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Opening a member of a static cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use region::Inconsistency;
 use runtime::clock::Clock;
 use slog::{Logger, o, warn};
 use store::{Engines, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, Surroundings};
-use types::{InstanceId, Peer, RegionDescriptor, RegionId};
+use types::{InstanceId, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::error::Error;
 use crate::failure::StoreFailure;
 use crate::layers::{AnyHost, AnyLayer, Tasks, executor};
 use crate::members::agreement::layer_in_words;
 use crate::members::{
-    Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, SealingOutbox,
+    Coordination, IdAllocator, Member, MemberConfig, MemberStatus, Network, OnFailure, RecordUpgrade, SealingOutbox,
 };
 use crate::route::{DistantRegions, OneRegion, Reader, Routing, Timers, Writer};
 
@@ -230,8 +231,16 @@ impl StaticNode {
         self.routing.status.watch(on_failure)
     }
 
-    /// Leaves the network. May be repeated.
+    /// Takes the members that earlier runs have seen with version 0.2 or later, and has all changes of that list recorded.
+    pub fn keep_upgrades(&self, recorded: &BTreeSet<StoreId>, record: RecordUpgrade) {
+        if let Some(upgrades) = self.routing.status.upgrades() {
+            upgrades.keep(recorded, record);
+        }
+    }
+
+    /// Leaves the network, and ends the watches of the store. May be repeated.
     pub fn leave(&self) {
+        self.routing.store.end_watches();
         self.routing.network.leave(&self.routing.store);
     }
 }

@@ -78,7 +78,9 @@ pub use env::carrier::{self, DeliveryResponder, NoCarrier, Shipment, SnapshotCar
 pub use env::ids::{SplitIds, SplitIdsAnswer};
 pub use env::{Engines, Outbox, RegionView, StoreObserver, StoreState, Surroundings};
 pub use error::StoreError;
-pub use handle::{Backlog, CatchUp, LayerHandle, StoreCounts, StoreHandle, Vitals, WeakStoreHandle};
+pub use handle::{
+    Backlog, CatchUp, LayerHandle, RegionEvent, RegionWatch, StoreCounts, StoreHandle, Vitals, WeakStoreHandle,
+};
 pub use lease::Signal;
 pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};

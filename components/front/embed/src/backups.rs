@@ -16,7 +16,7 @@ use proto::backup::{Export, Page};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use txn::Pending;
 use types::seed::Seed;
-use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, successor};
+use types::{ClusterKind, ColumnFamily, Instant, KeyGroups, KeyRange, RequestError, successor};
 
 use crate::store::Store;
 
@@ -71,7 +71,7 @@ impl Store {
     }
 
     fn new_run(&self) -> Run {
-        if self.running.is_some() {
+        if self.0.timer.is_some() {
             return Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
         }
         // The driver of an attached store may be a simulation, which has neither the machine's chance nor its time of day.
@@ -81,13 +81,13 @@ impl Store {
     }
 
     fn whole_cluster(&self) -> Result<Cluster, BackupError> {
-        let (kind, transactions) = (self.handle().kind(), self.transactions.as_ref());
+        let (kind, transactions) = (self.handle().kind(), self.0.transactions.as_ref());
         if kind != ClusterKind::Raw && transactions.is_none() {
             return Err(BackupError::Usage(format!(
                 "the layer {kind} has rows of its own, and must copy them by its own requests"
             )));
         }
-        let regions = Arc::new(MemberRegions(self.node.one_region()));
+        let regions = Arc::new(MemberRegions(self.0.node.one_region(), self.handle().groups().clone()));
         Ok(Cluster::new(regions, transactions.map(|transactions| transactions.client.clone())))
     }
 }
@@ -97,7 +97,7 @@ fn operation<'a, T>(future: impl Future<Output = Result<T, BackupError>> + Send 
 }
 
 /// The regions, as a member reaches them.
-struct MemberRegions(OneRegion);
+struct MemberRegions(OneRegion, KeyGroups);
 
 impl MemberRegions {
     async fn ask(
@@ -176,6 +176,10 @@ impl Regions for MemberRegions {
                 outcome => outcome.map(drop),
             }
         })
+    }
+
+    fn groups(&self) -> KeyGroups {
+        self.1.clone()
     }
 
     fn now(&self) -> Instant {

@@ -14,7 +14,7 @@ use node::members::{MemberConfig, Network, OnFailure};
 use observe::Registry;
 use slog::Logger;
 use store::StoreConfig;
-use types::{ClusterId, StoreId};
+use types::{ClusterId, KeyGroups, StoreId};
 
 use crate::settings::Settings;
 
@@ -23,6 +23,7 @@ use crate::settings::Settings;
 #[derive(Clone)]
 pub struct Config {
     pub(crate) member: MemberConfig,
+    pub(crate) groups: KeyGroups,
     pub(crate) replicas: Option<usize>,
     pub(crate) transactions: bool,
     pub(crate) life_time: Duration,
@@ -54,6 +55,7 @@ impl Config {
                 joins: false,
                 layer: None,
             },
+            groups: KeyGroups::NONE,
             replicas: None,
             transactions: false,
             life_time: txn::GcConfig::default().life_time,
@@ -89,6 +91,24 @@ impl Config {
     #[must_use]
     pub fn split_keys<K: Into<Bytes>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.member.split_keys = keys.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Keeps all keys with this prefix in one region, so that a batch of such keys works at any size of the data. Call it once for each
+    /// prefix. The region grows beyond [`Settings::region_bytes`] if it must, and one leader serves it.
+    ///
+    /// Give the same rules to all members, at each start, and before the data grow: a rule prevents splits, and undoes none.
+    #[must_use]
+    pub fn keep_together(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.groups.add(prefix, None);
+        self
+    }
+
+    /// [`keep_together`](Self::keep_together) for each name between the prefix and the next separator. With `("shop/", b'/')` the keys
+    /// of `shop/ann/` share a region, and those of `shop/bob/` may share another.
+    #[must_use]
+    pub fn keep_each_together(mut self, prefix: impl AsRef<[u8]>, separator: u8) -> Self {
+        self.groups.add(prefix, Some(separator));
         self
     }
 

@@ -12,6 +12,7 @@
 //!
 //! Invariants:
 //! - A batch or a compare-and-swap is atomic, within one region. Scans and delete-ranges cross regions piece by piece.
+//! - No split parts the keys of a prefix that all members [keep together](Config::keep_together).
 //! - Reads are linearizable.
 //! - An operation with an unknown outcome ends with [`Error::Undetermined`] and is never repeated automatically.
 //! - A member is its disk. If a member returns with another disk, the other members refuse it for good (D14), and continue
@@ -24,7 +25,7 @@
 //!
 //! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::remote`]. This crate adds RocksDB, the real clock and threads.
 //!
-//! Reading order: [`config`] with [`settings`], [`store`], [`network`], [`layer`](mod@crate::layer).
+//! Reading order: [`config`] with [`settings`], [`store`], [`RawKv`], [`network`], [`layer`](mod@crate::layer).
 
 mod backups;
 pub mod config;
@@ -34,6 +35,7 @@ mod job_thread;
 pub mod layer;
 pub mod network;
 pub mod parts;
+mod raw;
 pub mod settings;
 mod snapshot_sender;
 pub mod store;
@@ -42,6 +44,7 @@ mod timer_thread;
 mod transact;
 #[doc(hidden)]
 pub mod transactions;
+mod upgraded;
 
 /// The folders, options and errors of [`Store::backup`], [`Store::restore`] and [`Store::import`].
 pub mod backup {
@@ -69,8 +72,9 @@ pub use config::Config;
 pub use coordinator::remote::{Cluster as ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
-pub use node::route::{Operation, Reader, Snapshot, Timers, operation, snapshot};
+pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers, operation, snapshot};
 pub use node::{Error, StoreFailure, error, failure};
+pub use raw::{RawBatch, RawKv, RawScan};
 pub use settings::Settings;
 pub use store::{Attached, ScanOptions, Store, Swap, WriteBatch};
 pub use txn::{Error as TxnError, GcStatus, Isolation, Pending, Transaction, TxnOperation, TxnOptions};

@@ -1,38 +1,44 @@
 //! The store as a program that embeds it sees it.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::remote::{Cluster, Replicas, open_member};
 use crossbeam_channel::never;
+use futures::channel::oneshot;
 use layer::{Host, Layer};
 use node::members::{Network, OnFailure};
-use node::route::{Operation, Reader, Snapshot, Timers};
+use node::route::{Feed, Operation, Reader, Snapshot, Timers};
 pub use node::route::{ScanOptions, Swap, WriteBatch};
 use node::serve::request::Pair;
 use node::{Environment, Error, StaticNode, StoreFailure};
 use observe::{Registry, StoreMetrics};
+use parking_lot::Mutex;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use slog::warn;
-use store::{RegionView, RunningStore, StopProgress, StoreHandle, StoreState};
+use store::{RegionEvent, RegionView, RunningStore, StopProgress, StoreError, StoreHandle, StoreState};
 use types::seed::Seed;
 use types::{ColumnFamily, KeyRange, RegionId, StoreId};
 
 use crate::config::Config;
-use crate::engines;
 use crate::job_thread::JobThread;
 use crate::task_thread::TaskThread;
 use crate::timer_thread::TimerThread;
 use crate::transactions::{Transactions, Unstarted, border};
+use crate::{engines, upgraded};
 
 /// How long a member that joins with replicas waits for its admission when it is opened, and how often it looks.
 const ADMISSION_WAIT: Duration = Duration::from_secs(4);
 const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 
-/// One member of a cluster. Cheap to share behind an `Arc`; dropping it stops the member as a crash would, which
+/// One member of a cluster. Clones are the same member. Dropping the last one stops the member as a crash would, which
 /// loses nothing that was acknowledged.
+///
+/// [`raw`](Self::raw) has the operations for borrowed keys, with iterators and guarded batches. The operations here take owned keys and
+/// values, and do not copy them.
 ///
 /// ```
 /// use std::path::Path;
@@ -60,18 +66,27 @@ const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 /// # Ok(())
 /// # }
 /// ```
-pub struct Store {
-    /// First, so that the layer's tasks end before their store and their timers do.
-    tasks: Option<TaskThread>,
-    jobs: Option<JobThread>,
-    pub(crate) running: Option<RunningStore>,
+#[derive(Clone)]
+pub struct Store(pub(crate) Arc<Inner>);
+
+pub(crate) struct Inner {
+    /// First, so that the threads end before their timers do. Empty after a close.
+    threads: Mutex<Threads>,
     /// The simulator has a share in it.
     pub(crate) node: Arc<StaticNode>,
     cluster: Cluster,
     pub(crate) transactions: Option<Transactions>,
     metrics: Registry,
-    /// Ends the waits of operations that are still under way when the store is gone.
-    _timer: Option<TimerThread>,
+    /// Ends the waits of operations that are still under way when the store is gone. An attached store has none.
+    pub(crate) timer: Option<TimerThread>,
+}
+
+/// In the order in which they end.
+#[derive(Default)]
+struct Threads {
+    tasks: Option<TaskThread>,
+    jobs: Option<JobThread>,
+    running: Option<RunningStore>,
 }
 
 /// A store that is open already and that its owner drives, for [`Store::attach`].
@@ -102,6 +117,7 @@ impl Store {
         // Before the engines are opened: a wrong configuration creates no directory.
         config.member.first_regions()?;
         config.settings.check().map_err(Error::Config)?;
+        config.groups.check(config.member.layer.is_none(), &config.member.split_keys).map_err(Error::Config)?;
         if let Some(count) = config.replicas {
             Replicas::check(count, &config.member, &*config.network)?;
         }
@@ -140,18 +156,23 @@ impl Store {
             observer: None,
             on_failure: None,
         };
-        let (mut node, cluster, running) =
-            open_member(&member, replicas, store_config, environment, |store| store.start(&ThreadSpawner))?;
+        let (mut node, cluster, running) = open_member(&member, replicas, store_config, environment, |store| {
+            store.handle().attach_groups(config.groups);
+            store.start(&ThreadSpawner)
+        })?;
+        upgraded::keep(&node, &member.data_dir, &logger);
         let (tasks, node, running) = (node.take_tasks(), Arc::new(node), Some(running));
         let transactions = unstarted.map(|unstarted| unstarted.start(&node, &cluster, config.timeout, &logger));
         // Before the next step that can fail: a dropped `Store` leaves the network.
-        let mut store = Self { tasks: None, jobs, running, node, cluster, transactions, metrics, _timer: Some(timer) };
-        store.tasks = tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
+        let threads = Mutex::new(Threads { tasks: None, jobs, running });
+        let store = Self(Arc::new(Inner { threads, node, cluster, transactions, metrics, timer: Some(timer) }));
+        store.0.threads.lock().tasks =
+            tasks.map(|tasks| TaskThread::start(&ThreadSpawner, member.store, tasks, logger)).transpose()?;
         if member.joins && config.replicas.is_some() {
             store.await_admission();
         }
         // Last, so that an earlier refusal is the result of this call.
-        store.node.watch(config.on_failure.map(on_own_thread))?;
+        store.0.node.watch(config.on_failure.map(on_own_thread))?;
         Ok(store)
     }
 
@@ -187,12 +208,12 @@ impl Store {
         transactions: Option<Transactions>,
         metrics: Registry,
     ) -> Self {
-        Self { tasks: None, jobs: None, running: None, node, cluster, transactions, metrics, _timer: None }
+        Self(Arc::new(Inner { threads: Mutex::default(), node, cluster, transactions, metrics, timer: None }))
     }
 
     /// The members, regions and settings of a cluster with [`replicas`](Config::replicas).
     pub fn cluster(&self) -> &Cluster {
-        &self.cluster
+        &self.0.cluster
     }
 
     /// The host of the store's [layer](Config::layer): it takes calls to the leaders of their regions, and runs tasks on a thread
@@ -201,7 +222,7 @@ impl Store {
     /// # Errors
     /// `Config`, when the store has another layer, or none.
     pub fn host<L: Layer>(&self) -> Result<Host<L>, Error> {
-        self.node.host()
+        self.0.node.host()
     }
 
     /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().get(key)`.
@@ -211,32 +232,32 @@ impl Store {
     ///
     /// With [`replicas`](Config::replicas), a member may lack the region. The leader serves then, and a `snapshot` is refused.
     pub fn replica(&self) -> &Reader {
-        self.node.replica()
+        self.0.node.replica()
     }
 
     /// Sets a key's value in column family `default`.
     pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation<()> {
-        self.node.writer().put(key, value)
+        self.0.node.writer().put(key, value)
     }
 
     /// Removes a key from column family `default`.
     pub fn delete(&self, key: impl Into<Bytes>) -> Operation<()> {
-        self.node.writer().delete(key)
+        self.0.node.writer().delete(key)
     }
 
-    /// The value of a key of column family `default`.
+    /// The value of a key of column family `default`. For a borrowed key, use [`raw`](Self::raw).
     pub fn get(&self, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
         self.get_from(ColumnFamily::Default, key)
     }
 
     /// The value of a key.
     pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
-        self.node.reader().get_from(family, key)
+        self.0.node.reader().get_from(family, key)
     }
 
-    /// Applies a batch atomically. All of its keys must lie in one region.
+    /// Applies a batch atomically. All of its keys must lie in one region: see [`Config::keep_together`].
     pub fn batch(&self, batch: WriteBatch) -> Operation<()> {
-        self.node.writer().batch(batch)
+        self.0.node.writer().batch(batch)
     }
 
     /// Sets a key to `value` (`None`: removes it) if its value is `expected` (`None`: if there is none).
@@ -246,17 +267,18 @@ impl Store {
         expected: Option<Bytes>,
         value: Option<Bytes>,
     ) -> Operation<Swap> {
-        self.node.writer().compare_and_swap(key, expected, value)
+        self.0.node.writer().compare_and_swap(key, expected, value)
     }
 
-    /// The pairs of a range in order, region by region: each region's part is linearizable by itself.
+    /// The first pairs of a range in order, region by region: each region's part is linearizable by itself. The result ends at the
+    /// limit of the options; [`RawKv::scan`](crate::RawKv::scan) goes on, or says that more follows.
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
-        self.node.reader().scan(range, options)
+        self.0.node.reader().scan(range, options)
     }
 
     /// Removes the keys of a range, region by region: each region's part is atomic by itself.
     pub fn delete_range(&self, family: ColumnFamily, range: KeyRange) -> Operation<()> {
-        self.node.writer().delete_range(family, range)
+        self.0.node.writer().delete_range(family, range)
     }
 
     /// Cuts regions, so that one begins at each of the keys. Keys at which a region begins already count as done.
@@ -265,12 +287,11 @@ impl Store {
     /// see them as soon as they have applied the split. May be repeated when it fails: what was done stays done.
     ///
     /// # Errors
-    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES` or is no row of the store's layer,
-    /// `Undetermined` when the time
-    /// was over before the answer came.
+    /// `Refused` with `Invalid` when a key is longer than `types::limits::MAX_KEY_BYTES`, is no row of the store's layer, or would part
+    /// keys that are kept together. `Undetermined` when the time was over before the answer came.
     pub fn split<K: Into<Bytes>>(&self, keys: impl IntoIterator<Item = K>) -> Operation<()> {
-        let stored = |key: K| if self.transactions.is_some() { border(key.into()) } else { key.into() };
-        self.node.writer().split(keys.into_iter().map(stored))
+        let stored = |key: K| if self.0.transactions.is_some() { border(key.into()) } else { key.into() };
+        self.0.node.writer().split(keys.into_iter().map(stored))
     }
 
     /// Has all regions live on store `to` instead of store `from`, whose disk is lost or which leaves. The new member was opened with
@@ -284,63 +305,103 @@ impl Store {
     /// # Errors
     /// `TimedOut` or `Undetermined` when a region took longer, or too few of its members run.
     pub fn replace(&self, from: StoreId, to: StoreId) -> Operation<()> {
-        match self.cluster.hosted().and_then(|hosted| hosted.roster()) {
-            Some(_) => self.cluster.remove(from),
-            None => self.node.writer().replace(from, to),
+        match self.0.cluster.hosted().and_then(|hosted| hosted.roster()) {
+            Some(_) => self.0.cluster.remove(from),
+            None => self.0.node.writer().replace(from, to),
         }
     }
 
     /// A linearizable snapshot of the region that holds a key.
     pub fn snapshot(&self, key: impl Into<Bytes>) -> Operation<Snapshot> {
-        self.node.reader().snapshot(key)
+        self.0.node.reader().snapshot(key)
     }
 
     /// Makes another member lead a region. Only at the member that leads it.
     pub fn transfer_leader(&self, region: RegionId, to: StoreId) -> Operation<()> {
-        self.node.writer().transfer_leader(region, to)
+        self.0.node.writer().transfer_leader(region, to)
     }
 
     /// The regions that this member holds, ordered by start key: in a static cluster, all. [`Cluster::routes`] lists all others too.
     pub fn regions(&self) -> Vec<RegionView> {
-        self.node.store().regions()
+        self.0.node.store().regions()
+    }
+
+    /// The ranges and leaders of the regions that this member holds: first their present state, then each change. A slow reader
+    /// skips states in between, and always gets the newest. The feed ends when the store is closed or fails.
+    ///
+    /// An event is a hint and no lock: another member may lead before this one hears of it.
+    pub fn events(&self) -> Feed<RegionEvent> {
+        let mut watch = self.handle().watch();
+        Feed::new(futures::stream::poll_fn(move |context| watch.poll_next(context)))
     }
 
     /// The store behind the facade, for programs that work with regions directly.
     pub fn handle(&self) -> &StoreHandle {
-        self.node.store()
+        self.0.node.store()
     }
 
     /// What the store is doing.
     pub fn state(&self) -> StoreState {
-        self.node.store().state()
+        self.0.node.store().state()
     }
 
     /// Why the store has stopped by itself, if it has: what [`Config::on_failure`] was told. Nothing for an [attached](Self::attach) store,
     /// whose driver knows.
     pub fn failure(&self) -> Option<StoreFailure> {
-        self.node.failure()
+        self.0.node.failure()
     }
 
     /// Where the store counts: the registry that it was [given](Config::metrics), or one of its own.
     pub fn metrics(&self) -> &Registry {
-        &self.metrics
+        &self.0.metrics
     }
 
     /// Stops the member gracefully: hands its leaders over, executes what is committed, and makes it durable, so that
     /// the next start has nothing to replay. An [attached](Self::attach) store only leaves the network: its driver stops it.
     ///
+    /// The operations of all clones fail afterwards. The data directory is free when the last clone is dropped.
+    ///
     /// # Errors
     /// When the last flush fails; nothing that was acknowledged is lost by that.
-    pub fn close(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), Error> {
-        self.tasks = None;
-        self.jobs = None;
-        let result = self.running.take().map_or(Ok(()), |running| running.stop(progress));
-        self.node.leave();
+    pub fn close(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), Error> {
+        // Held to the end, so that a second caller waits for the first.
+        let mut threads = self.0.threads.lock();
+        threads.tasks = None;
+        threads.jobs = None;
+        let result = threads.running.take().map_or(Ok(()), |running| running.stop(progress));
+        self.0.node.leave();
         Ok(result?)
+    }
+
+    /// [`close`](Self::close) as an operation: a thread of its own does the work, so an asynchronous caller does not block.
+    pub fn shutdown(self) -> Operation<()> {
+        Operation::new(async move {
+            if self.0.timer.is_none() {
+                return self.close(&mut |_| {});
+            }
+            let (tell, told) = oneshot::channel();
+            // The caller may have stopped waiting.
+            let close = move || drop(tell.send(self.close(&mut |_| {})));
+            ThreadSpawner.spawn("shutdown", Box::new(close)).map_err(StoreError::Thread)?;
+            told.await.unwrap_or_else(|_| Err(Error::Undetermined("the shutdown has panicked".to_owned())))
+        })
     }
 }
 
-impl Drop for Store {
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (ident, counts) = (self.handle().ident(), self.handle().counts());
+        f.debug_struct("Store")
+            .field("id", &ident.store.0)
+            .field("cluster", &ident.cluster.0)
+            .field("state", &self.state())
+            .field("regions", &counts.regions)
+            .field("leaders", &counts.leaders)
+            .finish()
+    }
+}
+
+impl Drop for Inner {
     fn drop(&mut self) {
         self.node.leave();
     }

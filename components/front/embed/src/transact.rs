@@ -87,11 +87,11 @@ impl Store {
 
     /// How far the collection of old versions has come, and why it is stuck, if it is. `None` without transactions.
     pub fn gc_status(&self) -> Option<GcStatus> {
-        self.transactions.as_ref().map(|transactions| transactions.tasks.gc_status())
+        self.0.transactions.as_ref().map(|transactions| transactions.tasks.gc_status())
     }
 
     fn client(&self) -> Result<Client, TxnError> {
-        let client = self.transactions.as_ref().map(|transactions| transactions.client.clone());
+        let client = self.0.transactions.as_ref().map(|transactions| transactions.client.clone());
         client.ok_or_else(|| {
             let reason = "the store has no transactions: create its cluster with Config::transactions".to_owned();
             RequestError::Invalid { reason }.into()

@@ -59,7 +59,7 @@ fn put(store: &Store, key: &'static str) {
 }
 
 fn refusal(opened: Result<Store, Error>) -> String {
-    let error = opened.err().expect("the member is refused");
+    let error = opened.expect_err("the member is refused");
     assert_eq!(error.code(), DISAGREEMENT, "{error}");
     error.to_string()
 }
@@ -196,4 +196,69 @@ fn the_majority_goes_on_where_an_earlier_release_let_different_members_meet() {
     assert_eq!(odd.failure().map(|failure| failure.code()), Some(DISAGREEMENT));
     put(&first, "k");
     assert_eq!(until("a read", || second.get("k").wait()).unwrap(), "k");
+}
+
+#[test]
+fn other_groups_of_keys_are_a_warning() {
+    let site = Site::new();
+    let _stores = [1, 2].map(|id| site.open(id, |config| config.keep_together("a/")).unwrap());
+    assert_eq!(site.logged("Config::keep_together differs"), 0);
+    let _third = site.open(3, |config| config.keep_each_together("a/", b'/')).unwrap();
+    assert_eq!(site.logged("Config::keep_together differs here and at store 3"), 2);
+}
+
+/// A network on which member 3 tells no setup, like an earlier release.
+#[derive(Default)]
+struct ThirdIsEarlier(LocalNetwork, Mutex<Vec<Member>>);
+
+impl Network for ThirdIsEarlier {
+    fn join(&self, member: Member) {
+        self.0.join(member.clone());
+        if member.id() == StoreId(3) {
+            self.1.lock().drain(..).for_each(|other| other.compare(&[(member.card(), None)]));
+        } else {
+            self.1.lock().push(member);
+        }
+    }
+
+    fn leave(&self, store: &StoreHandle) {
+        self.0.leave(store);
+    }
+
+    fn send(&self, to: StoreId, message: Sealed<RegionMessage>) -> bool {
+        self.0.send(to, message)
+    }
+
+    fn call(&self, to: StoreId, request: Sealed<(RequestHeader, RegionRequest)>, responder: RegionResponder) {
+        self.0.call(to, request, responder);
+    }
+}
+
+#[test]
+fn new_requests_are_refused_until_all_members_were_seen_upgraded() {
+    let guarded = |store: &Store| store.raw().batch().if_absent("a").put("b", "guarded").commit().wait();
+    let assert_refused = |store: &Store| {
+        until("a plain batch", || store.raw().batch().put("b", "plain").commit().wait());
+        for error in [guarded(store).unwrap_err(), store.raw().get_many(["a"]).wait().unwrap_err()] {
+            assert!(matches!(error, Error::NeedsUpgrade { store: StoreId(3), .. }), "{error}");
+        }
+        assert_eq!(until("a read", || store.get("b").wait()).unwrap(), "plain");
+    };
+    let mixed = Site { network: Arc::new(ThirdIsEarlier::default()), ..Site::new() };
+    let stores = [1, 2, 3].map(|id| mixed.open(id, same).unwrap());
+    stores[..2].iter().for_each(assert_refused);
+    drop(stores);
+
+    // Member 3 is down, and may come back with the earlier release.
+    let site = Site { data: mixed.data, ..Site::new() };
+    let stores = [1, 2].map(|id| site.open(id, same).unwrap());
+    assert_refused(&stores[0]);
+    let third = site.open(3, same).unwrap();
+    until("a guarded batch", || guarded(&stores[0]));
+    drop((stores, third));
+
+    // From now on a majority is enough, also after a restart.
+    for store in &[1, 2].map(|id| site.open(id, same).unwrap()) {
+        until("a guarded batch without member 3", || guarded(store));
+    }
 }

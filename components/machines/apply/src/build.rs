@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use proto::log::{
-    Command, CompareAndSwap, Delete, DeleteRange, Operation, Put, RecordChange, WriteBatch, WriteRecords, command,
-    operation,
+    Command, CompareAndSwap, Delete, DeleteRange, Guard, GuardedBatch, Operation, Put, RecordChange, WriteBatch,
+    WriteRecords, command, operation,
 };
 use types::{ColumnFamily, KeyRange, RecordChanges};
 
@@ -30,6 +30,19 @@ pub fn delete_range(family: ColumnFamily, range: KeyRange) -> Operation {
 /// All of the operations in this order, or none.
 pub fn batch(operations: Vec<Operation>) -> Command {
     Command { kind: Some(command::Kind::Write(WriteBatch { operations })) }
+}
+
+/// Holds if a key has the `expected` value. `None` stands for an absent key.
+pub fn guard(family: ColumnFamily, key: impl Into<Bytes>, expected: Option<Bytes>) -> Guard {
+    Guard { column_family: number(family), key: key.into(), expected }
+}
+
+/// A [`batch`] that is applied only if all guards hold. Without guards it is a plain batch, which every release knows.
+pub fn guarded(guards: Vec<Guard>, operations: Vec<Operation>) -> Command {
+    if guards.is_empty() {
+        return batch(operations);
+    }
+    Command { kind: Some(command::Kind::Guarded(GuardedBatch { guards, operations })) }
 }
 
 /// Sets a key to `value` (`None` removes it) if what it holds is `expected` (`None` stands for an absent key).

@@ -1,8 +1,8 @@
 //! Checking commands before they are proposed, and the rules of form that apply shares.
 
 use bytes::Bytes;
-use proto::log::{Command, Operation, command, operation};
-use types::limits::{MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use proto::log::{Command, Guard, Operation, command, operation};
+use types::limits::{MAX_BATCH_GUARDS, MAX_BATCH_OPERATIONS, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use types::reserved::{BEHIND_RESERVED, RESERVED_FAMILY, RESERVED_KEY, is_reserved};
 use types::{ColumnFamily, KeyRange, RequestError, successor};
 
@@ -29,9 +29,10 @@ impl From<CommandError> for RequestError {
 pub fn check_command(command: &Command) -> Result<KeyRange, CommandError> {
     let mut keys = Enclosing::default();
     match &command.kind {
-        Some(command::Kind::Write(write)) => {
-            check_count(write.operations.len())?;
-            write.operations.iter().try_for_each(|operation| check_operation(operation, &mut keys))?;
+        Some(command::Kind::Write(write)) => check_operations(&write.operations, &mut keys)?,
+        Some(command::Kind::Guarded(batch)) => {
+            check_guards(&batch.guards, &mut keys)?;
+            check_operations(&batch.operations, &mut keys)?;
         }
         Some(command::Kind::CompareAndSwap(swap)) => {
             check_key(known_family(swap.column_family)?, &swap.key)?;
@@ -44,10 +45,25 @@ pub fn check_command(command: &Command) -> Result<KeyRange, CommandError> {
     Ok(keys.into_range())
 }
 
-fn check_count(operations: usize) -> Result<(), CommandError> {
-    match operations {
+fn check_guards<'a>(guards: &'a [Guard], keys: &mut Enclosing<'a>) -> Result<(), CommandError> {
+    if guards.len() > MAX_BATCH_GUARDS {
+        return Err(CommandError(format!(
+            "a batch of {} guards is above the limit of {MAX_BATCH_GUARDS}: guard one key that holds a version",
+            guards.len()
+        )));
+    }
+    for guard in guards {
+        check_key(known_family(guard.column_family)?, &guard.key)?;
+        guard.expected.iter().try_for_each(|value| check_value(value))?;
+        keys.add_key(&guard.key);
+    }
+    Ok(())
+}
+
+fn check_operations<'a>(operations: &'a [Operation], keys: &mut Enclosing<'a>) -> Result<(), CommandError> {
+    match operations.len() {
         0 => Err(empty_batch()),
-        1..=MAX_BATCH_OPERATIONS => Ok(()),
+        1..=MAX_BATCH_OPERATIONS => operations.iter().try_for_each(|operation| check_operation(operation, keys)),
         more => Err(CommandError(format!(
             "a batch of {more} operations is above the limit of {MAX_BATCH_OPERATIONS}: split it"
         ))),
@@ -79,8 +95,12 @@ fn check_operation<'a>(operation: &'a Operation, keys: &mut Enclosing<'a>) -> Re
 
 /// Takes the reserved key out of the ranges that a user's command deletes: it is the store's.
 pub fn spare_reserved(command: &mut Command) {
-    let Some(command::Kind::Write(write)) = &mut command.kind else { return };
-    for operation in &mut write.operations {
+    let operations = match &mut command.kind {
+        Some(command::Kind::Write(batch)) => &mut batch.operations,
+        Some(command::Kind::Guarded(batch)) => &mut batch.operations,
+        _ => return,
+    };
+    for operation in operations {
         if let Some(operation::Kind::DeleteRange(delete)) = &mut operation.kind
             && ColumnFamily::from_number(delete.column_family) == Some(RESERVED_FAMILY)
             && delete.start == RESERVED_KEY

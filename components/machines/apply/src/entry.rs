@@ -9,7 +9,9 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use proto::convert::ConvertError;
 use proto::log::{Admin, ChangeMembers, Command, CompactLog, EntryBatch, VerifyHash, admin, command};
 use raft_proto::eraftpb::EntryType;
-use types::entry::{ENTRY_VERSION, MERGE_ENTRY_VERSION, OLDEST_ENTRY_VERSION, RECORDS_ENTRY_VERSION, context_of};
+use types::entry::{
+    ENTRY_VERSION, GUARDED_ENTRY_VERSION, MERGE_ENTRY_VERSION, OLDEST_ENTRY_VERSION, RECORDS_ENTRY_VERSION, context_of,
+};
 use types::{CommandKind, FrozenRegion, LogIndex, MemberChange, RegionEpoch, RegionId, SplitPlan};
 
 use crate::applier::ApplyError;
@@ -111,11 +113,14 @@ fn check_version(version: u32, newest: u32) -> Result<(), String> {
 fn read_batch(data: Bytes, context: &[u8]) -> Result<Content, String> {
     let batch = EntryBatch::decode(data).map_err(|error| error.to_string())?;
     let Some(admin) = batch.admin else {
-        if !batch.commands.iter().any(|one| matches!(one.kind, Some(command::Kind::Records(_)))) {
-            check_version(batch.version, ENTRY_VERSION)?;
-        } else if batch.version != RECORDS_ENTRY_VERSION {
-            check_version(batch.version, RECORDS_ENTRY_VERSION)?;
-            return Err(format!("it holds changes of records, which version {} does not have", batch.version));
+        let newer = batch.commands.iter().find_map(|one| match one.kind {
+            Some(command::Kind::Records(_)) => Some((RECORDS_ENTRY_VERSION, "changes of records")),
+            Some(command::Kind::Guarded(_)) => Some((GUARDED_ENTRY_VERSION, "a guarded batch")),
+            _ => None,
+        });
+        check_version(batch.version, newer.map_or(ENTRY_VERSION, |(version, _)| version))?;
+        if let Some((_, what)) = newer.filter(|(version, _)| *version != batch.version) {
+            return Err(format!("it holds {what}, which version {} does not have", batch.version));
         }
         check_context(context, CommandKind::User)?;
         return Ok(Content::Commands { region_version: batch.region_version, commands: batch.commands });

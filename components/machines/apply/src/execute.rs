@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use engine::meta::record_key;
 use engine::{Family, StateBatch, StateRead};
-use proto::log::{Command, CompareAndSwap, Operation, RecordChange, command, operation};
-use types::{CommandOutput, KeyRange, RegionDescriptor, RequestError, WriteResult};
+use proto::log::{Command, CompareAndSwap, GuardedBatch, Operation, RecordChange, command, operation};
+use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RequestError, WriteResult};
 
 use crate::command::{check_order, empty_batch, empty_command, empty_operation, known_family, misplaced_records};
 use crate::pending::PendingBatch;
@@ -22,6 +22,7 @@ pub(crate) fn execute(
     match command.kind {
         Some(command::Kind::Write(write)) => Ok(write_all(&mut pending.batch, region, write.operations)),
         Some(command::Kind::CompareAndSwap(swap)) => compare_and_swap(pending, engine, region, swap),
+        Some(command::Kind::Guarded(batch)) => write_guarded(pending, engine, region, batch),
         Some(command::Kind::Records(write)) => Ok(write_records(&mut pending.batch, region, write.changes)),
         None => Ok(Err(empty_command().into())),
     }
@@ -39,6 +40,24 @@ fn write_all(batch: &mut StateBatch, region: &RegionDescriptor, operations: Vec<
         }
     }
     Ok(CommandOutput::Written)
+}
+
+fn write_guarded(
+    pending: &mut PendingBatch,
+    engine: &dyn StateRead,
+    region: &RegionDescriptor,
+    batch: GuardedBatch,
+) -> engine::Result<WriteResult> {
+    for (position, guard) in (0..).zip(batch.guards) {
+        let found = match readable(region, guard.column_family, &guard.key) {
+            Ok(family) => pending.get(engine, family, &guard.key)?,
+            Err(error) => return Ok(Err(error)),
+        };
+        if found != guard.expected {
+            return Ok(Ok(CommandOutput::GuardFailed { guard: position, found }));
+        }
+    }
+    Ok(write_all(&mut pending.batch, region, batch.operations))
 }
 
 fn write_records(batch: &mut StateBatch, region: &RegionDescriptor, changes: Vec<RecordChange>) -> WriteResult {
@@ -82,13 +101,10 @@ fn compare_and_swap(
     region: &RegionDescriptor,
     swap: CompareAndSwap,
 ) -> engine::Result<WriteResult> {
-    let family = match known_family(swap.column_family) {
+    let family = match readable(region, swap.column_family, &swap.key) {
         Ok(family) => family,
-        Err(error) => return Ok(Err(error.into())),
+        Err(error) => return Ok(Err(error)),
     };
-    if let Err(error) = check_key(region, &swap.key) {
-        return Ok(Err(error));
-    }
     let previous = pending.get(engine, family, &swap.key)?;
     let swapped = previous == swap.expected;
     if swapped {
@@ -98,6 +114,12 @@ fn compare_and_swap(
         }
     }
     Ok(Ok(CommandOutput::Compared { swapped, previous }))
+}
+
+/// The column family of a key that a command of this region may read.
+fn readable(region: &RegionDescriptor, family: u32, key: &Bytes) -> Result<ColumnFamily, RequestError> {
+    let family = known_family(family)?;
+    check_key(region, key).map(|()| family)
 }
 
 fn check_key(region: &RegionDescriptor, key: &Bytes) -> Result<(), RequestError> {

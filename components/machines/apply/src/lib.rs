@@ -14,7 +14,7 @@
 //!
 //! # Why a batch never ends inside an entry
 //!
-//! A compare-and-swap reads what earlier commands of the same batch wrote. A simple way would be to write the pending
+//! A compare-and-swap, like a guard, reads what earlier commands of the same batch wrote. A simple way would be to write the pending
 //! batch first and then read the engine. Inside an entry this is wrong, because the apply state can only say "up to
 //! this entry", not "up to this command".
 //!

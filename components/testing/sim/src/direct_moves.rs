@@ -121,9 +121,9 @@ pub(crate) fn keys_in(handle: &StoreHandle, region: &RegionDescriptor) -> Vec<By
         let Ok(mut iter) = state.iter((*family).into(), engine::IterRange::new(region.range.clone())) else { continue };
         let mut valid = iter.seek_to_first();
         while let Ok(true) = valid {
-            keys.extend(handle.border(&Bytes::copy_from_slice(iter.key())));
+            keys.extend(handle.border_within(&Bytes::copy_from_slice(iter.key()), &region.range));
             valid = iter.next();
         }
     }
-    keys.into_iter().filter(|key| *key != region.range.start).collect()
+    keys.into_iter().collect()
 }

@@ -152,3 +152,20 @@ fn each_fault_of_a_document_is_found() {
     let page = "`a/src/b.rs` `b.rs` `a/src` `components/base/` `/status` `src/*.rs` `c.rs` `a/src/c` `components/io`\n```\n`d.rs`\n```";
     assert_eq!(dead_paths(page, &repository), ["c.rs", "a/src/c", "components/io"]);
 }
+
+/// Rustdoc compiles all other blocks of these pages.
+#[test]
+fn the_guides_for_embedding_show_whole_programs() {
+    let mut parts = Vec::new();
+    for file in repository().iter().filter(|file| file.starts_with("docs/embed")) {
+        assert!(read("src/lib.rs").contains(&format!("include_str!(\"../{file}\")")), "no test compiles {file}");
+        for block in read(file).split("```").skip(1).step_by(2).filter(|block| block.starts_with("rust")) {
+            assert!(
+                !block.lines().any(|line| line.trim_start().starts_with("# ")),
+                "{file} has hidden lines:\n{block}"
+            );
+            parts.extend(block.strip_prefix("rust,ignore\n").map(str::to_owned));
+        }
+    }
+    assert_eq!(parts.join("\n"), read("examples/jobs.rs").split_once("\n\n").unwrap().1);
+}

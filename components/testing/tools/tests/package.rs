@@ -48,6 +48,8 @@ fn check_documents(package: &Path) {
         "errors.md",
         "performance.md",
         "embedding.md",
+        "embedded-raw.md",
+        "embedded-clusters.md",
         "embedded-transactions.md",
         "embedded-layers.md",
         "format.md",

@@ -2,7 +2,7 @@
 /// The data of one normal raft entry: everything that was proposed to a region in one round.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EntryBatch {
-    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone. A store refuses to apply a version that it does not know.
+    /// 2; 1 before there were splits, hashes and changes of members; 3 for the steps of a merge alone; 4 for changes of records alone; 5 with a guarded batch. A store refuses to apply a version that it does not know.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The region's epoch version when the entry was proposed; commands apply only while it is the region's own.
@@ -18,7 +18,7 @@ pub struct EntryBatch {
 /// One atomic change: all of its operations or none.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    #[prost(oneof = "command::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4")]
     pub kind: ::core::option::Option<command::Kind>,
 }
 /// Nested message and enum types in `Command`.
@@ -31,6 +31,8 @@ pub mod command {
         CompareAndSwap(super::CompareAndSwap),
         #[prost(message, tag = "3")]
         Records(super::WriteRecords),
+        #[prost(message, tag = "4")]
+        Guarded(super::GuardedBatch),
     }
 }
 /// Changes records of the system region, in order. Other regions refuse it.
@@ -51,6 +53,24 @@ pub struct RecordChange {
 pub struct WriteBatch {
     #[prost(message, repeated, tag = "1")]
     pub operations: ::prost::alloc::vec::Vec<Operation>,
+}
+/// Applies the operations if all guards hold at the moment of applying.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GuardedBatch {
+    #[prost(message, repeated, tag = "1")]
+    pub guards: ::prost::alloc::vec::Vec<Guard>,
+    #[prost(message, repeated, tag = "2")]
+    pub operations: ::prost::alloc::vec::Vec<Operation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Guard {
+    #[prost(uint32, tag = "1")]
+    pub column_family: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// Absent: the key must not exist.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub expected: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Operation {

@@ -28,7 +28,7 @@ pub struct ClusterQuestion {
     #[prost(fixed64, tag = "2")]
     pub instance: u64,
 }
-/// Who a member is: docs/embedding.md, "Disks".
+/// Who a member is: docs/embedded-clusters.md, "Disks".
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Card {
     #[prost(uint64, tag = "1")]
@@ -59,7 +59,7 @@ pub struct Card {
     #[prost(string, tag = "11")]
     pub layer: ::prost::alloc::string::String,
 }
-/// What a member was created with: docs/embedding.md, "What members agree on".
+/// What a member was created with: docs/embedded-clusters.md, "What members agree on".
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Setup {
     /// The voters of the first regions; empty when they are not known.
@@ -73,6 +73,9 @@ pub struct Setup {
     pub split_keys: ::core::option::Option<Digest>,
     #[prost(uint64, optional, tag = "4")]
     pub election_timeout_us: ::core::option::Option<u64>,
+    /// A hash of the rules that keep keys together; 0 without rules.
+    #[prost(fixed64, tag = "5")]
+    pub groups: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionEnd {
@@ -105,7 +108,7 @@ pub struct RegionCall {
     pub peer_id: u64,
     #[prost(message, optional, tag = "3")]
     pub epoch: ::core::option::Option<super::super::metapb::RegionEpoch>,
-    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "region_call::Request", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub request: ::core::option::Option<region_call::Request>,
 }
 /// Nested message and enum types in `RegionCall`.
@@ -128,6 +131,8 @@ pub mod region_call {
         Layer(super::LayerCall),
         #[prost(message, tag = "11")]
         Export(super::super::backup::Export),
+        #[prost(message, tag = "12")]
+        GetMany(super::GetMany),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -167,6 +172,13 @@ pub struct Get {
     pub column_family: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMany {
+    #[prost(uint32, tag = "1")]
+    pub column_family: u32,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Scan {
@@ -228,6 +240,9 @@ pub struct Written {
     pub swapped: ::core::option::Option<bool>,
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub previous: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Of a guarded batch without effect: the position of the guard. Its key has the value `previous`.
+    #[prost(uint32, optional, tag = "3")]
+    pub failed_guard: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Regions {

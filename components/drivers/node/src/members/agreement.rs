@@ -28,6 +28,8 @@ pub struct Setup {
     pub split_keys: Option<Digest>,
     /// Members with different timeouts are safe (P3), but lose their leaders without need. `None` when it is not known.
     pub election_timeout: Option<Duration>,
+    /// The [digest](types::KeyGroups::digest) of its groups of keys. Members differ while a new rule reaches one after the other.
+    pub groups: u64,
 }
 
 /// A list of keys in short.
@@ -62,7 +64,7 @@ impl Setup {
             bytes <= MAX_END_BYTES
         });
         let ends = told.map(|region| (region.id, region.range.end.clone())).collect();
-        Self { members, ends, split_keys: Digest::of(&first), election_timeout: Some(election_timeout) }
+        Self { members, ends, split_keys: Digest::of(&first), election_timeout: Some(election_timeout), groups: 0 }
     }
 
     /// The first difference that both setups show.

@@ -142,6 +142,7 @@ impl Member {
             |log: &RegionLog| log.state.as_ref().is_some_and(|state| state.hard_state.term.0 > INITIAL_LOG_TERM);
         let had_voted = store.engines().log.regions()?.iter().any(has_voted);
         let setup = Setup::of(store.regions().iter().map(|view| &*view.descriptor), election_timeout);
+        let setup = Setup { groups: store.groups().digest(), ..setup };
         let logged = Mutex::default();
         Ok(Self(Arc::new(Inner { store, named, had_voted, joins, setup, logged, status, logger })))
     }
@@ -192,7 +193,7 @@ impl Member {
     }
 
     /// Compares its setup with those of other members, and logs the differences. A network calls this before [`greet`](Self::greet)
-    /// and [`meet`](Self::meet), with the same cards. Members of earlier releases tell no setup.
+    /// and [`meet`](Self::meet), with the same cards. Members of earlier releases tell no setup. May block on the disk.
     ///
     /// A new member [is refused](Self::is_refused) by any difference. A member that may have served is refused only when most of
     /// its cluster differ from it: earlier releases let such clusters form, and the majority goes on.
@@ -205,6 +206,13 @@ impl Member {
                 continue;
             }
             self.warn_of_risks(&own, other, setup.as_ref());
+            if let Some(upgrades) = self.0.status.upgrades()
+                && other != own.ident.store
+                && own.is_with(card)
+                && !own.refuses(card)
+            {
+                upgrades.learn(other, setup.is_some());
+            }
             let difference = match setup {
                 _ if card.ident.cluster != own.ident.cluster => {
                     Some(Difference::Cluster([own.ident.cluster, card.ident.cluster]))
@@ -256,6 +264,9 @@ impl Member {
             (Some(here), Some(Some(there))) if here.as_micros() != there.as_micros() => format!(
                 "Settings::election_timeout is {here:?} here and {there:?} at store {other}: regions may lose their leaders \
                  until all members have the same"
+            ),
+            _ if setup.map_or(0, |setup| setup.groups) != self.0.setup.groups => format!(
+                "Config::keep_together differs here and at store {other}: a split may part the keys until all members have the same"
             ),
             _ => return,
         };

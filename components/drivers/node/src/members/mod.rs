@@ -21,6 +21,7 @@ pub mod member;
 mod network;
 pub mod sealed;
 mod status;
+mod upgrades;
 
 pub(crate) use any_layer::AnyHost;
 pub use any_layer::AnyLayer;
@@ -33,3 +34,4 @@ pub use network::{AskResponder, Network};
 pub use sealed::Sealed;
 pub(crate) use status::MemberStatus;
 pub use status::OnFailure;
+pub use upgrades::RecordUpgrade;

@@ -6,6 +6,7 @@ use parking_lot::RwLock;
 use types::StoreId;
 
 use super::coordination::Coordination;
+use super::upgrades::Upgrades;
 use crate::error::Error;
 use crate::failure::StoreFailure;
 
@@ -25,6 +26,8 @@ struct Inner {
     on_failure: Option<OnFailure>,
     /// Weak, because the store owns this status.
     coordination: Option<Weak<dyn Coordination>>,
+    /// `None` for an attached store, whose driver runs all members.
+    upgrades: Option<Arc<Upgrades>>,
 }
 
 #[derive(Default)]
@@ -44,7 +47,18 @@ pub(super) enum State {
 
 impl MemberStatus {
     pub(crate) fn new(coordination: Option<&Arc<dyn Coordination>>) -> Self {
-        Self(Arc::new(RwLock::new(Inner { coordination: coordination.map(Arc::downgrade), ..Inner::default() })))
+        let (coordination, upgrades) = (coordination.map(Arc::downgrade), Some(Arc::default()));
+        Self(Arc::new(RwLock::new(Inner { coordination, upgrades, ..Inner::default() })))
+    }
+
+    pub(crate) fn upgrades(&self) -> Option<Arc<Upgrades>> {
+        self.0.read().upgrades.clone()
+    }
+
+    /// One of these members that may run a release before 0.2. A cluster with a roster has none.
+    pub(crate) fn not_upgraded(&self, mut others: impl Iterator<Item = StoreId>) -> Option<StoreId> {
+        let upgrades = self.upgrades().filter(|_| self.coordinator().is_none())?;
+        others.find(|other| !upgrades.is_upgraded(*other))
     }
 
     /// The way to the coordinator, while a member with `replicas` is open.

@@ -3,8 +3,10 @@
 //! Invariant: an operation is tried again only if the last try had no effect, or if a second effect is harmless.
 
 mod distant;
+mod feed;
 mod one_region;
 pub mod operation;
+mod page;
 mod reader;
 mod routing;
 pub mod snapshot;
@@ -12,8 +14,10 @@ mod timers;
 mod writer;
 
 pub(crate) use distant::DistantRegions;
+pub use feed::Feed;
 pub use one_region::OneRegion;
 pub use operation::Operation;
+pub use page::ScanPage;
 pub use reader::{Reader, ScanOptions};
 pub(crate) use routing::{Routing, find};
 pub use snapshot::Snapshot;

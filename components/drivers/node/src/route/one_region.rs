@@ -26,9 +26,7 @@ impl OneRegion {
         Box::pin(async move {
             let asked = Mutex::new(KeyRange::all());
             let unknown = match build(&KeyRange::all()) {
-                RegionRequest::Get { .. } | RegionRequest::Scan { .. } | RegionRequest::Export(_) => {
-                    OnUnknown::RetryRead
-                }
+                request if request.is_read() => OnUnknown::RetryRead,
                 RegionRequest::Split { .. } => OnUnknown::RetryChange,
                 _ => OnUnknown::Report,
             };

@@ -1,20 +1,32 @@
 //! Linearizable reads of an embedded store.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use routes::{RangeWalk, Seek};
-use types::{ColumnFamily, KeyRange, RegionDescriptor};
+use types::limits::{MAX_ENTRY_BYTES, MAX_SCAN_PAIRS};
+use types::{ColumnFamily, Instant, KeyRange, RegionDescriptor};
 
+use super::feed::Feed;
 use super::operation::Operation;
-use super::routing::{OnUnknown, Routing, unexpected};
+use super::page::ScanPage;
+use super::routing::{OnUnknown, Routing, invalid, unexpected};
 use super::snapshot::Snapshot;
+use crate::error::Error;
 use crate::serve::request::{Pair, RegionRequest, RegionResponse};
 
 /// Most pairs that one piece of a scan brings back.
 const SCAN_PIECE: usize = 1024;
+
+/// A stream begins with a small piece, because its reader may want only the first pairs.
+const FIRST_PIECE: usize = 16;
+
+/// Most keys of one read.
+const MAX_GET_KEYS: usize = MAX_SCAN_PAIRS as usize;
 
 /// How an embedded store's scan goes.
 #[derive(Clone, Copy, Debug)]
@@ -73,21 +85,64 @@ impl Reader {
     pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
         let routing = self.routing.clone();
         Operation::new(async move {
-            let ScanOptions { family, limit, reverse, key_only } = options;
-            let (deadline, mut pairs, mut walk) = (routing.deadline(), Vec::new(), RangeWalk::new(range, reverse));
-            while let Some(seek) = walk.seek().filter(|_| pairs.len() < limit) {
-                let limit = SCAN_PIECE.min(limit - pairs.len());
-                let build = |region: &RegionDescriptor| {
-                    Ok(RegionRequest::Scan { family, range: walk.piece(&region.range), limit, reverse, key_only })
-                };
-                let (region, response) = routing.request(seek, deadline, OnUnknown::RetryRead, build).await?;
-                let RegionResponse::Pairs { pairs: piece, exhausted } = response else {
-                    return Err(unexpected(&response));
-                };
-                walk.advance(&region.range, piece.last().filter(|_| !exhausted).map(|(key, _)| key));
-                pairs.extend(piece);
+            let (deadline, mut pairs, mut walk) =
+                (routing.deadline(), Vec::new(), RangeWalk::new(range, options.reverse));
+            while walk.rest().is_some() && pairs.len() < options.limit {
+                let limit = SCAN_PIECE.min(options.limit - pairs.len());
+                pairs.extend(next_piece(&routing, &mut walk, ScanOptions { limit, ..options }, deadline).await?);
             }
             Ok(pairs)
+        })
+    }
+
+    /// [`scan`](Self::scan), with the rest of the range.
+    #[doc(hidden)]
+    pub fn page(&self, range: KeyRange, options: ScanOptions) -> Operation<ScanPage> {
+        let walk = RangeWalk::new(range.clone(), options.reverse);
+        let scan = ScanPage::to_read(options.limit).map(|limit| self.scan(range, ScanOptions { limit, ..options }));
+        Operation::new(async move { Ok(ScanPage::new(walk, &KeyRange::all(), scan?.await?, options.limit)) })
+    }
+
+    /// All pairs of a range, without regard to the limit. Each piece has the whole timeout. An error is the last item.
+    #[doc(hidden)]
+    pub fn stream(&self, range: KeyRange, options: ScanOptions) -> Feed<Result<Pair, Error>> {
+        let start = (self.routing.clone(), RangeWalk::new(range, options.reverse), FIRST_PIECE);
+        let pieces = stream::try_unfold(start, move |(routing, mut walk, limit)| async move {
+            if walk.rest().is_none() {
+                return Ok::<_, Error>(None);
+            }
+            let piece = next_piece(&routing, &mut walk, ScanOptions { limit, ..options }, routing.deadline()).await?;
+            Ok(Some((stream::iter(piece).map(Ok), (routing, walk, SCAN_PIECE.min(limit * 4)))))
+        });
+        Feed::new(pieces.try_flatten())
+    }
+
+    /// The values of keys, in the order of the keys. The keys of one region are read at one moment.
+    #[doc(hidden)]
+    pub fn get_many(&self, family: ColumnFamily, keys: impl Iterator<Item = Bytes>) -> Operation<Vec<Option<Bytes>>> {
+        let (routing, keys) = (self.routing.clone(), Vec::from_iter(keys.take(MAX_GET_KEYS + 1)));
+        Operation::new(async move {
+            if keys.len() > MAX_GET_KEYS || keys.iter().map(Bytes::len).sum::<usize>() > MAX_ENTRY_BYTES {
+                return Err(invalid(format!(
+                    "get_many takes up to {MAX_GET_KEYS} keys, of {MAX_ENTRY_BYTES} bytes in all: ask for fewer"
+                )));
+            }
+            let mut sorted = keys.clone();
+            sorted.sort_unstable();
+            sorted.dedup();
+            let (deadline, mut found, mut left) = (routing.deadline(), BTreeMap::new(), &sorted[..]);
+            while let Some(first) = left.first() {
+                let inside = |region: &RegionDescriptor| left.partition_point(|key| region.range.is_below_end(key));
+                let build = |region: &RegionDescriptor| {
+                    Ok(RegionRequest::GetMany { family, keys: left[..inside(region)].to_vec() })
+                };
+                let (region, response) =
+                    routing.request(Seek::At(first), deadline, OnUnknown::RetryRead, build).await?;
+                let RegionResponse::Pairs { pairs, .. } = response else { return Err(unexpected(&response)) };
+                found.extend(pairs);
+                left = &left[inside(&region)..];
+            }
+            Ok(keys.iter().map(|key| found.get(key).cloned()).collect())
         })
     }
 
@@ -96,6 +151,24 @@ impl Reader {
         let (routing, key) = (self.routing.clone(), key.into());
         Operation::new(async move { Ok(Snapshot(routing.snapshot(&key, routing.deadline()).await?)) })
     }
+}
+
+/// Reads the next pairs of a walk from one region, and goes past them.
+async fn next_piece(
+    routing: &Routing,
+    walk: &mut RangeWalk,
+    options: ScanOptions,
+    deadline: Instant,
+) -> Result<Vec<Pair>, Error> {
+    let ScanOptions { family, limit, reverse, key_only } = options;
+    let Some(seek) = walk.seek() else { return Ok(Vec::new()) };
+    let build = |region: &RegionDescriptor| {
+        Ok(RegionRequest::Scan { family, range: walk.piece(&region.range), limit, reverse, key_only })
+    };
+    let (region, response) = routing.request(seek, deadline, OnUnknown::RetryRead, build).await?;
+    let RegionResponse::Pairs { pairs, exhausted } = response else { return Err(unexpected(&response)) };
+    walk.advance(&region.range, pairs.last().filter(|_| !exhausted).map(|(key, _)| key));
+    Ok(pairs)
 }
 
 /// Lets the thread's other tasks run now and then. A read under a lease never waits, and a task that reads until another task

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use engine::RegionSnapshot;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
+use proto::log::{Command, command};
 use routes::{Route, Seek};
 use store::{Query, ReadResponder, RegionView, StoreHandle, StoreState};
 use types::{Instant, RegionDescriptor, RequestError, Responder};
@@ -74,6 +75,7 @@ impl Routing {
     ) -> Result<(Arc<RegionDescriptor>, RegionResponse), Error> {
         let ask = |route: &Route, responder| {
             let (leader, header, request) = (route.peer, route.header(), build(&route.region)?);
+            self.check_upgraded(&route.region, &request)?;
             if leader.store_id == self.store.ident().store {
                 let mut call = Call { replica_read: self.replica_read, ..Call::new(header, request.into()) };
                 // Only a read is dropped at its deadline. The timers and the store may have different clocks.
@@ -105,6 +107,17 @@ impl Routing {
             Ok(())
         };
         Ok(self.retry(Seek::At(key), deadline, OnUnknown::RetryRead, false, ask).await?.1)
+    }
+
+    /// Refuses a request that a member of the region may not know. An earlier release stops at an unknown command in its log.
+    fn check_upgraded(&self, region: &RegionDescriptor, request: &RegionRequest) -> Result<(), Error> {
+        let operation = match request {
+            RegionRequest::Write(Command { kind: Some(command::Kind::Guarded(_)) }) => "a guarded batch",
+            RegionRequest::GetMany { .. } => "get_many",
+            _ => return Ok(()),
+        };
+        let others = region.peers.iter().map(|peer| peer.store_id).filter(|store| *store != self.store.ident().store);
+        self.status.not_upgraded(others).map_or(Ok(()), |store| Err(Error::NeedsUpgrade { operation, store }))
     }
 
     fn seal<T>(&self, content: T) -> Sealed<T> {
@@ -172,6 +185,8 @@ impl Routing {
                 self.store.miss_leader(region);
             }
             if matches!(self.store.state(), StoreState::Failed | StoreState::Stopped) {
+                let closed = RequestError::ServerIsBusy { reason: "this member is closed" };
+                let refusal = if refusal.is_retryable() { closed } else { refusal };
                 return Err(self.status.failure().map_or(Error::Refused(refusal), Error::Stopped));
             }
             if let RequestError::DiskFull { stores, .. } = &refusal
@@ -241,8 +256,12 @@ pub(crate) fn find(store: &StoreHandle, seek: Seek<'_>) -> Option<RegionView> {
 }
 
 fn no_replica() -> Error {
-    let reason = "this member holds no replica of the key's region: take the snapshot at a member that does".to_owned();
-    Error::Refused(RequestError::Invalid { reason })
+    let reason = "this member holds no replica of the key's region: take the snapshot at a member that does";
+    invalid(reason)
+}
+
+pub(super) fn invalid(reason: impl ToString) -> Error {
+    Error::Refused(RequestError::Invalid { reason: reason.to_string() })
 }
 
 pub(super) fn unexpected(response: &RegionResponse) -> Error {

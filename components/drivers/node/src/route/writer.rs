@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::log::{Command, Operation as KeyOperation};
+use proto::log::{Command, Guard, Operation as KeyOperation};
 use routes::{RangeWalk, Seek};
 use types::reserved::RESERVED_KEY;
-use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
+use types::{ColumnFamily, CommandOutput, KeyRange, RegionDescriptor, RegionId, Responder, StoreId};
 
 use super::operation::Operation;
-use super::routing::{OnUnknown, Routing, unexpected};
+use super::routing::{OnUnknown, Routing, invalid, unexpected};
 use crate::error::Error;
 use crate::serve::request::{RegionRequest, RegionResponse};
 
@@ -89,6 +89,20 @@ impl Writer {
     pub fn batch(&self, batch: WriteBatch) -> Operation<()> {
         let routing = self.routing.clone();
         Operation::new(async move { propose(&routing, apply::build::batch(batch.operations)).await.map(drop) })
+    }
+
+    /// Applies operations atomically if all guards hold. All keys must lie in one region.
+    pub fn guarded(&self, guards: Vec<Guard>, operations: Vec<KeyOperation>) -> Operation<()> {
+        let applied = self.command(apply::build::guarded(guards.clone(), operations));
+        Operation::new(async move {
+            match applied.await? {
+                CommandOutput::Written => Ok(()),
+                CommandOutput::GuardFailed { guard, found } if (guard as usize) < guards.len() => {
+                    Err(Error::GuardFailed { key: guards[guard as usize].key.clone(), found })
+                }
+                other => Err(unexpected(&RegionResponse::Written(other))),
+            }
+        })
     }
 
     /// Applies any command of the log. All of its keys must lie in one region.
@@ -214,8 +228,7 @@ impl Writer {
 
 async fn propose(routing: &Routing, mut command: Command) -> Result<CommandOutput, Error> {
     apply::spare_reserved(&mut command);
-    let keys = apply::check_command(&command)
-        .map_err(|error| Error::Refused(RequestError::Invalid { reason: error.to_string() }))?;
+    let keys = apply::check_command(&command).map_err(invalid)?;
     let build = |region: &RegionDescriptor| {
         check_enclosed(routing, region, &keys)?;
         Ok(RegionRequest::Write(command.clone()))

@@ -71,6 +71,20 @@ pub enum RegionRequest {
     },
     /// Read a page of a backup.
     Export(Export),
+    /// Read keys at one moment. The answer has the pairs of those with a value.
+    GetMany {
+        /// Where to look.
+        family: ColumnFamily,
+        /// The keys.
+        keys: Vec<Bytes>,
+    },
+}
+
+impl RegionRequest {
+    /// Whether the request is sure to change nothing.
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Get { .. } | Self::GetMany { .. } | Self::Scan { .. } | Self::Export(_))
+    }
 }
 
 /// What a region answers.
@@ -132,6 +146,7 @@ impl From<RegionRequest> for Request {
                 let (ranges, max_bytes) = (vec![range], MAX_SCAN_BYTES);
                 Self::Read(Query::Scan(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false }))
             }
+            RegionRequest::GetMany { family, keys } => Self::Read(Query::MultiGet { family, keys }),
             RegionRequest::Export(export) => Self::Read(Query::Export(export)),
             RegionRequest::Split { keys } => Self::Admin(Admin::Split { keys }),
             RegionRequest::Replace { from, to } => Self::Admin(Admin::Replace { from, to }),

@@ -10,9 +10,10 @@ pub(crate) mod metrics;
 mod panic;
 mod status;
 mod surroundings;
+mod watchers;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use engine::StoreIdent;
 use observe::StoreMetrics;
@@ -20,7 +21,7 @@ use parking_lot::RwLock;
 use region::{Answer, RegionMessage};
 use runtime::clock::Clock;
 use slog::{Logger, o};
-use types::{LogIndex, RegionId};
+use types::{KeyGroups, LogIndex, RegionId};
 
 use self::carrier::SnapshotCarrier;
 use self::ids::SplitIds;
@@ -32,6 +33,7 @@ pub use self::engines::Engines;
 pub(crate) use self::panic::catch;
 pub use self::status::StoreState;
 pub use self::surroundings::{Outbox, RegionView, StoreObserver, Surroundings};
+pub(crate) use self::watchers::{Watcher, Watchers};
 
 /// What all parts of a store use.
 pub(crate) struct Env {
@@ -46,6 +48,8 @@ pub(crate) struct Env {
     pub(crate) logger: Logger,
     pub(crate) status: Status,
     pub(crate) kind: Kind,
+    pub(crate) groups: OnceLock<KeyGroups>,
+    pub(crate) watchers: Watchers,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -73,6 +77,8 @@ impl Env {
             logger,
             status,
             kind: Kind::new(ident.kind),
+            groups: OnceLock::new(),
+            watchers: Watchers::new(),
             split_ids,
         }
     }

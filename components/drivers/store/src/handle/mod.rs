@@ -13,6 +13,7 @@ mod replace;
 mod splits;
 mod system;
 mod vitals;
+mod watch;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -38,6 +39,7 @@ use crate::shared::Shared;
 pub use self::catch_up::{Backlog, CatchUp};
 pub use self::layers::LayerHandle;
 pub use self::vitals::Vitals;
+pub use self::watch::{RegionEvent, RegionWatch};
 pub use crate::env::{Outbox, RegionView, StoreObserver, StoreState};
 
 /// What a store holds, counted.
@@ -220,7 +222,7 @@ impl StoreHandle {
 
     /// Cuts a region into several. Only on the leader's store, under the epoch for which keys and ids were chosen.
     pub fn split(&self, region: RegionId, epoch: RegionEpoch, plan: SplitPlan, responder: SplitResponder) {
-        if let Err(error) = plan.regions.iter().try_for_each(|new| self.shared.layers.check_border(&new.key)) {
+        if let Err(error) = plan.regions.iter().try_for_each(|new| self.check_border(&new.key)) {
             return responder.respond(Err(error));
         }
         let responder = self.timed(ProposalKind::Split, responder);

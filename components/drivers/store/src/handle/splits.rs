@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use region::SplitResponder;
-use slog::debug;
+use slog::{debug, warn};
 use types::reserved::{BEHIND_RESERVED, RESERVED_FAMILY, RESERVED_KEY};
 use types::{
-    KeyRange, NewRegion, NewRegionIds, RegionDescriptor, RegionEpoch, RegionId, RequestError, RequestHeader, Responder,
-    SplitPlan, WriteResponder,
+    KeyGroups, KeyRange, NewRegion, NewRegionIds, RegionDescriptor, RegionEpoch, RegionId, RequestError, RequestHeader,
+    Responder, SplitPlan, WriteResponder,
 };
 
 use super::StoreHandle;
@@ -21,6 +21,33 @@ impl StoreHandle {
     /// [`split_at`](Self::split_at).
     pub fn attach_split_ids(&self, ids: Arc<dyn SplitIds>) {
         self.shared.env.attach_split_ids(ids);
+    }
+
+    /// Names the groups of raw keys that no split of this store may part. Only the first call counts.
+    pub fn attach_groups(&self, groups: KeyGroups) {
+        let groups = self.shared.env.groups.get_or_init(|| groups);
+        let regions = self.regions();
+        let mut parted = regions.iter().filter_map(|view| groups.parted_by(&view.descriptor.range.start));
+        if let Some(first) = parted.next() {
+            warn!(self.shared.env.logger, "keys that shall stay together lie in several regions already: copy them to a new prefix";
+                "first_group" => ?first, "borders" => 1 + parted.count());
+        }
+    }
+
+    /// The groups of keys that stay in one region.
+    pub fn groups(&self) -> &KeyGroups {
+        static NONE: KeyGroups = KeyGroups::NONE;
+        self.shared.env.groups.get().unwrap_or(&NONE)
+    }
+
+    /// A key inside a region, near this one, at which the region may be split: it parts no row (T7) and no group.
+    pub fn border_within(&self, key: &Bytes, region: &KeyRange) -> Option<Bytes> {
+        self.groups().border_near(self.border(key)?, region)
+    }
+
+    pub(super) fn check_border(&self, key: &Bytes) -> Result<(), RequestError> {
+        self.groups().check_border(key).map_err(|reason| RequestError::Invalid { reason })?;
+        self.shared.layers.check_border(key)
     }
 
     /// Cuts a region at keys, under ids that the store asks for by itself. Only on the leader's store, under the epoch for

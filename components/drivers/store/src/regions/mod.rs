@@ -78,7 +78,7 @@ impl Regions {
     /// Shows a region whose peer has a new machine.
     pub(crate) fn show(&self, view: &RegionView) {
         self.table.insert(view.clone());
-        self.env.observer.region_changed(view);
+        self.report_changed(view);
     }
 
     /// Takes a region out of the table.
@@ -91,7 +91,7 @@ impl Regions {
     /// Shows a parent with its smaller range, and the children.
     pub(crate) fn split(&self, derived: &Arc<RegionDescriptor>, children: impl Iterator<Item = RegionView>) {
         for view in self.table.split(derived, children) {
-            self.env.observer.region_changed(&view);
+            self.report_changed(&view);
         }
     }
 
@@ -102,7 +102,7 @@ impl Regions {
             self.report_gone(&view);
         }
         if let Some(view) = target {
-            self.env.observer.region_changed(&view);
+            self.report_changed(&view);
         }
     }
 
@@ -120,7 +120,7 @@ impl Regions {
             return self.hide(id);
         };
         if let Some(view) = self.table.update(id, |view| (view.descriptor, view.peer) = (descriptor, peer)) {
-            self.env.observer.region_changed(&view);
+            self.report_changed(&view);
         }
     }
 
@@ -137,8 +137,17 @@ impl Regions {
             self.flows.open(change.region).announce();
         }
         if let Some(view) = view {
-            self.env.observer.region_changed(&view);
+            self.report_changed(&view);
         }
+    }
+
+    fn report_changed(&self, view: &RegionView) {
+        self.env.observer.region_changed(view);
+        self.tell_watchers(view.descriptor.id);
+    }
+
+    fn tell_watchers(&self, region: RegionId) {
+        self.env.watchers.note(region, || self.table.get(region).is_some());
     }
 
     fn report_gone(&self, view: &RegionView) {
@@ -147,5 +156,6 @@ impl Regions {
         metrics.regions.set(self.table.len() as i64);
         metrics.leaders.sub(i64::from(view.role == Role::Leader));
         self.env.observer.region_gone(region);
+        self.tell_watchers(region);
     }
 }

@@ -48,6 +48,7 @@ impl RequestKind {
             command::Kind::CompareAndSwap(_) => return Some(Self::Put),
             command::Kind::Records(_) => return None,
             command::Kind::Write(batch) => &batch.operations,
+            command::Kind::Guarded(batch) => &batch.operations,
         };
         let kinds = operations.iter().filter_map(|operation| match operation.kind.as_ref()? {
             operation::Kind::Put(_) => Some(Self::Put),

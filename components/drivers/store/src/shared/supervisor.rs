@@ -37,6 +37,7 @@ impl Supervisor {
         self.router.stop();
         self.reads.stop();
         self.layers.stop();
+        env.watchers.end();
     }
 
     /// Does a step of a worker, if the store runs. An error or a panic stops the store.

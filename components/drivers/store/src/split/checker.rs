@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use observe::metrics::store::SplitCause;
 use region::{Input, Role, StoreInput};
-use slog::{debug, info};
+use slog::{debug, info, warn};
 use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
 
 use super::load;
@@ -203,10 +203,15 @@ impl SplitChecker {
                 budget.cuts -= 1;
                 let most = config.keys_per_split.max(1);
                 let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, most)?;
+                let group = keys.first().and_then(|key| self.store.groups().parted_by(key));
                 let keys = borders(&self.store, region, keys);
                 if !keys.is_empty() {
                     self.begin(&**ids, counters, region, keys, SplitCause::Size);
                     return Ok(());
+                }
+                if let Some(group) = group {
+                    warn!(self.env.logger, "keys that are kept together have outgrown a region: choose smaller groups";
+                        "region_id" => region.id.0, "group" => ?group, "bytes" => size.bytes);
                 }
             }
         }
@@ -246,10 +251,9 @@ impl SplitChecker {
     }
 }
 
-/// Rounds ascending keys down to borders inside the region (T7). A region of one row stays whole.
+/// Rounds ascending keys to borders inside the region (T7). A region of one row or one group stays whole.
 fn borders(store: &StoreHandle, region: &RegionDescriptor, keys: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
-    let rounded = keys.into_iter().filter_map(|key| store.border(&key));
-    let mut borders: Vec<Bytes> = rounded.filter(|border| *border > region.range.start).collect();
+    let mut borders: Vec<Bytes> = keys.into_iter().filter_map(|key| store.border_within(&key, &region.range)).collect();
     borders.dedup();
     borders
 }

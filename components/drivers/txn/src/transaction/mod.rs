@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use types::range::copied;
 use types::{KeyRange, Timestamp};
 
 pub use self::buffer::MAX_TRANSACTION_BYTES;
@@ -49,13 +50,13 @@ impl Transaction {
     ///
     /// # Errors
     /// Those of a [`Snapshot`](crate::Snapshot), and the error that has ended the transaction. The same holds for all reads.
-    pub fn get(&self, key: impl Into<Bytes>) -> TxnOperation<'_, Option<Bytes>> {
-        Pending(self.0.get(key.into()))
+    pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
+        Pending(self.0.get(copied(key)))
     }
 
     /// The values of keys, in the order of the keys.
-    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
-        Pending(self.0.batch_get(keys.into_iter().map(Into::into).collect()))
+    pub fn batch_get(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
+        Pending(self.0.batch_get(keys.into_iter().map(copied).collect()))
     }
 
     /// The first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no more.
@@ -73,24 +74,24 @@ impl Transaction {
     ///
     /// # Errors
     /// `Deadlock`, `Locked` after the timeout, and those of a read. Each of them ends the transaction, and so does a dropped future.
-    pub fn get_for_update(&self, key: impl Into<Bytes>) -> TxnOperation<'_, Option<Bytes>> {
-        let lock = self.0.lock(key.into());
+    pub fn get_for_update(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
+        let lock = self.0.lock(copied(key));
         Pending(async move { lock.await.inspect_err(|error| self.0.fail(error.clone())) }.boxed())
     }
 
     /// Sets the value of a key.
-    pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.0.write(key.into(), Write::Put(value.into()));
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.0.write(copied(key), Write::Put(copied(value)));
     }
 
     /// Sets the value of a key that has none. Otherwise the commit fails with [`Error::AlreadyExists`].
-    pub fn insert(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.0.write(key.into(), Write::Insert(value.into()));
+    pub fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.0.write(copied(key), Write::Insert(copied(value)));
     }
 
     /// Deletes a key. After an [`insert`](Self::insert) of the key, it takes that insert back.
-    pub fn delete(&self, key: impl Into<Bytes>) {
-        self.0.write(key.into(), Write::Delete);
+    pub fn delete(&self, key: impl AsRef<[u8]>) {
+        self.0.write(copied(key), Write::Delete);
     }
 
     /// Makes the writes visible, all at the timestamp that it returns. A transaction without writes and locks sends nothing, and

@@ -102,7 +102,13 @@ impl Receiver for Inbox {
 
 /// A frame beyond the transport's bound would end the connection of all calls. The request may have written.
 fn within_frame(answered: Result<RegionResponse, RequestError>) -> Result<RegionResponse, RequestError> {
+    // A pair travels with three tags and three lengths.
+    let bytes = |(key, value): &(Bytes, Bytes)| key.len() + value.len() + 15;
     match answered {
+        Ok(RegionResponse::Pairs { pairs, .. }) if pairs.iter().map(bytes).sum::<usize>() > MAX_APPEND_BYTES => {
+            let reason = format!("the answer would be larger than {MAX_APPEND_BYTES} bytes: ask for fewer keys");
+            Err(RequestError::Invalid { reason })
+        }
         Ok(RegionResponse::Layer(answer)) if answer.len() > MAX_APPEND_BYTES => {
             Err(RequestError::Undetermined { reason: "the layer's answer is too large for the network" })
         }
@@ -127,5 +133,19 @@ impl InstanceCheck for Inbox {
             Some(known) => Err(InstanceError::Changed { store, known, came }),
             None => Err(InstanceError::Unavailable { store, cause: "the two members have not met yet".to_owned() }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pairs_beyond_a_frame_are_refused() {
+        let pair = (Bytes::new(), Bytes::from(vec![0; 1 << 20]));
+        let fits = |count| {
+            within_frame(Ok(RegionResponse::Pairs { pairs: vec![pair.clone(); count], exhausted: true })).is_ok()
+        };
+        assert!(fits(31) && !fits(32));
     }
 }

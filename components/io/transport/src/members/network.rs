@@ -281,8 +281,7 @@ impl Network for TcpNetwork {
             let (region, size, limit) = (header.region_id, size as u64, MAX_APPEND_BYTES as u64);
             return responder.respond(Err(RequestError::EntryTooLarge { region, size, limit }));
         }
-        let changes =
-            !matches!(request, RegionRequest::Get { .. } | RegionRequest::Scan { .. } | RegionRequest::Export(_));
+        let changes = !request.is_read();
         let unknown = move |reason| if changes { RequestError::Undetermined { reason } } else { NOT_REACHABLE };
         let answered = move |answer| {
             responder.respond(match answer {

@@ -62,6 +62,9 @@ pub(crate) fn region_call(header: &RequestHeader, request: RegionRequest) -> Byt
             Request::SwapReserved(wire::SwapReserved { expected, value })
         }
         RegionRequest::Get { family, key } => Request::Get(wire::Get { column_family: family as u32, key }),
+        RegionRequest::GetMany { family, keys } => {
+            Request::GetMany(wire::GetMany { column_family: family as u32, keys })
+        }
         RegionRequest::Scan { family, range: KeyRange { start, end }, limit, reverse, key_only } => {
             let (column_family, limit) = (family as u32, limit as u64);
             Request::Scan(wire::Scan { column_family, start, end, limit, reverse, key_only })
@@ -116,6 +119,9 @@ fn decode_request(request: Request) -> Result<RegionRequest, Unknown> {
             RegionRequest::SwapReserved { expected, value }
         }
         Request::Get(wire::Get { column_family, key }) => RegionRequest::Get { family: family(column_family)?, key },
+        Request::GetMany(wire::GetMany { column_family, keys }) => {
+            RegionRequest::GetMany { family: family(column_family)?, keys }
+        }
         Request::Scan(wire::Scan { column_family, start, end, limit, reverse, key_only }) => RegionRequest::Scan {
             family: family(column_family)?,
             range: KeyRange { start, end },
@@ -139,7 +145,10 @@ pub(crate) fn region_answer(answered: Answered) -> Bytes {
     answer(match answered {
         Ok(RegionResponse::Written(CommandOutput::Written)) => AnswerKind::Written(wire::Written::default()),
         Ok(RegionResponse::Written(CommandOutput::Compared { swapped, previous })) => {
-            AnswerKind::Written(wire::Written { swapped: Some(swapped), previous })
+            AnswerKind::Written(wire::Written { swapped: Some(swapped), previous, failed_guard: None })
+        }
+        Ok(RegionResponse::Written(CommandOutput::GuardFailed { guard, found })) => {
+            AnswerKind::Written(wire::Written { swapped: None, previous: found, failed_guard: Some(guard) })
         }
         Ok(RegionResponse::Split(regions)) => {
             AnswerKind::Split(wire::Regions { regions: regions.iter().map(Into::into).collect() })
@@ -195,8 +204,11 @@ pub(crate) fn decode_card_answer(bytes: Bytes) -> Result<Introduction, Unknown> 
 pub(crate) fn decode_region_answer(bytes: Bytes) -> Result<Answered, Unknown> {
     let region = |region: metapb::Region| RegionDescriptor::try_from(region).map_err(|_| Unknown);
     Ok(Ok(match Answer::decode(bytes).map_err(|_| Unknown)?.kind.ok_or(Unknown)? {
+        AnswerKind::Written(wire::Written { failed_guard: Some(guard), previous: found, .. }) => {
+            RegionResponse::Written(CommandOutput::GuardFailed { guard, found })
+        }
         AnswerKind::Written(wire::Written { swapped: None, .. }) => RegionResponse::Written(CommandOutput::Written),
-        AnswerKind::Written(wire::Written { swapped: Some(swapped), previous }) => {
+        AnswerKind::Written(wire::Written { swapped: Some(swapped), previous, .. }) => {
             RegionResponse::Written(CommandOutput::Compared { swapped, previous })
         }
         AnswerKind::Split(wire::Regions { regions }) => {
@@ -236,6 +248,7 @@ fn encode_card(card: &Card, setup: &Setup, address: &str) -> wire::Card {
                 .map(|(region, key)| wire::RegionEnd { region_id: region.0, key: key.clone() })
                 .collect(),
             split_keys: setup.split_keys.map(|Digest { count, hash }| wire::Digest { count, hash }),
+            groups: setup.groups,
             election_timeout_us: setup.election_timeout.and_then(|timeout| timeout.as_micros().try_into().ok()),
         }),
     }
@@ -257,6 +270,7 @@ fn decode_card(card: wire::Card) -> Result<Introduction, Unknown> {
         members: ids(setup.members),
         ends: setup.ends.into_iter().map(|end| (end.region_id.into(), end.key)).collect(),
         split_keys: setup.split_keys.map(|wire::Digest { count, hash }| Digest { count, hash }),
+        groups: setup.groups,
         election_timeout: setup.election_timeout_us.map(Duration::from_micros),
     });
     let (has_begun, joins) = (card.has_begun, card.joins);
@@ -356,6 +370,7 @@ mod tests {
             RegionRequest::SwapReserved { expected: None, value: key.clone() },
             RegionRequest::SwapReserved { expected: Some(Bytes::new()), value: key.clone() },
             RegionRequest::Layer { request: key.clone(), timeout: Some(Duration::from_micros(7)), is_background: true },
+            RegionRequest::GetMany { family, keys: vec![key.clone(), Bytes::new()] },
             RegionRequest::Get { family, key },
             RegionRequest::Scan { family, range, limit: usize::MAX, reverse: true, key_only: false },
         ] {
@@ -373,6 +388,7 @@ mod tests {
         for answer in [
             Ok(RegionResponse::Written(CommandOutput::Written)),
             Ok(RegionResponse::Written(compared(None))),
+            Ok(RegionResponse::Written(CommandOutput::GuardFailed { guard: 0, found: Some(Bytes::new()) })),
             Ok(RegionResponse::Written(compared(Some(Bytes::new())))),
             Ok(RegionResponse::Split(vec![region(), region()])),
             Ok(RegionResponse::Replaced(region())),
@@ -418,6 +434,7 @@ mod tests {
             members: [1, 2].map(StoreId).into(),
             ends: [(RegionId(1000), "m".into()), (RegionId(1003), Bytes::new())].into(),
             split_keys: Some(Digest { count: 1, hash: u64::MAX }),
+            groups: 7,
             election_timeout: Some(Duration::from_millis(500)),
         };
         let told = Introduction { card: card.clone(), setup: Some(setup.clone()), address: "a:1".to_owned() };

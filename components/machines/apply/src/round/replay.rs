@@ -160,7 +160,9 @@ impl Model {
                 self.content = next;
                 Ok(CommandOutput::Written)
             }
-            proto::log::command::Kind::Records(_) => unreachable!("the model draws commands of users"),
+            proto::log::command::Kind::Records(_) | proto::log::command::Kind::Guarded(_) => {
+                unreachable!("the model draws batches and swaps")
+            }
             proto::log::command::Kind::CompareAndSwap(swap) => {
                 Self::own(&swap.key)?;
                 let at = Self::at(swap.column_family, &swap.key);

@@ -9,7 +9,7 @@ use types::ColumnFamily::{self, Default as Plain};
 use types::{CommandOutput, ErrorCode, KeyRange};
 
 use super::*;
-use crate::build::{batch, compare_and_swap, delete, delete_range, put};
+use crate::build::{batch, compare_and_swap, delete, delete_range, guard, guarded, put};
 use crate::testing::*;
 use crate::{MAX_BATCH_BYTES, MAX_BATCH_CHANGES};
 
@@ -530,4 +530,25 @@ fn keys_and_values_are_slices_of_the_entry() {
     let batch = &bench.engine.batches()[0];
     let StateOp::Put(_, key, value) = &batch.ops()[0] else { panic!("a put") };
     assert!(buffer.contains(&key.as_ptr()) && buffer.contains(&value.as_ptr()), "no copy is made");
+}
+
+#[test]
+fn guards_see_the_commands_before_them_and_only_their_own_region() {
+    let is = |key: &'static str, value: Option<&'static str>| guard(Plain, key, value.map(Bytes::from));
+    let commands = vec![
+        put_one("k", "1"),
+        guarded(vec![is("k", Some("1")), is("l", None)], vec![delete(Plain, "k"), put(Plain, "l", "")]),
+        guarded(vec![is("k", None), is("l", None)], vec![put(Plain, "k", "empty is not absent")]),
+        guarded(vec![is("", None)], vec![put(Plain, "k", "foreign guard")]),
+        guarded(vec![is("k", None)], vec![put(Plain, "k", "half"), put(Plain, "", "foreign key")]),
+    ];
+    let mut bench = Bench::new();
+    let index = bench.applier.apply_state.applied.next().0;
+    let waiting = vec![(index, bench.answers.responders(0..commands.len()))];
+    let batch = EntryBatch { version: 5, region_version: descriptor().epoch.version, commands, admin: None };
+    bench.round.apply(&mut bench.applier, task(vec![batch_entry(index, &batch)], waiting)).unwrap();
+    let answers: Vec<_> = bench.finish().answers.into_iter().map(|(_, answer)| answer).collect();
+    let failed = Ok(CommandOutput::GuardFailed { guard: 1, found: Some(Bytes::new()) });
+    assert_eq!(answers, [written(), written(), failed, not_in_region(""), not_in_region("")]);
+    assert_eq!([bench.engine.value("k"), bench.engine.value("l")], [None, Some(Bytes::new())]);
 }

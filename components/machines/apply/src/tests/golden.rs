@@ -1,6 +1,6 @@
 //! What an entry of the raft log holds, byte by byte; `docs/format.md` describes it. These bytes lie on disks: a change of
 //! them is a new version. Version 2 added the commands below the first three tests, version 3 the steps of a merge, version 4 the changes of
-//! records; none changed anything else.
+//! records, version 5 guarded batches; none changed anything else.
 
 use bytes::Bytes;
 use prost::Message;
@@ -69,9 +69,31 @@ fn changes_of_records_have_version_4() {
         ],
     );
     for version in 1..=5 {
-        let entry = engine::Entry { data: batch(version).encode_to_vec().into(), ..Default::default() };
-        assert_eq!(crate::entry::read(1.into(), entry).is_ok(), version == 4);
+        assert_eq!(is_read(&batch(version)), version == 4);
     }
+}
+
+#[test]
+fn a_guarded_batch_has_version_5() {
+    let guards =
+        vec![build::guard(ColumnFamily::Lock, "a", Some(Bytes::new())), build::guard(ColumnFamily::Default, "b", None)];
+    let guarded = build::guarded(guards, vec![build::delete(ColumnFamily::Default, "d")]);
+    let batch = |version| EntryBatch { version, ..batch(vec![guarded.clone()], None) };
+    check(
+        &batch(5),
+        &[
+            b"\x08\x05\x10\x02",
+            b"\x1a\x17\x22\x15",                  // a command that is a guarded batch
+            b"\x0a\x07\x08\x01\x12\x01a\x1a\x00", // "a" of column family 1 is empty
+            b"\x0a\x03\x12\x01b",                 // "b" is absent
+            b"\x12\x05\x12\x03\x12\x01d",         // then "d" is deleted
+        ],
+    );
+    assert_eq!((1..=6).filter(|version| is_read(&batch(*version))).collect::<Vec<_>>(), [5]);
+}
+
+fn is_read(batch: &EntryBatch) -> bool {
+    crate::entry::read(1.into(), crate::testing::batch_entry(1, batch)).is_ok()
 }
 
 #[test]

@@ -41,10 +41,10 @@ pub(super) struct FullDisk {
 
 /// Whether a command makes the data grow. Replacing a value does, because the old value frees its space much later.
 fn grows(command: &Command) -> bool {
+    let is_put = |operation: &proto::log::Operation| matches!(operation.kind, Some(operation::Kind::Put(_)));
     match &command.kind {
-        Some(command::Kind::Write(batch)) => {
-            batch.operations.iter().any(|operation| matches!(operation.kind, Some(operation::Kind::Put(_))))
-        }
+        Some(command::Kind::Write(batch)) => batch.operations.iter().any(is_put),
+        Some(command::Kind::Guarded(batch)) => batch.operations.iter().any(is_put),
         // The store's own counter is one small value, and splits need it.
         Some(command::Kind::CompareAndSwap(swap)) => {
             let family = ColumnFamily::from_number(swap.column_family);
@@ -216,6 +216,12 @@ mod tests {
         let range = operation::Kind::DeleteRange(DeleteRange::default());
         assert!(!grows(&write(vec![delete(), range])));
         assert!(grows(&write(vec![delete(), put()])));
+        let guarded = |kind| {
+            let batch =
+                proto::log::GuardedBatch { guards: Vec::new(), operations: vec![Operation { kind: Some(kind) }] };
+            Command { kind: Some(command::Kind::Guarded(batch)) }
+        };
+        assert!(grows(&guarded(put())) && !grows(&guarded(delete())));
         let swap = |value: Option<&'static str>| Command {
             kind: Some(command::Kind::CompareAndSwap(CompareAndSwap {
                 key: "k".into(),

@@ -1,7 +1,7 @@
 //! Hashes by which large contents are compared.
 
 use engine::{Entry, Family};
-use proto::log::{Command, command, operation};
+use proto::log::{Command, Operation, command, operation};
 use types::seed::Seed;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -31,22 +31,31 @@ pub fn command_hash(command: &Command) -> u64 {
         Some(command::Kind::Records(write)) => write.changes.iter().fold(3, |hash, change| {
             part(part(hash, change.value.is_some().into(), &change.key), 0, change.value.as_deref().unwrap_or_default())
         }),
-        Some(command::Kind::Write(write)) => write.operations.iter().fold(1, |hash, operation| match &operation.kind {
-            None => part(hash, 0, b""),
-            Some(operation::Kind::Put(put)) => {
-                part(part(hash, 1 + u64::from(put.column_family), &put.key), 0, &put.value)
-            }
-            Some(operation::Kind::Delete(delete)) => part(hash, 11 + u64::from(delete.column_family), &delete.key),
-            Some(operation::Kind::DeleteRange(delete)) => {
-                part(part(hash, 21 + u64::from(delete.column_family), &delete.start), 0, &delete.end)
-            }
-        }),
+        Some(command::Kind::Write(write)) => write.operations.iter().fold(1, operation_hash),
+        Some(command::Kind::Guarded(batch)) => {
+            let guards = batch.guards.iter().fold(4, |hash, guard| {
+                let hash = part(hash, u64::from(guard.column_family), &guard.key);
+                part(hash, guard.expected.is_some().into(), guard.expected.as_deref().unwrap_or_default())
+            });
+            batch.operations.iter().fold(guards, operation_hash)
+        }
         Some(command::Kind::CompareAndSwap(swap)) => {
             let mut hash = part(2, u64::from(swap.column_family), &swap.key);
             for value in [&swap.expected, &swap.value] {
                 hash = value.as_ref().map_or_else(|| part(hash, 0, b""), |value| part(hash, 1, value));
             }
             hash
+        }
+    }
+}
+
+fn operation_hash(hash: u64, operation: &Operation) -> u64 {
+    match &operation.kind {
+        None => part(hash, 0, b""),
+        Some(operation::Kind::Put(put)) => part(part(hash, 1 + u64::from(put.column_family), &put.key), 0, &put.value),
+        Some(operation::Kind::Delete(delete)) => part(hash, 11 + u64::from(delete.column_family), &delete.key),
+        Some(operation::Kind::DeleteRange(delete)) => {
+            part(part(hash, 21 + u64::from(delete.column_family), &delete.start), 0, &delete.end)
         }
     }
 }

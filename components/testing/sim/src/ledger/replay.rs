@@ -218,6 +218,15 @@ impl Replay {
                 outcome.writes.extend(changes.iter().map(|all| all.iter().filter_map(Change::mutation).collect()));
                 changes.into_iter().flatten().for_each(|change| self.make(change));
             }
+            Some(command::Kind::Guarded(batch)) => {
+                let holds = batch.guards.into_iter().all(|guard| {
+                    let place = self.place(guard.column_family, guard.key);
+                    place.is_some_and(|place| self.content.get(&place) == guard.expected.as_ref())
+                });
+                if holds {
+                    self.execute(apply::build::batch(batch.operations), outcome);
+                }
+            }
             Some(command::Kind::CompareAndSwap(swap)) => self.compare_and_swap(swap),
             Some(command::Kind::Records(write)) if self.descriptor.is_system() => {
                 for change in write.changes {

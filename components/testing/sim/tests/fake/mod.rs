@@ -411,7 +411,9 @@ impl Fake {
                 }
                 CommandOutput::Compared { swapped, previous }
             }
-            command::Kind::Records(_) => unreachable!("no client writes the coordinator's records"),
+            command::Kind::Records(_) | command::Kind::Guarded(_) => {
+                unreachable!("these clients send batches and swaps")
+            }
         }
     }
 
