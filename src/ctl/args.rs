@@ -11,6 +11,7 @@ use overview::Ailment;
 use super::backup::BulkCommand;
 use super::data::DataCommand;
 use super::error::CtlError;
+use super::recover::RecoverArgs;
 
 /// The default addresses of a playground or a single coordinator, and of a server.
 pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
@@ -169,6 +170,8 @@ pub enum CtlCommand {
     Config(ConfigArgs),
     #[command(flatten)]
     Bulk(BulkCommand),
+    /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what would be lost.
+    Recover(RecoverArgs),
 }
 
 impl CtlCommand {

@@ -20,6 +20,7 @@ pub mod keys;
 mod locks;
 pub mod operator;
 mod output;
+mod recover;
 mod region;
 mod rule;
 mod rule_file;
@@ -129,6 +130,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
         CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
+        CtlCommand::Recover(wanted) => recover::run(args, cluster, output, wanted).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,

@@ -34,6 +34,7 @@ mod job_thread;
 pub mod layer;
 pub mod network;
 pub mod parts;
+pub mod recovery;
 pub mod settings;
 mod snapshot_sender;
 pub mod store;
