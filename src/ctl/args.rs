@@ -12,6 +12,7 @@ use super::backup::BulkCommand;
 use super::data::DataCommand;
 use super::error::CtlError;
 use super::range::RangeArgs;
+use super::recover::RecoverArgs;
 
 /// The default addresses of a playground or a single coordinator, and of a server.
 pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
@@ -175,6 +176,8 @@ pub enum CtlCommand {
     Config(ConfigArgs),
     #[command(flatten)]
     Bulk(BulkCommand),
+    /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what would be lost.
+    Recover(RecoverArgs),
 }
 
 impl CtlCommand {

@@ -5,6 +5,7 @@ use std::io;
 use backup::BackupError;
 use client::admin::AskError;
 pub use client::admin::Whom;
+use coordinator::lost_quorum::RecoverError;
 use types::{ClusterKind, ErrorCode, StoreId};
 
 use super::data::DataError;
@@ -35,6 +36,9 @@ pub enum CtlError {
     /// A backup, a restore, an import or an export has failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
+    /// A recovery has not come to its end.
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
     /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
@@ -123,6 +127,7 @@ impl CtlError {
             Self::Ask(error) => return error.code(),
             Self::Data(error) => return error.code(),
             Self::Backup(error) => return error.code(),
+            Self::Recover(error) => return error.code(),
             Self::Key(_) => "RY-CTL-001",
             Self::Usage(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
@@ -159,6 +164,11 @@ impl From<CtlError> for Failure {
                 | BackupError::HasData { .. }
                 | BackupError::Refused(_),
             ) => Self::with_status(&error, code, STATUS_REFUSED),
+            CtlError::Recover(RecoverError::Usage(_)) => Self::configuration(&error, code),
+            CtlError::Recover(RecoverError::Alive(_) | RecoverError::NotAccepted(_)) => {
+                Self::with_status(&error, code, STATUS_REFUSED)
+            }
+            CtlError::Recover(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Backup(_) | CtlError::Io(_) => Self::failed(&error, code),
             CtlError::NotReady { .. } | CtlError::Unfinished(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Declined

@@ -21,6 +21,7 @@ mod locks;
 pub mod operator;
 mod output;
 mod range;
+mod recover;
 mod region;
 mod rule;
 mod rule_file;
@@ -130,6 +131,7 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
         CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
+        CtlCommand::Recover(wanted) => recover::run(args, cluster, output, wanted).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
         CtlCommand::Store(args) => store::run(cluster, output, args, yes, timeout, now_ms).await,
         CtlCommand::Region(args) => region::run(cluster, output, args).await,

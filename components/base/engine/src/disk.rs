@@ -32,6 +32,19 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// When there is no space for it, or the file system cannot do so. Then there is no reserve.
     fn reserve(&self, bytes: u64) -> io::Result<()>;
+
+    /// Keeps the store from starting on this disk, until people remove the mark (U3). A disk without files keeps no mark.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn mark_banned(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Whether the disk has that mark.
+    fn is_banned(&self) -> bool {
+        false
+    }
 }
 
 /// How much of a disk is kept back.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{
-    End, EndedRegion, Freeze, Gap, KeyRange, LogIndex, PeerId, RangeChanges, Records, RegionDescriptor, RegionEpoch,
-    RegionId, Term,
+    Cordons, End, EndedRegion, Freeze, Gap, KeyRange, KeySet, LogIndex, PeerId, RangeChanges, Records,
+    RegionDescriptor, RegionEpoch, RegionId, Term,
 };
 
 use crate::log::StoreIdent;
@@ -22,6 +22,7 @@ const IDENT_TAG: u8 = 0x04;
 const GAP_TAG: u8 = 0x05;
 const END_TAG: u8 = 0x06;
 const RECORD_TAG: u8 = 0x07;
+const CORDONS_TAG: u8 = 0x08;
 
 const DESCRIPTOR_SUFFIX: u8 = 0x01;
 const APPLY_STATE_SUFFIX: u8 = 0x02;
@@ -100,6 +101,33 @@ pub fn record_key(region: RegionId, key: &[u8]) -> Bytes {
 pub fn record_keys(region: RegionId) -> KeyRange {
     let behind = region.0.checked_add(1).map(|next| record_key(RegionId(next), &[]));
     KeyRange::new(record_key(region, &[]), behind.unwrap_or(Bytes::from_static(&[RECORD_TAG + 1])))
+}
+
+/// The key of the store's cordons: `08`.
+pub fn cordons_key() -> Bytes {
+    Bytes::from_static(&[CORDONS_TAG])
+}
+
+/// Cordons as a record: version, the number of ranges, then the cordon's version, start and end of each range, checksum.
+pub fn encode_cordons(cordons: &Cordons) -> Bytes {
+    let ranges = || cordons.iter().flat_map(|(version, keys)| keys.ranges().map(move |range| (version, range)));
+    let head = Writer::record(META_FORMAT_VERSION).u64(ranges().count() as u64);
+    let record =
+        ranges().fold(head, |record, (version, range)| record.u64(version).bytes(&range.start).bytes(&range.end));
+    record.seal(crc32fast::hash).into()
+}
+
+/// Reads what [`encode_cordons`] wrote.
+pub fn decode_cordons(bytes: &[u8]) -> std::result::Result<Cordons, DecodeError> {
+    let (_, mut reader) = Reader::open("cordons", META_FORMAT_VERSION, bytes, crc32fast::hash)?;
+    let mut cordons = Cordons::default();
+    for _ in 0..reader.u64()? {
+        let version = reader.u64()?;
+        let range = KeyRange::new(reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
+        cordons.add(version, &KeySet::from_iter([range]));
+    }
+    reader.finish()?;
+    Ok(cordons)
 }
 
 /// A descriptor as a record: version, descriptor, checksum.
@@ -240,7 +268,7 @@ pub struct Gone {
     pub peer: PeerId,
     /// The keys that it held.
     pub range: KeyRange,
-    /// The region that took its keys over, when it was merged away.
+    /// The region that took its keys over: the target of a merge, or a successor (U8).
     pub merged_into: Option<RegionId>,
 }
 
@@ -478,6 +506,15 @@ pub fn read_ends(state: &dyn StateRead) -> Result<Vec<End>> {
 pub fn read_freeze(state: &dyn StateRead, region: RegionId) -> Result<Option<Freeze>> {
     let record = state.get(Family::Meta, &freeze_key(region))?;
     record.map(|bytes| decode_freeze(&bytes).map_err(record_error)).transpose()
+}
+
+/// The store's cordons (U4).
+///
+/// # Errors
+/// `Record` when the record does not read.
+pub fn read_cordons(state: &dyn StateRead) -> Result<Cordons> {
+    let record = state.get(Family::Meta, &cordons_key())?;
+    record.map_or_else(|| Ok(Cordons::default()), |bytes| decode_cordons(&bytes).map_err(record_error))
 }
 
 /// S's copy of the store ident, by which a directory of another store is noticed.

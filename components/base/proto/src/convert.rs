@@ -9,7 +9,7 @@ use types::{
     RegionDescriptor, RegionEpoch, RequestError, SplitPlan,
 };
 
-use crate::{coordinator, errorpb, log, metapb};
+use crate::{cluster, coordinator, errorpb, log, metapb, recovery};
 
 /// A message holds something that its meaning does not allow.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -89,6 +89,32 @@ impl TryFrom<metapb::Region> for RegionDescriptor {
             epoch: epoch.into(),
             peers: region.peers.into_iter().map(Peer::try_from).collect::<Result<_, _>>()?,
         })
+    }
+}
+
+impl From<KeyRange> for recovery::Range {
+    fn from(KeyRange { start, end }: KeyRange) -> Self {
+        Self { start, end }
+    }
+}
+
+impl From<recovery::Range> for KeyRange {
+    fn from(recovery::Range { start, end }: recovery::Range) -> Self {
+        Self { start, end }
+    }
+}
+
+impl From<Result<recovery::Response, RequestError>> for cluster::Answer {
+    fn from(result: Result<recovery::Response, RequestError>) -> Self {
+        let refusal = |code: cluster::refusal::Code, reason| {
+            cluster::answer::Kind::Refusal(cluster::Refusal { code: code.into(), reason })
+        };
+        let kind = match result {
+            Ok(response) => cluster::answer::Kind::Recovery(response),
+            Err(RequestError::Invalid { reason }) => refusal(cluster::refusal::Code::Invalid, reason),
+            Err(error) => refusal(cluster::refusal::Code::Busy, error.to_string()),
+        };
+        Self { kind: Some(kind) }
     }
 }
 

@@ -47,10 +47,12 @@ mod raftyard {
         txn = "raftyard.txn";
         /// How a backup reads a region.
         backup = "raftyard.backup";
+        /// What the driver of a recovery asks the surviving stores.
+        recovery = "raftyard.recovery";
     }
 }
 
-pub use raftyard::{backup, cluster, coordinator, log, members, remote, transport, txn};
+pub use raftyard::{backup, cluster, coordinator, log, members, recovery, remote, transport, txn};
 
 /// The generator derives this for no message with a list of messages.
 impl Eq for backup::Page {}

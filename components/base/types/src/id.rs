@@ -98,3 +98,8 @@ impl Round {
         Self(self.0 + 1)
     }
 }
+
+impl InstanceId {
+    /// What a store remembers in place of the disk of a store that a recovery has banned. No disk fits it (U3).
+    pub const BANNED: Self = Self(u64::MAX);
+}

@@ -159,10 +159,10 @@ fn assemble(
     FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(raw).collect())
 }
 
-fn empty_layout() -> Record {
+pub(crate) fn empty_layout() -> Record {
     Record::Layout { members: BTreeMap::new(), regions: 0 }
 }
 
-fn raw(record: &Record) -> RawRecord {
+pub(crate) fn raw(record: &Record) -> RawRecord {
     (record.key(), record.encode())
 }

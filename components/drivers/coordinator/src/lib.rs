@@ -49,6 +49,7 @@ pub mod kind;
 pub mod layout;
 mod leader;
 pub mod leadership;
+pub mod lost_quorum;
 pub mod machine;
 mod member_requests;
 mod meta;

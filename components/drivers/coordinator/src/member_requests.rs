@@ -14,7 +14,7 @@ use proto::{pdpb, remote};
 use types::{KeyRange, NewRegionIds, RegionDescriptor, SafePoints, Timestamp};
 
 use crate::error::CoordinatorError;
-use crate::request::{Change, Reply, Request};
+use crate::request::{Change, IdBatch, Reply, Request};
 use crate::routing::PAGE_REGIONS;
 use crate::store_info::{StoreHealth, StoreView};
 use crate::view::View;
@@ -100,6 +100,10 @@ fn begin(coordinator: &Coordinator, asked: Asked) -> Result<Pending, Coordinator
             coordinator.request(Change::Configure { settings: vec![(name, value)], reply: end.reply(done) });
         }
         Asked::RemoveStore(id) => coordinator.request(Change::RemoveStore { store: id.into(), reply: end.reply(done) }),
+        Asked::BanStore(id) => coordinator.request(Change::BanStore { store: id.into(), reply: end.reply(done) }),
+        Asked::AllocateIds(count) => {
+            coordinator.request(Change::AllocateIds { count, reply: end.reply(|ids: IdBatch| Told::LastId(ids.last)) });
+        }
         Asked::Timestamps(count) => {
             coordinator
                 .request(Request::Timestamps { count, reply: end.reply(|last: Timestamp| Told::Timestamp(last.0)) });

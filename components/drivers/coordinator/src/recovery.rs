@@ -44,7 +44,7 @@ const BLOCKS_BEHIND_TOLD: u64 = 2;
 const BLOCKS_BEHIND_MET: u64 = 1000;
 
 /// How far ahead of the clock and of every bound that was told the timestamps go on, in milliseconds.
-const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
+pub(crate) const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 
 /// What one store says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

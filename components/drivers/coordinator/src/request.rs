@@ -141,6 +141,13 @@ pub enum Change {
         /// Told when it is gone.
         reply: Reply<()>,
     },
+    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay.
+    BanStore {
+        /// The store.
+        store: StoreId,
+        /// Told when it is gone, also if it was unknown or gone before.
+        reply: Reply<()>,
+    },
     /// A store that leaves looks empty: it is gone, if it still leaves and is empty when this is carried out.
     BuryStore {
         /// The store.
@@ -338,6 +345,7 @@ impl Change {
             Self::AllocateIds { reply, .. } => reply.answer(Err(error)),
             Self::PutStore { reply, .. } | Self::DecideKind { reply, .. } => reply.answer(Err(error)),
             Self::LoseStore { reply, .. }
+            | Self::BanStore { reply, .. }
             | Self::RestoreStore { reply, .. }
             | Self::Configure { reply, .. }
             | Self::PauseScheduler { reply, .. }

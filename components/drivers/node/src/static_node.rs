@@ -198,6 +198,11 @@ impl StaticNode {
         &self.routing.store
     }
 
+    /// The member's network and timers, for the driver of a recovery.
+    pub fn links(&self) -> (Arc<dyn Network>, Timers) {
+        (Arc::clone(&self.routing.network), self.routing.timers.clone())
+    }
+
     /// Reads that the leaders serve.
     pub fn reader(&self) -> &Reader {
         &self.reader

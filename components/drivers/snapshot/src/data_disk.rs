@@ -15,6 +15,9 @@ use crate::files::Result;
 /// The reserve: a file of so many bytes that were never written.
 const NAME: &str = "RESERVE";
 
+/// The mark of a banned store. The file is empty, so a full disk takes it too.
+const BANNED: &str = "BANNED";
+
 /// What a block counts in a file's metadata, however large the file system's own blocks are.
 const BLOCK_BYTES: u64 = 512;
 
@@ -60,6 +63,15 @@ fn allocate(mut file: File, bytes: u64) -> io::Result<()> {
 impl Disk for DataDisk {
     fn space(&self) -> Option<DiskSpace> {
         space_of(&statvfs(&self.directory).ok()?)
+    }
+
+    fn mark_banned(&self) -> io::Result<()> {
+        File::create(self.directory.join(BANNED))?;
+        File::open(&self.directory)?.sync_all()
+    }
+
+    fn is_banned(&self) -> bool {
+        self.directory.join(BANNED).exists()
     }
 
     fn reserved(&self) -> u64 {

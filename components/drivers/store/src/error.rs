@@ -4,7 +4,7 @@ use apply::ApplyError;
 use engine::EngineError;
 use region::RegionError;
 use snapshot::FilesError;
-use types::{ErrorCode, RegionId};
+use types::{ErrorCode, RegionId, StoreId};
 
 /// Why a store cannot start or go on.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +44,15 @@ pub enum StoreError {
         /// Why, and what to do.
         cause: String,
     },
+    /// A recovery has given the store up (U3).
+    #[error(
+        "store {store} is banned: its cluster was recovered without it; keep its data if they may hold lost writes, and start a \
+         store with an empty directory in its place (docs/backup.md)"
+    )]
+    Banned {
+        /// The store.
+        store: StoreId,
+    },
     /// A thread could not be started.
     #[error("a thread of the store could not be started: {0}; raise the limit of processes")]
     Thread(std::io::Error),
@@ -70,6 +79,7 @@ impl StoreError {
             Self::Panic { .. } => ErrorCode("RY-STORE-005"),
             Self::Thread(_) => ErrorCode("RY-STORE-006"),
             Self::SystemRegion { .. } => ErrorCode("RY-STORE-007"),
+            Self::Banned { .. } => ErrorCode("RY-STORE-008"),
         }
     }
 }

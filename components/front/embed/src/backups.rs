@@ -70,7 +70,7 @@ impl Store {
         operation(async move { backup::import(&cluster?, &mut records, 0, None).await })
     }
 
-    fn new_run(&self) -> Run {
+    pub(crate) fn new_run(&self) -> Run {
         if self.0.timer.is_some() {
             return Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
         }

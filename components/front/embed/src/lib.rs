@@ -36,6 +36,7 @@ pub mod layer;
 pub mod network;
 pub mod parts;
 mod raw;
+pub mod recovery;
 pub mod settings;
 mod snapshot_sender;
 pub mod store;

@@ -61,6 +61,14 @@ pub trait Receiver: Send + Sync + 'static {
     /// A connection to or from a store was refused, because that store belongs to another cluster.
     fn other_cluster(&self, _: StoreId, _: ClusterId) {}
 
+    /// Whether a recovery has banned a store. Its streams end then (U3).
+    fn is_banned(&self, _: StoreId) -> bool {
+        false
+    }
+
+    /// A store has refused a stream, because it has banned this store. May block.
+    fn banned_by(&self, _: StoreId) {}
+
     /// Messages to a store get lost just now. Reported at most once in each
     /// [`unreachable_interval`](crate::TransportConfig::unreachable_interval).
     fn unreachable(&self, store: StoreId);
@@ -88,6 +96,9 @@ pub trait AddressResolver: Send + Sync + 'static {
     fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>>;
 }
 
+/// The words by which a store learns of its ban.
+pub(crate) const IS_BANNED: &str = "is banned: the cluster was recovered without it";
+
 /// A store's instance was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InstanceError {
@@ -104,6 +115,9 @@ pub enum InstanceError {
         /// The instance that it came with.
         came: InstanceId,
     },
+    /// A recovery has given the store up (U3).
+    #[error("store {0} {IS_BANNED}")]
+    Banned(StoreId),
     /// What is remembered could not be read or written.
     #[error("instance of store {store} cannot be checked: {cause}")]
     Unavailable {
@@ -112,6 +126,17 @@ pub enum InstanceError {
         /// Why.
         cause: String,
     },
+}
+
+impl InstanceError {
+    /// Compares the instance with which a store comes to the remembered one.
+    pub(crate) fn compare(store: StoreId, known: InstanceId, came: InstanceId) -> Result<(), Self> {
+        match known {
+            InstanceId::BANNED => Err(Self::Banned(store)),
+            _ if known == came => Ok(()),
+            _ => Err(Self::Changed { store, known, came }),
+        }
+    }
 }
 
 /// Remembers the instance of each store from its first contact on (D14).

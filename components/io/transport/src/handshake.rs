@@ -159,7 +159,9 @@ impl From<Refused> for Status {
             Refused::Version(_) | Refused::Cluster { .. } | Refused::Store { .. } | Refused::Kind(_) => {
                 Self::failed_precondition(text)
             }
-            Refused::Instance(InstanceError::Changed { .. }) => Self::permission_denied(text),
+            Refused::Instance(InstanceError::Changed { .. } | InstanceError::Banned(_)) => {
+                Self::permission_denied(text)
+            }
             Refused::Instance(InstanceError::Unavailable { .. }) => Self::unavailable(text),
         }
     }

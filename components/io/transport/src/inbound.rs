@@ -10,6 +10,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::StoreId;
 
+use crate::collaborators::InstanceError;
 use crate::frames::Frames;
 use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
@@ -57,10 +58,10 @@ impl Inbound {
     pub(crate) async fn serve_urgent(&self, mut frames: Frames, from: StoreId, remote: &str) {
         let take = |batch: Batch| {
             if self.stream_delivers(from, &batch) {
-                take_batch(&self.shared, from, batch);
-            } else {
-                self.shared.metrics.count_refused("stream_stalled");
+                return take_batch(&self.shared, from, batch);
             }
+            self.shared.metrics.count_refused("stream_stalled");
+            Ok(())
         };
         let end = match self.urgent.begin(from) {
             Some(session) => take_batches(&mut frames, session, take).await.err().map(Status::from),
@@ -160,21 +161,28 @@ impl From<End> for Status {
     }
 }
 
-async fn take_batches(incoming: &mut impl Batches, mut session: Session, take: impl Fn(Batch)) -> Result<(), End> {
+async fn take_batches(
+    incoming: &mut impl Batches,
+    mut session: Session,
+    take: impl Fn(Batch) -> Result<(), Status>,
+) -> Result<(), End> {
     loop {
         let next = tokio::select! {
             next = incoming.next_batch() => next.map_err(End::Broken)?,
             () = session.replaced() => return Err(End::Replaced),
         };
         let Some(batch) = next else { return Ok(()) };
-        runtime::wakes::together(|| take(batch));
+        runtime::wakes::together(|| take(batch)).map_err(End::Broken)?;
     }
 }
 
-fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) {
+fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) -> Result<(), Status> {
+    if shared.collaborators.receiver.is_banned(from) {
+        return Err(Refused::from(InstanceError::Banned(from)).into());
+    }
     if shared.is_blocked(from) {
         shared.metrics.count_refused("blocked");
-        return;
+        return Ok(());
     }
     for signal in signals::take(&mut batch) {
         match signal {
@@ -195,4 +203,5 @@ fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) {
             }
         }
     }
+    Ok(())
 }

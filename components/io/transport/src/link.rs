@@ -19,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use types::StoreId;
 
+use crate::collaborators::IS_BANNED;
 use crate::dial::{Dial, DialError, within};
 use crate::frames::{Frames, Purpose};
 use crate::lane::Lane;
@@ -110,6 +111,10 @@ impl Link {
 
     /// A store may be away for days: the 1st, 2nd, 4th, 8th failure and so on are worth a warning.
     fn tell_failure(&self, error: &DialError, failures: u64, pause: Duration) {
+        if matches!(error, DialError::Ended(status) if status.message().ends_with(IS_BANNED)) {
+            let (receiver, by) = (Arc::clone(&self.shared.collaborators.receiver), self.store);
+            tokio::task::spawn_blocking(move || receiver.banned_by(by));
+        }
         let (to_store, next_try_in_ms) = (self.store.0, pause.as_millis() as u64);
         if failures.is_power_of_two() {
             slog::warn!(self.shared.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,

@@ -55,6 +55,16 @@ impl Receiver for LocalStore {
         Ok(())
     }
 
+    fn is_banned(&self, other: StoreId) -> bool {
+        self.get().is_some_and(|store| store.is_banned(other))
+    }
+
+    fn banned_by(&self, other: StoreId) {
+        if let Some(store) = self.get() {
+            store.hear_of_ban(other);
+        }
+    }
+
     fn unreachable(&self, to: StoreId) {
         if let Some(store) = self.get() {
             store.unreachable(to);
@@ -67,7 +77,7 @@ impl InstanceCheck for LocalStore {
         let unavailable = |cause: String| InstanceError::Unavailable { store, cause };
         let local = self.get().ok_or_else(|| unavailable("this store is starting or stopping".to_owned()))?;
         let known = local.remember_instance(store, came).map_err(|error| unavailable(error.to_string()))?;
-        if known == came { Ok(()) } else { Err(InstanceError::Changed { store, known, came }) }
+        InstanceError::compare(store, known, came)
     }
 }
 

@@ -76,6 +76,7 @@ pub mod hash;
 mod overlay;
 mod pending;
 pub mod round;
+mod tail;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod testing;
@@ -89,3 +90,4 @@ pub use entry::holds_commands;
 pub use hash::hash_region;
 pub use pending::{MAX_BATCH_BYTES, MAX_BATCH_CHANGES};
 pub use round::{Applied, ApplyRound, ApplyTask, RoundOutcome, Truncation, Written};
+pub use tail::execute_tail;

@@ -56,6 +56,8 @@ struct Neighbour {
     silent_ticks: u32,
     /// Ticks for which the neighbour still counts as heard (P9).
     heard_for: u32,
+    /// The age of this process at the last heartbeat.
+    heard_at: Option<u64>,
     needs_us: bool,
     takes_no_heartbeats: bool,
     /// The newest support, with the time of the heartbeat that renewed it last.
@@ -164,6 +166,7 @@ impl Neighbours {
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
         (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, heartbeat.needs_you);
+        neighbour.heard_at = Some(self.age());
         if !heartbeat.hears_you {
             return None;
         }
@@ -239,6 +242,12 @@ impl Neighbours {
         let stores = self.stores.lock();
         let silent = stores.get(&store).filter(|neighbour| self.presence_of(neighbour) == Presence::Silent);
         silent.map(|neighbour| neighbour.silent_ticks)
+    }
+
+    /// The time since a store's last heartbeat, or less; `None` if this process knows of no heartbeat.
+    pub fn since_heartbeat(&self, store: StoreId) -> Option<Duration> {
+        let heard_at = self.stores.lock().get(&store)?.heard_at?;
+        Some(self.timing.tick * u32::try_from(self.age() - heard_at).unwrap_or(u32::MAX))
     }
 
     fn presence_of(&self, neighbour: &Neighbour) -> Presence {

@@ -187,6 +187,10 @@ pub struct Vitals {
     pub leaderless: BTreeSet<u64>,
     /// For how long each store has been silent that shares a region with this one; zero for a store that is not missed.
     pub silence_ms: BTreeMap<u64, u64>,
+    /// How many of its replicas a recovery has stopped, and not removed yet.
+    pub cordoned: u64,
+    /// The stores that a recovery has banned.
+    pub banned: BTreeSet<u64>,
     /// The age of the oldest unfinished round of a poller or of the log writer.
     pub hangs_ms: u64,
     /// The mean of the recent writes of the log.

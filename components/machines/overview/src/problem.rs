@@ -58,6 +58,8 @@ kinds! {
     AwaitsCopies = "awaits-copies",
     /// Keys can be neither read nor written.
     NoQuorum = "no-quorum",
+    /// Replicas wait for a recovery to go on.
+    RecoveryUnfinished = "recovery-unfinished",
     /// Regions have waited for a merge for long, and do not serve.
     RegionsFrozen = "regions-frozen",
     /// Regions have a leader and take no write.
@@ -208,6 +210,22 @@ fn name(word: &str, ids: &BTreeSet<u64>) -> String {
     }
     let last = parts.pop().unwrap_or_default();
     if parts.is_empty() { format!("{word} {last}") } else { format!("{word}s {} and {last}", parts.join(", ")) }
+}
+
+/// The command that begins a recovery without these stores.
+fn recover(failed: &BTreeSet<u64>) -> String {
+    format!("`raftyard ctl recover --failed {}`", failed.iter().map(u64::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// A sentence for a quorum that silent stores have taken along. It names all silent stores, because a recovery needs all others.
+fn last_resort(poll: &Poll) -> String {
+    let silent: BTreeSet<u64> = poll.probes.silent.iter().map(|store| store.0).collect();
+    let are = agree(&silent, "store is", "stores are");
+    if silent.is_empty() {
+        String::new()
+    } else {
+        format!(" If the {are} lost for good, {} shows the way back.", recover(&silent))
+    }
 }
 
 fn capital(text: &str) -> String {

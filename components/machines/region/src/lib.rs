@@ -36,6 +36,7 @@
 //! | `range` | splits, merges, the range guard | `Range` | `LeaderRange` |
 //! | `members` | changes of members, removal | `Members` | `LeaderMembers` |
 //! | `consistency` | comparing the replicas | `Consistency` | |
+//! | `recovery` | cordoned and stranded peers | `Recovery` | |
 //! | `lease` | fortification and the read lease | `Lease` | `LeaderLease` |
 //! | `requests` | writes and reads that wait | `Requests` | `LeaderRequests` |
 //! | `sleep` | which ticks the peer needs | `Sleep` | |
@@ -54,6 +55,7 @@ mod log;
 mod machine;
 mod members;
 mod range;
+mod recovery;
 mod requests;
 mod sleep;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
     "deadlock.proto",
     "eraftpb.proto",
     "errorpb.proto",
@@ -24,6 +24,7 @@ const FILES: [&str; 20] = [
     "raftyard/coordinator.proto",
     "raftyard/log.proto",
     "raftyard/members.proto",
+    "raftyard/recovery.proto",
     "raftyard/remote.proto",
     "raftyard/transport.proto",
     "raftyard/txn.proto",

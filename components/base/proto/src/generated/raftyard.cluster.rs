@@ -4,7 +4,7 @@ pub struct Question {
     /// The caller's cluster; 0 if it knows none.
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    #[prost(oneof = "question::Kind", tags = "2, 3, 10")]
+    #[prost(oneof = "question::Kind", tags = "2, 3, 10, 11")]
     pub kind: ::core::option::Option<question::Kind>,
 }
 /// Nested message and enum types in `Question`.
@@ -20,11 +20,14 @@ pub mod question {
         /// Of an embedded member.
         #[prost(message, tag = "10")]
         Request(super::super::remote::Request),
+        /// Of the driver of a recovery. Any open store answers it, with or without a coordinator.
+        #[prost(message, tag = "11")]
+        Recovery(super::super::recovery::Request),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
-    #[prost(oneof = "answer::Kind", tags = "1, 2, 10")]
+    #[prost(oneof = "answer::Kind", tags = "1, 2, 10, 11")]
     pub kind: ::core::option::Option<answer::Kind>,
 }
 /// Nested message and enum types in `Answer`.
@@ -37,6 +40,8 @@ pub mod answer {
         Meet(super::Meet),
         #[prost(message, tag = "10")]
         Response(super::super::remote::Response),
+        #[prost(message, tag = "11")]
+        Recovery(super::super::recovery::Response),
     }
 }
 /// The question had no effect.

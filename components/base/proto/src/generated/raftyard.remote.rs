@@ -3,7 +3,7 @@
 pub struct Request {
     #[prost(
         oneof = "request::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub kind: ::core::option::Option<request::Kind>,
 }
@@ -60,11 +60,16 @@ pub mod request {
         AdvanceGc(u64),
         #[prost(message, tag = "19")]
         Barrier(super::Barrier),
+        /// For a recovery (U7). The first one gives `last_id`: the last of so many.
+        #[prost(uint32, tag = "20")]
+        AllocateIds(u32),
+        #[prost(uint64, tag = "21")]
+        BanStore(u64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Response {
-    #[prost(oneof = "response::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "response::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub kind: ::core::option::Option<response::Kind>,
 }
 /// Nested message and enum types in `Response`.
@@ -91,6 +96,8 @@ pub mod response {
         Timestamp(u64),
         #[prost(message, tag = "10")]
         SafePoints(super::SafePoints),
+        #[prost(uint64, tag = "11")]
+        LastId(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -54,6 +54,11 @@ pub(super) fn tell(shared: &Shared, other: Option<&Meet>) -> Meet {
 }
 
 fn hear(shared: &Shared, meet: &mut Meet) -> Result<bool, HostedError> {
+    if shared.store().is_some_and(|store| store.is_banned(meet.store_id.into())) {
+        return Err(HostedError::Roster {
+            cause: format!("it is of store {}, which a recovery has banned", meet.store_id),
+        });
+    }
     let roster = meet.roster.take().map(Roster::from_message).transpose()?;
     Ok(shared.change(|state| state.known.hear(meet, roster.as_ref())))
 }

@@ -49,6 +49,7 @@ pub use self::roster::{Entry, Roster};
 pub use self::shared::{Jobs, Surroundings};
 use self::shared::{Shared, State};
 pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal};
+pub(crate) use self::wire::{answer_recovery, within};
 use crate::{Coordinator, member_requests};
 
 /// A store's part of the hosted coordinator. Clones are the same. No function blocks, except [`new`](Self::new).
@@ -92,6 +93,8 @@ impl Hosted {
         let cluster = self.0.read(|state| state.known.cluster()).unwrap_or_default();
         let answer = match question.kind {
             Some(question::Kind::Meet(meet)) => meeting::answer(&self.0, meet),
+            // The store compares the clusters itself, because a driver begins without an id.
+            Some(question::Kind::Recovery(request)) => return answer_recovery(self.0.store(), request),
             _ if question.cluster_id != cluster.0 => {
                 refusal(Code::OtherCluster, format!("this store is not in cluster {}", question.cluster_id))
             }

@@ -89,7 +89,7 @@ impl Roster {
     }
 
     /// Takes all that is newer in another roster of the same cluster.
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         assert_eq!(self.cluster, other.cluster, "rosters of different clusters are never merged");
         let age = |region: &RegionDescriptor| (region.epoch.version, region.epoch.conf_ver);
         if age(&other.system) > age(&self.system) {
@@ -143,7 +143,7 @@ impl Roster {
         self.to_message().encode_to_vec().into()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, HostedError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HostedError> {
         Self::from_message(cluster::Roster::decode(bytes).map_err(invalid)?)
     }
 }

@@ -3,11 +3,14 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use futures::future::{Either, select};
 use layer::{Executor, Reply};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Meet, Question, Refusal, answer};
-use types::StoreId;
+use proto::recovery;
+use store::StoreHandle;
+use types::{Responder, StoreId};
 
 use super::roster::Roster;
 
@@ -59,6 +62,18 @@ pub fn refusal(code: Code, reason: impl ToString) -> Answer {
     Answer { kind: Some(answer::Kind::Refusal(Refusal { code: code.into(), reason: reason.to_string() })) }
 }
 
+/// The answer of a store to the driver of a recovery.
+pub(crate) fn answer_recovery(store: Option<StoreHandle>, request: recovery::Request) -> Reply<Answer> {
+    let (sender, answer) = oneshot::channel();
+    if let Some(store) = store {
+        store.answer_recovery(
+            request,
+            Responder::new(move |result: Result<_, _>| drop(sender.send(Answer::from(result)))),
+        );
+    }
+    Box::pin(async move { Ok(answer.await.unwrap_or_else(|_| refusal(Code::Invalid, "the store is not open"))) })
+}
+
 /// Asks a question whose answer is a meet. The error is the cause in words.
 pub(super) async fn ask_for_meet(
     reply: Reply<Answer>,
@@ -74,7 +89,7 @@ pub(super) async fn ask_for_meet(
 }
 
 /// The result of a future; `None` if the time passes first.
-pub(super) async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     unless(executor.sleep_until(executor.now() + limit), future).await
 }
 

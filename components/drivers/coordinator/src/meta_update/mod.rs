@@ -66,6 +66,12 @@ impl MetaUpdate<'_> {
             Change::DecideKind { wish, reply } => reply.hold(self.kind_after(wish).map(|kind| self.set_kind(kind))),
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
+            Change::BanStore { store, reply } => {
+                if let Ok(record) = self.meta.live_store(store) {
+                    self.set_store(StoreRecord { state: StoreState::Tombstone, ..(**record).clone() });
+                }
+                reply.hold(Ok(()))
+            }
             Change::BuryStore { store, reply } => reply.hold(self.bury_store(at.now, store)),
             Change::RestoreStore { store, reply } => reply.hold(self.restore_store(store)),
             Change::Configure { settings, reply } => reply.hold(self.configure(settings)),

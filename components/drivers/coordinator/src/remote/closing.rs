@@ -59,6 +59,10 @@ impl Closing<'_> {
         // First, and also if a member is missing: that member may have closed the counter just before it died.
         let mut counter = self.swap(Some(NO_COUNTER), NO_COUNTER).await?;
         if !is_closed(&counter) {
+            // A recovery may have brought back an older counter, or none. The cluster must not get a second decision (U7).
+            if self.link.hosted.roster().is_some() && !planted!("counter-left-open") {
+                return Err("the coordinator has no leader".to_owned());
+            }
             let next_id = match &counter {
                 Some(open) => IdCounter::decode(open).map_err(|error| error.to_string())?.0,
                 None => self.ids.first_id(self.member.store()),

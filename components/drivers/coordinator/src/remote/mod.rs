@@ -11,7 +11,7 @@
 //! - The agent takes orders only from the leader that its member follows (C12).
 //! - Only the member's tasks hold its store. A [`Cluster`] and an oracle do not keep the member open.
 //!
-//! Reading order: `open`, `life`, `closing`, `agent`; then `cluster` and `oracle`; below them `link`, `mailbox` and `wire`.
+//! Reading order: `open`, `life`, `closing`, `agent`; then `cluster`, `oracle` and `recovery`; below them `link`, `mailbox` and `wire`.
 
 mod agent;
 mod closing;
@@ -21,8 +21,10 @@ mod link;
 mod mailbox;
 mod open;
 mod oracle;
+mod recovery;
 mod wire;
 
 pub use self::cluster::{Cluster, MemberInfo, MemberState, RouteInfo};
 pub use self::open::{Replicas, open_member};
+pub use self::recovery::recovery_surroundings;
 pub use crate::hosted::Jobs;

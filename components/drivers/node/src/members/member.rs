@@ -25,10 +25,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::{RegionLog, StoreIdent};
 use parking_lot::Mutex;
+use prost::Message;
+use proto::cluster::{Answer, question};
+use proto::members::ClusterQuestion;
 use slog::{Logger, error, warn};
 use store::{StoreError, StoreHandle};
 use types::limits::INITIAL_LOG_TERM;
-use types::{ClusterId, InstanceId, Peer, PeerRole, RequestError, StoreId};
+use types::{ClusterId, InstanceId, Peer, PeerRole, RequestError, Responder, StoreId};
 
 use super::agreement::{Difference, Setup};
 use super::network::AskResponder;
@@ -75,9 +78,18 @@ pub struct Card {
 }
 
 impl Card {
-    /// The other members that it knows of.
+    /// The stores that a recovery has banned (U3).
+    fn banned(&self) -> impl Iterator<Item = StoreId> + '_ {
+        self.met.keys().copied().filter(|other| self.has_banned(*other))
+    }
+
+    fn has_banned(&self, other: StoreId) -> bool {
+        self.met.get(&other) == Some(&InstanceId::BANNED)
+    }
+
+    /// The other members that it knows of. No member waits for a banned one.
     fn others(&self) -> impl Iterator<Item = StoreId> + '_ {
-        self.hosts.union(&self.named).copied().filter(|other| *other != self.ident.store)
+        self.hosts.union(&self.named).copied().filter(|other| *other != self.ident.store && !self.has_banned(*other))
     }
 
     /// Whether both are members of one cluster. One network may carry several.
@@ -114,7 +126,9 @@ impl Card {
     /// Whether it knows that the disk which voted under the other's id was another one.
     fn refuses(&self, other: &Self) -> bool {
         let id = other.ident.store;
+        // Two sides that have recovered without each other both go on.
         self.is_with(other)
+            && !other.has_banned(self.ident.store)
             && match self.met.get(&id) {
                 Some(met) => *met != other.ident.instance,
                 None => self.has_begun && other.is_new() && (!other.joins || self.hosts.contains(&id)),
@@ -178,7 +192,8 @@ impl Member {
         let (store, named) = (&self.0.store, self.0.named.clone());
         let mut hosts = store.hosts();
         hosts.retain(|host| *host == self.id() || store.instance_of(*host).is_some() || has_voter(store, *host));
-        let met = hosts.union(&named).filter_map(|other| Some((*other, store.instance_of(*other)?))).collect();
+        let known = hosts.union(&named).copied().chain(store.banned());
+        let met = known.filter_map(|other| Some((other, store.instance_of(other)?))).collect();
         Card { ident: store.ident(), hosts, named, met, has_begun: self.has_begun(), joins: self.0.joins }
     }
 
@@ -300,10 +315,11 @@ impl Member {
         if self.is_refused() || self.goes_by_roster() {
             return true;
         }
+        self.adopt_bans(cards);
         let own = self.card();
         let with: Vec<&Card> = cards.iter().filter(|card| own.is_with(card)).collect();
         if let Some(by) = with.iter().find(|card| card.refuses(&own)) {
-            self.refuse(by.ident.store);
+            self.refuse_by(by);
             return true;
         }
         let accepted: Vec<&Card> = with.into_iter().filter(|card| !own.refuses(card)).collect();
@@ -324,6 +340,30 @@ impl Member {
         self.remember(&[own.ident]);
         self.0.status.set(State::Met);
         missing.is_empty()
+    }
+
+    /// A member that joins takes over the bans of its cluster. As a leader it needs them to replace the banned members.
+    fn adopt_bans(&self, cards: &[Card]) {
+        if !self.0.joins || self.has_begun() {
+            return;
+        }
+        let own = self.card();
+        let banned =
+            cards.iter().filter(|card| own.is_with(card) && own.knows(card.ident.store)).flat_map(Card::banned);
+        let new: Vec<_> = banned.filter(|store| *store != self.id() && !own.has_banned(*store)).collect();
+        if !new.is_empty() {
+            // A store that cannot write this down has failed, and says so itself.
+            let _ = self.0.store.adopt_bans(&new);
+        }
+    }
+
+    fn refuse_by(&self, other: &Card) {
+        if other.has_banned(self.id()) {
+            self.0.status.set(State::Banned(self.id()));
+            self.0.store.hear_of_ban(other.ident.store);
+        } else {
+            self.refuse(other.ident.store);
+        }
     }
 
     fn remember(&self, met: &[StoreIdent]) {
@@ -351,15 +391,30 @@ impl Member {
 /// A member of a cluster with `replicas`.
 impl Member {
     /// Answers a question that has come by [`Network::ask`](super::Network::ask). Does not block. The answer is `Invalid` if the
-    /// member was opened without `replicas`.
+    /// member was opened without `replicas`, unless a recovery asks.
     pub fn answer(&self, question: Sealed<Bytes>, responder: AskResponder) {
         let (from, question) = question.unseal();
         let refusal = match self.0.status.coordination() {
             _ if self.is_refused() => RequestError::ServerIsBusy { reason: "the member is refused by its cluster" },
             Some(coordination) => return coordination.answer(self, from, question, responder),
-            None => RequestError::Invalid { reason: format!("store {} runs without Config::replicas", self.id()) },
+            None => match self.recovery_request(from, question) {
+                Some(request) => {
+                    let give =
+                        |result: Result<_, _>| responder.respond(Ok(Answer::from(result).encode_to_vec().into()));
+                    return self.0.store.answer_recovery(request, Responder::new(give));
+                }
+                None => RequestError::Invalid { reason: format!("store {} runs without Config::replicas", self.id()) },
+            },
         };
         responder.respond(Err(refusal));
+    }
+
+    /// The request in a question of a recovery's driver, if a known disk asks.
+    fn recovery_request(&self, from: StoreIdent, question: Bytes) -> Option<proto::recovery::Request> {
+        match ClusterQuestion::decode(Sealed::received(from, question).open(self.store())?).ok()?.question?.kind? {
+            question::Kind::Recovery(request) => Some(request),
+            _ => None,
+        }
     }
 
     /// The address of another member, by the roster.
@@ -439,7 +494,10 @@ pub fn introduce(members: &[Member]) {
 }
 
 fn exchange_cards(members: &[Member]) {
-    let cards: Vec<Card> = members.iter().map(Member::card).collect();
+    let cards = || members.iter().map(Member::card).collect::<Vec<_>>();
+    let before = cards();
+    members.iter().for_each(|member| member.adopt_bans(&before));
+    let cards = cards();
     let setups = members.iter().map(|member| Some(member.setup().clone()));
     let told: Vec<_> = cards.iter().cloned().zip(setups).collect();
     members.iter().for_each(|member| member.compare(&told));
@@ -448,7 +506,7 @@ fn exchange_cards(members: &[Member]) {
     for (member, card) in members.iter().zip(&cards) {
         match cards.iter().find(|other| other.refuses(card)) {
             _ if member.is_refused() => {}
-            Some(by) => member.refuse(by.ident.store),
+            Some(by) => member.refuse_by(by),
             None => drop(present.insert(member.id(), (member, card))),
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
+use store::StoreError;
 use types::StoreId;
 
 use super::coordination::Coordination;
@@ -41,6 +42,8 @@ pub(super) enum State {
     Refused { store: StoreId, by: StoreId },
     /// It was created with other settings than another member.
     Disagrees { store: StoreId, other: StoreId, difference: String },
+    /// A recovery has given it up.
+    Banned(StoreId),
     /// Its network does not take it.
     TurnedAway(String),
 }
@@ -146,6 +149,7 @@ impl State {
             Self::Disagrees { store, other, difference } => {
                 Some(Error::Disagreement { store: store.0, other: other.0, difference: difference.clone() })
             }
+            Self::Banned(store) => Some(StoreError::Banned { store: *store }.into()),
             Self::TurnedAway(reason) => Some(Error::Config(reason.clone())),
             Self::Met | Self::Waits { .. } => None,
         }

@@ -104,7 +104,7 @@ fn make(
     refuse_foreign_state(engines, matches!(content, Content::Data(_)))?;
     let mut log_batch = LogBatch::default();
     for (region, peer) in regions.iter().zip(peers) {
-        log_batch.ops.extend(birth_records(region.id, peer));
+        log_batch.ops.extend(birth_records(region, peer));
     }
     if let Content::System { roster, .. } = content {
         // Before both writes: an earlier release must open no store with a system peer (C1).

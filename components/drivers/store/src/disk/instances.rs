@@ -1,25 +1,50 @@
 //! The instance ids of other stores, which are remembered for ever (D14).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use engine::{Durability, LogBatch, LogEngine, LogOp};
 use parking_lot::{Mutex, RwLock};
-use types::{InstanceId, StoreId};
+use types::{InstanceId, StoreId, planted};
 
 /// What is remembered of other stores: which life of each was met first.
 pub(crate) struct Instances {
     known: RwLock<BTreeMap<StoreId, InstanceId>>,
     /// Held while some are written, so that of two lives that come at once one is remembered. Readers do not wait for that.
     writing: Mutex<()>,
+    /// Spares each message the lock, in a cluster that never had a recovery.
+    has_bans: AtomicBool,
 }
 
 impl Instances {
     pub(crate) fn new(known: impl IntoIterator<Item = (StoreId, InstanceId)>) -> Self {
-        Self { known: RwLock::new(known.into_iter().collect()), writing: Mutex::new(()) }
+        let known: BTreeMap<_, _> = known.into_iter().collect();
+        let has_bans = AtomicBool::new(known.values().any(|instance| *instance == InstanceId::BANNED));
+        Self { known: RwLock::new(known), writing: Mutex::new(()), has_bans }
     }
 
     pub(crate) fn get(&self, store: StoreId) -> Option<InstanceId> {
         self.known.read().get(&store).copied()
+    }
+
+    pub(crate) fn is_banned(&self, store: StoreId) -> bool {
+        self.has_bans.load(Ordering::Acquire) && self.get(store) == Some(InstanceId::BANNED)
+    }
+
+    /// Replaces the disks of these stores by one that no store has (U3). Durable when it returns.
+    pub(crate) fn ban(&self, stores: &[StoreId], log: &dyn LogEngine) -> engine::Result<()> {
+        let _writing = self.writing.lock();
+        // Before the ban: an earlier release would know nothing of the cordons that follow.
+        if !planted!("format-not-raised") {
+            log.raise_format()?;
+        }
+        if !planted!("ban-forgotten") {
+            let ops = stores.iter().map(|store| LogOp::PutInstance { store: *store, instance: InstanceId::BANNED });
+            log.write(LogBatch { ops: ops.collect() }, Durability::Synced)?;
+        }
+        self.known.write().extend(stores.iter().map(|store| (*store, InstanceId::BANNED)));
+        self.has_bans.store(true, Ordering::Release);
+        Ok(())
     }
 
     pub(crate) fn all(&self) -> BTreeMap<StoreId, InstanceId> {

@@ -9,6 +9,7 @@ mod layers;
 mod network;
 mod reads;
 mod records;
+mod recovery;
 mod replace;
 mod splits;
 mod system;
@@ -27,7 +28,7 @@ use region::{
 };
 use types::{
     Growth, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionEpoch, RegionId, RequestError,
-    RequestHeader, Responder, SplitPlan, StoreId, WriteResponder,
+    RequestHeader, Responder, SplitPlan, StoreId, WriteResponder, planted,
 };
 
 use crate::disk::DiskStatus;
@@ -237,6 +238,10 @@ impl StoreHandle {
         let Some(target) = self.region(into) else {
             return responder.respond(Err(RequestError::RegionNotFound { region: into }));
         };
+        if self.shared.lifecycle.cordons().cover(&target.descriptor) && !planted!("freezes-for-dead-target") {
+            return responder
+                .respond(Err(RequestError::ServerIsBusy { reason: "a recovery has cordoned the neighbour" }));
+        }
         let stores = target
             .descriptor
             .peers

@@ -23,7 +23,10 @@ impl StoreHandle {
         // A store that replays its logs, stops or hangs wants no leadership (B7). Its other pollers would still say yes.
         let unwanted =
             message.is_pre_transfer() && (self.state() != StoreState::Serving || self.shared.liveness.hangs());
-        if !here || bare_snapshot || unwanted || !self.deliver(message) {
+        // A connection may be older than the ban, and a request to absorb older than the cordon (U3, U4).
+        let is_barred = self.is_banned(message.from.store_id)
+            || matches!(&message.note, Some(Note::Absorb(source)) if self.shared.lifecycle.cordons().cover(&source.descriptor));
+        if !here || bare_snapshot || unwanted || is_barred || !self.deliver(message) {
             metrics.messages_dropped[kind].inc();
         }
     }
@@ -44,7 +47,9 @@ impl StoreHandle {
 
     /// Takes a liveness heartbeat or a response from another store. The response to a heartbeat leaves within this call.
     pub fn receive_signal(&self, signal: Signal) {
-        self.shared.liveness.receive(signal);
+        if !self.is_banned(signal.from) {
+            self.shared.liveness.receive(signal);
+        }
     }
 
     /// Judges a snapshot that another store offers, by its head: raft's message and its manifest. What it gives takes the

@@ -106,7 +106,7 @@ impl StoreHandle {
     }
 
     /// An idle store would not notice by itself that its log engine takes no more writes (D15).
-    fn fail_by_log(&self, error: EngineError) -> StoreError {
+    pub(super) fn fail_by_log(&self, error: EngineError) -> StoreError {
         self.shared.supervisor.fail(EngineError::Poisoned { engine: "log", cause: error.to_string() }.into());
         error.into()
     }

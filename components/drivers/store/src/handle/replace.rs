@@ -7,7 +7,8 @@ use super::StoreHandle;
 
 impl StoreHandle {
     /// Has a region live on store `to` instead of store `from`, under a peer id that the store asks for by itself. Only on the
-    /// leader's store. A region that does not live on `from` stays as it is.
+    /// leader's store. A region that does not live on `from` stays as it is, unless a recovery has banned `from`: the
+    /// region then gets the new member in place of the one that it has lost.
     ///
     /// Answers as [`change_members`](Self::change_members) does: when the new member has the data and votes, and the old one is
     /// gone. `ServerIsBusy` when there are no ids now.
@@ -29,7 +30,7 @@ impl StoreHandle {
             [Some(MemberChange::vote(new, to)), removal].into_iter().flatten().collect()
         };
         match (descriptor.peer_on(from).map(|peer| peer.id), new) {
-            (None, None) => responder.respond(Ok((*descriptor).clone())),
+            (None, None) if !self.is_banned(from) => responder.respond(Ok((*descriptor).clone())),
             (None, Some(new)) if new.role == PeerRole::Voter => responder.respond(Ok((*descriptor).clone())),
             (old, Some(new)) => self.change_members(region, epoch, changes(old, new.id), responder),
             (old, None) => {

@@ -24,11 +24,14 @@
 //!
 //! A snapshot, and a split for a peer without a log, are also refused below the region's floor (D13).
 //!
-//! A decision makes a first peer of the system region Creating, if the region never had a peer here (C2).
+//! A decision makes a first peer of the system region Creating, if the region never had a peer here (C2). A recovery does the same
+//! for a successor, and makes a drained Merging peer Leaving unless a target's log awaits it (U8).
 //!
 //! Splitting, Creating and Replacing end as Live, Leaving and Merging as Absent. If the keys of a snapshot are not free, the
 //! peer's state stays as it was. A restart reads the states from both engines, and continues unfinished operations
 //! (`restart`).
+
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +40,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, planted, successor};
 
+pub(super) use self::recovery::Holding;
 use super::ends::Ends;
 
 /// The state of a region's peer on this store.
@@ -100,6 +104,10 @@ pub(crate) struct Claim {
     generation: Generation,
     /// Whether the data in the ranges were found to differ from most others'.
     is_quarantined: bool,
+    /// Whether a target's log on this store has come to the entry that absorbs the region.
+    is_awaited: bool,
+    /// Whether the peer's own log has come to a merge whose source is gone (U10).
+    is_stranded: bool,
 }
 
 impl Claim {
@@ -111,7 +119,17 @@ impl Claim {
     ) -> Self {
         assert_eq!(state == PeerState::Absent, peer.is_none(), "only an absent claim has no peer");
         let ranges = ranges.into_iter().collect();
-        Self { state, peer, next_peer, ranges, revision: 0, generation: Generation(1), is_quarantined: false }
+        Self {
+            state,
+            peer,
+            next_peer,
+            ranges,
+            revision: 0,
+            generation: Generation(1),
+            is_quarantined: false,
+            is_awaited: false,
+            is_stranded: false,
+        }
     }
 
     pub(crate) fn peer(&self) -> Option<PeerId> {
@@ -362,7 +380,7 @@ impl Claims {
         if !claim.is_settled() || claim.peer != Some(peer) || claim.generation != generation {
             return false;
         }
-        claim.is_quarantined = false;
+        (claim.is_quarantined, claim.is_awaited, claim.is_stranded) = (false, false, false);
         let mut reserved = ranges.to_vec();
         // The ranges of a fenced peer are only partly cleared. The new snapshot must clear them too.
         if std::mem::replace(&mut claim.state, PeerState::Replacing) == PeerState::Fenced {
@@ -401,12 +419,14 @@ impl Claims {
         true
     }
 
-    /// Notes that S holds everything that the peer of a merged region applied.
-    pub(super) fn drained(&self, region: RegionId) {
+    /// Notes that S holds everything that the peer of a merged region applied. False if the peer is being removed by now.
+    pub(super) fn drained(&self, region: RegionId) -> bool {
         let mut inner = self.inner.lock();
         if let Some(PeerState::Merging { is_drained }) = inner.regions.get_mut(&region).map(|claim| &mut claim.state) {
             *is_drained = true;
+            return true;
         }
+        false
     }
 
     /// Gives a region the keys of another one, which has ended in it.
@@ -508,7 +528,7 @@ impl Claims {
         if let Some(claim) = inner.regions.get_mut(&region) {
             claim.state = PeerState::Absent;
             claim.peer = None;
-            claim.is_quarantined = false;
+            (claim.is_quarantined, claim.is_awaited, claim.is_stranded) = (false, false, false);
             claim.next_peer = claim.next_peer.max(next_peer);
             inner.set_ranges(region, Vec::new());
             inner.ends.close(region);

@@ -8,7 +8,7 @@
 //!
 //! A peer that has missed the merge hears of it from another store, and stays only while the neighbour's peer may need it.
 
-use region::{AbsorbRequest, Absorbed, Evidence, Note, RangeInput, RegionMessage, Yielded};
+use region::{AbsorbRequest, Absorbed, Drain, Evidence, Note, RangeInput, RegionMessage, Yielded};
 use slog::info;
 use types::{End, RangeChanges, planted};
 
@@ -30,13 +30,27 @@ impl Lifecycle {
         self.tell(self.claims.heir(target), RangeInput::Absorb(request));
     }
 
+    /// Has the source's peer end, because the target's log has come to the merge.
+    pub(super) fn drain(&self, Drain { region, ended, merged }: Drain) {
+        if self.claims.has_left(ended.region) && self.cordons().newest() > 0 && !planted!("target-waits-for-ever") {
+            // The target has nothing more to replay, so the store's start must not wait for it.
+            self.env.status.removed(region);
+            self.claims.strand(region);
+            return self.tell(region, RangeInput::SourceGone);
+        }
+        // Before the source is told: from its answer on, apply relies on its records.
+        self.claims.await_source(ended.region);
+        self.tell(ended.region, RangeInput::Yield { ended, to: region, merged: Some(merged) });
+    }
+
     /// Tells the neighbour that S holds everything that the source's peer has applied.
     pub(super) fn report_drained(&self, Yielded { region, to, is_quarantined }: Yielded) {
         // The region has nothing more to replay, so the store's start must not wait for it.
         self.env.status.removed(region);
         // Before the neighbour is told: it may absorb the source at once, and release the claim (D13).
-        self.claims.drained(region);
-        self.tell(to, RangeInput::Drained { source: region, is_quarantined });
+        if self.claims.drained(region) {
+            self.tell(to, RangeInput::Drained { source: region, is_quarantined });
+        }
     }
 
     /// Updates claims and table after apply has given a region's keys to its neighbour.

@@ -8,7 +8,8 @@
 //! - **Splits ([`splits`]) and merges ([`merges`])** replay from the raft log. Children start in the round of their
 //!   parent. A merged region's peer is removed after its neighbour has the keys.
 //!
-//! The first peers of the system region come from a decision outside the store ([`system`]).
+//! The first peers of the system region come from a decision outside the store ([`system`]). So do the steps of a
+//! [`recovery`] after a lost quorum.
 //!
 //! Several operations can be under way at once, and those that wait for a fence (D4) share one flush. Each operation
 //! reserves its key ranges from beginning to end, so two operations never touch the same keys.
@@ -23,6 +24,7 @@ mod early;
 mod ends;
 mod merges;
 mod offers;
+mod recovery;
 pub(crate) mod removal;
 mod replacement;
 pub(crate) mod restore;
@@ -34,23 +36,26 @@ mod system;
 mod uninitialized;
 mod worker;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use apply::arbiter::Arbiter;
 use crossbeam_channel::{Receiver, Sender, unbounded};
-use parking_lot::Mutex;
+use engine::meta;
+use parking_lot::{Mutex, RwLock};
 use region::{ApplySnapshot, ConsistencyEffect, Destroy, Input, RangeEffect, RangeInput, RegionConfig, RegionMessage};
-use types::{KeyRange, PeerId, RegionId};
+use types::{Cordons, KeyRange, PeerId, RegionId, planted};
 
 use self::early::EarlyVotes;
 use crate::disk::Watermark;
 use crate::env::Env;
+use crate::error::StoreError;
 use crate::liveness::Liveness;
-use crate::peer::{Ending, Next, Router};
+use crate::peer::{Ending, Next, Order, Receipt, RecoveryResponder, Router};
 use crate::regions::Regions;
 use crate::snapshots::Snapshots;
 
 pub(crate) use self::claims::{Claim, Claims, PeerState};
+pub(crate) use self::recovery::RecoveryTask;
 pub(crate) use self::splits::PendingSplit;
 pub(crate) use self::steps::{StateWriter, birth_records, clear, holds_keys, install};
 pub(crate) use self::worker::LifecycleWorker;
@@ -74,6 +79,10 @@ pub(crate) enum Task {
     /// Clears a range, if no region owns it by then. A split created the range for a child that this store may not
     /// have.
     Clear(KeyRange),
+    /// A request of a recovery.
+    Recover(Box<RecoveryTask>, RecoveryResponder),
+    /// Carries out an order of a recovery. The peer's machine has ended, and its writes are complete.
+    Retire(Box<Order>),
 }
 
 /// The store's claims, and the way into the lifecycle's queue.
@@ -93,6 +102,10 @@ pub(crate) struct Lifecycle {
     early: EarlyVotes,
     /// Held while a system peer is created, because a writer of S writes one batch at a time (D3).
     creation: Mutex<()>,
+    /// Only the worker changes them.
+    cordons: RwLock<Arc<Cordons>>,
+    /// The requests of a recovery whose orders may be under way.
+    receipts: Mutex<Vec<Weak<Receipt>>>,
 }
 
 impl Lifecycle {
@@ -104,9 +117,11 @@ impl Lifecycle {
         watermark: &Arc<Watermark>,
         snapshots: &Arc<Snapshots>,
         claims: Claims,
-    ) -> Self {
+    ) -> Result<Self, StoreError> {
         let (tasks, queue) = unbounded();
-        Self {
+        let cordons =
+            if planted!("ban-forgotten") { Cordons::default() } else { meta::read_cordons(&*env.engines.state)? };
+        Ok(Self {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
             router: Arc::clone(router),
@@ -119,7 +134,9 @@ impl Lifecycle {
             queue,
             early: EarlyVotes::new(env.config.region.capacities.early_votes),
             creation: Mutex::default(),
-        }
+            cordons: RwLock::new(Arc::new(cordons)),
+            receipts: Mutex::default(),
+        })
     }
 
     /// The claims, as apply asks them before it creates the child of a split (D11).
@@ -142,9 +159,7 @@ impl Lifecycle {
                 self.tell(source, RangeInput::Decline { freeze, evidence });
             }
             RangeEffect::Thawed(descriptor) => self.regions.change_descriptor(descriptor),
-            RangeEffect::Drain(region::Drain { region, ended, merged }) => {
-                self.tell(ended.region, RangeInput::Yield { ended, to: region, merged: Some(merged) });
-            }
+            RangeEffect::Drain(drain) => self.drain(drain),
             RangeEffect::Yielded(yielded) => return Some(Ending::Yield(yielded)),
             RangeEffect::Ended(end) => self.settle_ended(end),
             RangeEffect::Absorbed(absorbed) => self.finish_merge(&absorbed),
@@ -171,7 +186,10 @@ impl Lifecycle {
         let may_end = match &ending {
             // A snapshot claims the peer together with its keys, in its first step (D10).
             Ending::Replace(_) => true,
-            Ending::Remove(destroy) => self.claims.leaves(destroy.descriptor.id),
+            Ending::Remove(destroy) => {
+                !self.cordons().cover(&destroy.descriptor) && self.claims.leaves(destroy.descriptor.id)
+            }
+            Ending::Retire(_) => unreachable!("no effect of a machine retires its peer"),
             Ending::Yield(yielded) => self.claims.yields(yielded.region),
         };
         // Otherwise a split needs the peer and takes it over (D11). Later the peer is told to go again, and is removed with its
@@ -185,6 +203,7 @@ impl Lifecycle {
             Ending::Replace(apply) => self.push(Task::Replace(apply)),
             Ending::Remove(destroy) => self.push(Task::Remove(destroy)),
             Ending::Yield(yielded) => self.report_drained(yielded),
+            Ending::Retire(order) => self.push(Task::Retire(order)),
         }
     }
 

@@ -41,6 +41,10 @@ impl Lifecycle {
         }
         let ended =
             &sources::of_snapshot(self, message.region, descriptor.epoch.version, message.range_changes.ended());
+        let is_cordoned = |region| self.is_cordoned_source(region).unwrap_or(false);
+        if self.cordons().cover(&descriptor) || ended.iter().any(|source| is_cordoned(source.region)) {
+            return Err(refusal(RefusalKind::Later, "a recovery has cordoned its keys here"));
+        }
         if !self.claims.is_free_for(message.region, message.to.id, &descriptor.range, ended) {
             self.contest(message, &descriptor.range, ended);
             return Err(refusal(RefusalKind::Later, "the peer or its keys are not free for it here"));
@@ -65,7 +69,8 @@ impl Lifecycle {
     /// then (D10), with all of the data here.
     fn is_behind_its_log(&self, region: RegionId) -> Result<bool, EngineError> {
         // The state of a fenced peer is missing: what S may still hold of it says nothing.
-        if self.claims.state(region).0 != PeerState::Live {
+        // A stranded peer can apply no more (U10).
+        if self.claims.holding(region).is_none_or(|holding| holding.state != PeerState::Live || holding.is_stranded) {
             return Ok(false);
         }
         let (log, state) = (self.env.engines.log.region(region)?, meta::read_region(&*self.env.engines.state, region)?);

@@ -11,9 +11,8 @@
 //! written `gone` in one batch with the neighbour's new range.
 
 use engine::{Durability, Family, LogBatch, LogOp, StateBatch, StateRead, meta};
-use region::Destroy;
 use slog::info;
-use types::{EndedRegion, KeyRange, PeerId, RegionId, planted};
+use types::{EndedRegion, KeyRange, PeerId, RegionDescriptor, RegionId, planted};
 
 use super::sources::{Sources, record_end};
 use super::worker::{Context, Step};
@@ -45,7 +44,7 @@ enum Had {
     Nothing,
     /// Records and data, with the range that the peer's machine knew.
     Range(KeyRange),
-    /// The note `gone`, which apply has written for a merge.
+    /// The note `gone`, which a merge or a succession has written.
     Note,
 }
 
@@ -89,15 +88,24 @@ pub(super) struct Removal {
 }
 
 impl Removal {
-    pub(super) fn new(destroy: &Destroy, lifecycle: &Lifecycle) -> Self {
-        let Destroy { descriptor, peer, ended, .. } = destroy;
+    pub(super) fn new(
+        descriptor: &RegionDescriptor,
+        peer: PeerId,
+        ended: &[EndedRegion],
+        lifecycle: &Lifecycle,
+    ) -> Self {
         let had = if descriptor.peers.is_empty() { Had::Nothing } else { Had::Range(descriptor.range.clone()) };
-        Self::of(descriptor.id, *peer, had, lifecycle.claims.sources(descriptor.id, u64::MAX, ended))
+        Self::of(descriptor.id, peer, had, lifecycle.claims.sources(descriptor.id, u64::MAX, ended))
     }
 
     /// The removal of a peer whose keys belong to its neighbour now.
     pub(super) fn merged(region: RegionId, peer: PeerId) -> Self {
         Self::of(region, peer, Had::Note, Vec::new())
+    }
+
+    /// The removal of a peer whose keys belong to its successors now (U8).
+    pub(super) fn succeeded(region: RegionId, peer: PeerId, lifecycle: &Lifecycle) -> Self {
+        Self::of(region, peer, Had::Note, lifecycle.claims.sources(region, u64::MAX, &[]))
     }
 
     fn of(region: RegionId, peer: PeerId, had: Had, ended: Vec<EndedRegion>) -> Self {
@@ -115,6 +123,7 @@ impl Removal {
 
     fn begin(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let lifecycle = context.lifecycle;
+        self.sources.spare_cordoned(lifecycle)?;
         let Some(sources) = self.sources.gather(lifecycle, self.region) else { return Ok(Step::Blocked) };
         // The children of these peers' splits must exist first (D9): without the parent's log, no replay could create
         // them.

@@ -72,6 +72,14 @@ impl Replacement {
     fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
         let apart = planted!("merged-end-apart");
+        let cordons = lifecycle.cordons();
+        if cordons.cover(&self.apply.old)
+            || cordons.cover(&self.apply.descriptor)
+            || self.sources.spare_cordoned(lifecycle)?
+        {
+            lifecycle.snapshots.forget(region);
+            return Ok(self.give_up(lifecycle, "a recovery has cordoned its keys"));
+        }
         let sources = if apart { Some(Vec::new()) } else { self.sources.gather(lifecycle, region) };
         let Some(sources) = sources else { return Ok(Step::Blocked) };
         // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
@@ -92,12 +100,7 @@ impl Replacement {
                 &sources,
             );
         if !reserved {
-            warn!(lifecycle.env.logger, "snapshot given up: its keys are not free, or its data is gone";
-                "region_id" => region.0, "index" => index.0);
-            // Dropping the operation deletes the received files. The send fails if the region is gone, which then needs
-            // no new machine.
-            lifecycle.router.force_send(region, RaftMessage::Renew(self.apply.generation));
-            return Ok(Step::Ended);
+            return Ok(self.give_up(lifecycle, "its keys are not free, or its data is gone"));
         }
         let mut ends = StateBatch::default();
         for (source, _) in &sources {
@@ -113,6 +116,15 @@ impl Replacement {
         // fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
         // files (D6).
         Ok(if planted!("snapshot-unfenced") { Step::Done } else { Step::Fence })
+    }
+
+    /// Ends the operation before it has changed anything. Dropping the operation deletes the received files.
+    fn give_up(&self, lifecycle: &Lifecycle, reason: &str) -> Step {
+        let (region, index) = (self.apply.descriptor.id, self.apply.apply_state.applied);
+        warn!(lifecycle.env.logger, "snapshot given up: {reason}"; "region_id" => region.0, "index" => index.0);
+        // The send fails if the region is gone, which then needs no new machine.
+        lifecycle.router.force_send(region, RaftMessage::Renew(self.apply.generation));
+        Step::Ended
     }
 
     fn mark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {

@@ -12,6 +12,7 @@ use region::RangeInput;
 use types::{End, EndedRegion, Instant, PeerId, RegionId, planted};
 
 use super::Lifecycle;
+use crate::error::StoreError;
 
 /// The regions whose peers end with a snapshot of this version: those of the snapshot's list, and those that the store knows of.
 pub(super) fn of_snapshot(
@@ -43,6 +44,17 @@ pub(super) struct Sources {
 impl Sources {
     pub(super) fn new(ended: Vec<EndedRegion>) -> Self {
         Self { ended, asked_at: None }
+    }
+
+    /// Leaves the cordoned peers to the recovery (U4). Returns whether there was one.
+    pub(super) fn spare_cordoned(&mut self, lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+        let all = std::mem::take(&mut self.ended);
+        for ended in &all {
+            if !lifecycle.is_cordoned_source(ended.region)? {
+                self.ended.push(*ended);
+            }
+        }
+        Ok(self.ended.len() < all.len())
     }
 
     /// Returns the peers after all of them have ended and S holds everything that they applied. Until then asks them to

@@ -6,9 +6,9 @@ use apply::RegionApplier;
 use engine::{Durability, HardState, LogBatch, LogOp};
 use region::{Fortification, Input, RangeInput, Region, Restored, Role};
 use slog::info;
-use types::{RegionId, Responder, planted};
+use types::{PeerId, RegionDescriptor, RegionId, Responder, planted};
 
-use super::{Lifecycle, restore};
+use super::{Lifecycle, birth_records, restore};
 use crate::env::RegionView;
 use crate::error::StoreError;
 use crate::peer::{ApplyActor, Handover, RaftActor, TakeOver};
@@ -29,6 +29,19 @@ impl Lifecycle {
             self.regions.restore(view);
         }
         self.start(peer);
+        Ok(())
+    }
+
+    /// Starts a first peer of a region that no split has created. The region must be durable in S: a store does not start with such a
+    /// peer in L alone (D8).
+    pub(super) fn start_newborn(&self, region: &RegionDescriptor, peer: PeerId) -> Result<(), StoreError> {
+        self.env.engines.log.write(LogBatch { ops: birth_records(region, peer).into() }, Durability::Synced)?;
+        let restored = restore::from_engines(&self.env, region.id, self.claims.next_generation(region.id))?;
+        let born = self.new_peer(restored, None)?;
+        self.claims.lives(region.id, peer, region.range.clone());
+        // Before the start: the peer's first change of role updates the table's entry.
+        born.view.iter().for_each(|view| self.regions.show(view));
+        self.start(born);
         Ok(())
     }
 
@@ -82,6 +95,9 @@ impl Lifecycle {
         let mut region = Region::new(Arc::clone(&self.region_config), restored, log, &self.env.logger)?;
         if self.claims.is_quarantined(id) {
             region.begin_in_quarantine();
+        }
+        if self.cordons().cover(region.descriptor()) {
+            region.begin_cordoned();
         }
         region.join(Arc::clone(self.liveness.neighbours()), fortification);
         let descriptor = Arc::clone(region.descriptor());

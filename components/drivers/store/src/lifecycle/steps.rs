@@ -6,7 +6,7 @@ use engine::{
     Birth, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, WriterId, meta,
 };
 use snapshot::Received;
-use types::{ColumnFamily, KeyRange, PeerId, RegionId, Round};
+use types::{ColumnFamily, KeyRange, PeerId, RegionDescriptor, Round, Term};
 
 use crate::disk::{fence, read_round};
 use crate::error::StoreError;
@@ -45,12 +45,14 @@ impl StateWriter {
 }
 
 /// L's records of a peer that is born with its region, and durable in S already (D7).
-pub(crate) fn birth_records(region: RegionId, peer: PeerId) -> [LogOp; 2] {
+pub(crate) fn birth_records(descriptor: &RegionDescriptor, peer: PeerId) -> [LogOp; 2] {
+    let (region, mut hard_state) = (descriptor.id, HardState::BORN);
+    // Stores order the coordinator's leaders by term, so a successor's terms must lie above those of the lost region (U7).
+    if descriptor.is_system() {
+        hard_state.term = hard_state.term.max(Term(descriptor.epoch.version));
+    }
     let lifecycle = Lifecycle { peer: Some(peer), next_peer: PeerId(peer.0 + 1), birth: Birth::Bootstrap };
-    [
-        LogOp::PutLifecycle { region, lifecycle },
-        LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN },
-    ]
+    [LogOp::PutLifecycle { region, lifecycle }, LogOp::Append { region, peer, entries: Vec::new(), hard_state }]
 }
 
 /// Adds range tombstones to a batch. A crash may undo them like any other write (D6).

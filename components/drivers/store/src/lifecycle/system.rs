@@ -10,11 +10,11 @@
 //! The region has no keys, so no step can meet another operation of the lifecycle. So the caller's thread does the steps.
 
 use bytes::Bytes;
-use engine::{ApplyState, Durability, LogBatch, StateBatch, WriterId, meta};
+use engine::{ApplyState, StateBatch, WriterId, meta};
 use slog::info;
 use types::RegionDescriptor;
 
-use super::{Lifecycle, birth_records, restore};
+use super::Lifecycle;
 use crate::disk::{fence, read_round};
 use crate::error::StoreError;
 
@@ -25,31 +25,26 @@ impl Lifecycle {
         descriptor: RegionDescriptor,
         records: &[(Bytes, Bytes)],
     ) -> Result<(), StoreError> {
-        let (region, range, engines) = (descriptor.id, descriptor.range.clone(), &self.env.engines);
+        let (region, engines) = (descriptor.id, &self.env.engines);
         let Some(peer) = descriptor.peer_on(self.env.ident.store).map(|peer| peer.id) else { return Ok(()) };
         // Before the claim: a repetition then returns only when the peer is durable.
         let _one_writer = self.creation.lock();
-        if !self.claims.creates(region, peer) {
+        if self.cordons().cover(&descriptor) || !self.claims.creates(region, peer) {
             return Ok(());
         }
         // Before the batch, which any flush may make durable (C1).
         engines.log.raise_format()?;
         let round = read_round(&*engines.state, WriterId::Bootstrap)?.next();
         let mut batch = StateBatch::default();
-        meta::put_region(&mut batch, &meta::RegionState { descriptor, apply_state: ApplyState::BORN });
+        meta::put_region(
+            &mut batch,
+            &meta::RegionState { descriptor: descriptor.clone(), apply_state: ApplyState::BORN },
+        );
         meta::replace_records(&mut batch, region, records);
         batch.set_round(WriterId::Bootstrap, round);
         engines.state.write(&batch)?;
         fence(&*engines.state, &[(WriterId::Bootstrap, round)])?;
-        // After the fence: a store does not start with such a peer in L alone (D8).
-        engines.log.write(LogBatch { ops: birth_records(region, peer).into() }, Durability::Synced)?;
         info!(self.env.logger, "peer of the system region made"; "region_id" => region.0, "peer_id" => peer.0);
-        let restored = restore::from_engines(&self.env, region, self.claims.next_generation(region))?;
-        let born = self.new_peer(restored, None)?;
-        self.claims.lives(region, peer, range);
-        // Before the start: the peer's first change of role updates the table's entry.
-        born.view.iter().for_each(|view| self.regions.show(view));
-        self.start(born);
-        Ok(())
+        self.start_newborn(&descriptor, peer)
     }
 }

@@ -27,7 +27,10 @@ impl Lifecycle {
         let Some(range) = message.range.clone().filter(KeyRange::fits_a_region) else { return Ok(()) };
         // The largest id is refused, because no later peer could have a larger one.
         let possible = to.id.0 > 0 && to.id.0 < u64::MAX && region.0 > 0;
-        if !possible || message.from.store_id == to.store_id {
+        if !possible
+            || message.from.store_id == to.store_id
+            || self.cordons().cover_range(&range, message.epoch.version)
+        {
             return Ok(());
         }
         // An uninitialized peer would keep the decision out, and a majority of such peers could never elect a leader (C2). A

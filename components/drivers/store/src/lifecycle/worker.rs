@@ -6,13 +6,20 @@ use std::sync::Arc;
 use crossbeam_channel::Receiver;
 use engine::{StateBatch, WriterId};
 use slog::debug;
-use types::{Instant, Round};
+use types::{Instant, RequestError, Round};
 
+use super::recovery::Cordoning;
+use super::recovery::succession::Succession;
+use super::recovery::survey::Survey;
 use super::removal::Removal;
 use super::replacement::Replacement;
-use super::{Lifecycle, StateWriter, Task, clear};
+use super::{Lifecycle, RecoveryTask, StateWriter, Task, clear};
 use crate::disk::fence;
 use crate::error::StoreError;
+use crate::peer::RecoveryResponder;
+
+/// Most surveys at a time. Each one walks over all peers.
+const MAX_SURVEYS: usize = 16;
 
 /// The result of an operation's step.
 pub(super) enum Step {
@@ -50,6 +57,9 @@ impl Context<'_> {
 enum Kind {
     Removal(Removal),
     Replacement(Replacement),
+    Survey(Survey),
+    Cordoning(Cordoning),
+    Succession(Succession),
 }
 
 struct Operation {
@@ -118,11 +128,38 @@ impl LifecycleWorker {
                 return Ok(());
             }
             Task::Replace(apply) => Kind::Replacement(Replacement::new(*apply, &self.lifecycle)),
-            Task::Remove(destroy) => Kind::Removal(Removal::new(&destroy, &self.lifecycle)),
+            Task::Remove(destroy) => {
+                Kind::Removal(Removal::new(&destroy.descriptor, destroy.peer, &destroy.ended, &self.lifecycle))
+            }
             Task::RemoveMerged { region, peer } => Kind::Removal(Removal::merged(region, peer)),
+            Task::Retire(order) => Kind::Succession(Succession::new(order, &self.lifecycle)),
+            Task::Recover(task, responder) => match self.take_recovery(*task, responder)? {
+                Some(kind) => kind,
+                None => return Ok(()),
+            },
         };
         self.operations.push_back(Operation { kind, waits: false });
         Ok(())
+    }
+
+    /// Returns the operation for a request of a recovery, unless the request needs none.
+    fn take_recovery(&mut self, task: RecoveryTask, responder: RecoveryResponder) -> Result<Option<Kind>, StoreError> {
+        let mut context = Context { lifecycle: &self.lifecycle, writer: &mut self.writer };
+        let surveys = self.operations.iter().filter(|operation| matches!(operation.kind, Kind::Survey(_)));
+        match task {
+            RecoveryTask::Survey(_) if surveys.count() >= MAX_SURVEYS => {
+                responder.respond(Err(RequestError::ServerIsBusy { reason: "too many recoveries run at once" }));
+            }
+            RecoveryTask::Survey(asked) => {
+                return Ok(Some(Kind::Survey(Survey::new(asked, responder, self.lifecycle.env.clock.now()))));
+            }
+            RecoveryTask::Cordon(version, keys) => {
+                return Ok(Cordoning::begin(&mut context, version, keys, responder)?.map(Kind::Cordoning));
+            }
+            RecoveryTask::Orders(orders) => self.lifecycle.take_orders(orders, responder)?,
+            RecoveryTask::Job(job) => responder.respond(Ok(job()?)),
+        }
+        Ok(None)
     }
 
     /// Does one step of an operation. False when the operation is blocked.
@@ -131,6 +168,9 @@ impl LifecycleWorker {
         let step = match &mut self.operations[at].kind {
             Kind::Removal(removal) => removal.step(&mut context)?,
             Kind::Replacement(replacement) => replacement.step(&mut context)?,
+            Kind::Survey(survey) => survey.step(&self.lifecycle)?,
+            Kind::Cordoning(cordoning) => cordoning.step(&self.lifecycle),
+            Kind::Succession(succession) => succession.step(&mut context)?,
         };
         match step {
             Step::Done => {}

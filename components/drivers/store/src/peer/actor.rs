@@ -1,11 +1,12 @@
 //! The contents of a peer's two mailboxes, and their messages.
 
 use apply::{ApplyTask, RegionApplier, Truncation};
-use region::{Apply, Effect, Input, MembersEffect, Pace, Region, RegionError, Role, RoleChange};
+use region::{Apply, Effect, Finding, Input, MembersEffect, Pace, Region, RegionError, Role, RoleChange};
 use runtime::system::Actor;
-use types::{Generation, Instant, RegionId};
+use types::{Generation, Instant, RegionId, Responder};
 
 use super::deferred::Deferred;
+use super::order::Order;
 use super::rest::{RebuildResponder, Rest, TakeOver};
 use super::unwritten::Charge;
 use crate::regions::{RegionTable, Share, Stopwatch};
@@ -26,6 +27,10 @@ pub(crate) enum RaftMessage {
     /// The region knows that its log is compacted. The deleted part may leave L when the compaction is durable in S
     /// (D5).
     Compacted(Truncation),
+    /// A recovery asks how the peer stands (U5).
+    Examine(Responder<Option<Finding>>),
+    /// A recovery ends the peer, if the peer is still as the order says (U8, U9).
+    Retire(Box<Order>),
 }
 
 impl RaftMessage {
@@ -108,6 +113,14 @@ impl RaftActor {
     pub(crate) fn shed_cache(&mut self) {
         if let Machine::Runs(region) = &mut self.machine {
             region.shed_cache();
+        }
+    }
+
+    /// See [`Region::examine`]. A resting peer is unsettled.
+    pub(crate) fn examine(&mut self) -> Result<Finding, RegionError> {
+        match &mut self.machine {
+            Machine::Runs(region) => region.examine(),
+            Machine::Rests(_) => Ok(Finding::Unsettled),
         }
     }
 

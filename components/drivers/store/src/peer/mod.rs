@@ -10,11 +10,13 @@
 
 mod actor;
 mod deferred;
+mod order;
 mod rest;
 mod router;
 mod unwritten;
 
 pub(crate) use self::actor::{ApplyActor, ApplyMessage, RaftActor, RaftMessage};
+pub(crate) use self::order::{Order, Receipt, RecoveryResponder};
 pub use self::rest::RebuildResponder;
 pub(crate) use self::rest::{Ending, Handover, Next, TakeOver};
 pub(crate) use self::router::{Router, Undelivered};

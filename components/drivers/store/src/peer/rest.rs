@@ -17,10 +17,12 @@ use region::{
 };
 use types::{Generation, LogIndex, PeerId, ReadyNumber, RegionId, Responder};
 
+use super::order::Order;
+
 /// Told the new `RawNode`'s generation; `None` when the region is not here, or the store stops before it begins.
 pub type RebuildResponder = Responder<Option<Generation>>;
 
-/// Why a machine has ended by itself. The lifecycle does the rest.
+/// Why a machine has ended. The lifecycle does the rest.
 pub(crate) enum Ending {
     /// A snapshot replaces the peer's log and state (D10).
     Replace(Box<ApplySnapshot>),
@@ -28,6 +30,8 @@ pub(crate) enum Ending {
     Remove(Box<Destroy>),
     /// Another region gets the keys (D13).
     Yield(Yielded),
+    /// A recovery has ended the peer (U8, U9).
+    Retire(Box<Order>),
 }
 
 /// The next step after the engines have completed the writes of the last `RawNode`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::polling::mark_poller;
-use region::{Answer, Completion, Effect, Input, RangeInput, Request, StoreInput};
+use region::{Answer, Completion, Effect, Finding, Input, RangeInput, Region, Request, StoreInput};
 use runtime::system::Handler;
 use types::{Instant, RegionId, RequestError, planted};
 
@@ -115,7 +115,28 @@ impl RaftPoller {
                 actor.add_charge(charge);
                 self.take(actor, input)?;
             }
-            RaftMessage::Input(input) => self.take(actor, input)?,
+            RaftMessage::Input(input) => {
+                // Each start and each cordon is followed by an inspection.
+                let may_change_cordon = match &input {
+                    Input::Completed(_, Completion::Applied { changes, .. }) => !changes.is_empty(),
+                    other => matches!(other, Input::Inspect(_)),
+                };
+                self.take(actor, input)?;
+                // Before the next input: a peer that has absorbed cordoned keys must not serve them (U4).
+                let is_outdated =
+                    |region: &Region| self.lifecycle.cordons().cover(region.descriptor()) != region.is_cordoned();
+                if may_change_cordon && actor.running().is_some_and(is_outdated) {
+                    actor.rest(self.regions.table(), &mut self.effects).plan(Next::Renew);
+                }
+            }
+            RaftMessage::Examine(responder) => responder.respond(Some(actor.examine()?)),
+            RaftMessage::Retire(order) => {
+                if actor.examine()? == Finding::Leaderless
+                    && actor.running().is_some_and(|region| self.lifecycle.claim_retiring(region, &order))
+                {
+                    actor.rest(self.regions.table(), &mut self.effects).plan(Next::End(Ending::Retire(order)));
+                }
+            }
             RaftMessage::Compacted(truncation) => self.watermark.defer(truncation),
             RaftMessage::Rebuild(responder) => {
                 if actor.running().is_some() {

@@ -35,6 +35,9 @@ pub(crate) struct Recovered {
 /// Reads and checks both engines, and finishes what a crash interrupted.
 pub(crate) fn recover(engines: &Engines, logger: &Logger) -> Result<Recovered, StoreError> {
     let ident = read_ident(engines)?;
+    if engines.disk.is_banned() {
+        return Err(StoreError::Banned { store: ident.store });
+    }
     // First: an interrupted snapshot or removal leaves engines that seem to contradict each other (D8).
     let finished = finish(engines, logger)?;
     let mut states: BTreeMap<RegionId, meta::RegionState> =
@@ -121,7 +124,7 @@ fn adopt<'a>(
         let Some(peer) = peer.map(|peer| peer.id) else {
             return Err(refuse(region, "it is in the state engine and not in the log engine".to_owned()));
         };
-        batch.ops.extend(birth_records(region, peer));
+        batch.ops.extend(birth_records(descriptor, peer));
     }
     if !batch.is_empty() {
         engines.log.write(batch, Durability::Synced)?;

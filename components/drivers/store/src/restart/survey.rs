@@ -32,12 +32,17 @@ pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     }
     let regions = meta::read_regions(&*engines.state)?.into_iter().map(|region| region.descriptor);
     let regions: Vec<RegionDescriptor> = regions.collect();
+    let largest_id = largest_id(engines, &regions)?.max(ident.store.0);
+    Ok(Some(Survey { ident, told: engines.log.told()?, largest_id, regions }))
+}
+
+/// The largest id of another store, a region or a peer that the engines and these regions name.
+pub(crate) fn largest_id(engines: &Engines, regions: &[RegionDescriptor]) -> Result<u64, StoreError> {
     let met = engines.log.instances()?.into_iter().map(|(store, _)| store.0);
     let in_log = engines.log.regions()?.into_iter().flat_map(ids_in_log);
     let gone = meta::read_gone(&*engines.state)?.into_iter().flat_map(|gone| [gone.region.0, gone.peer.0]);
     let in_state = regions.iter().flat_map(ids_in_state);
-    let largest_id = met.chain(in_log).chain(gone).chain(in_state).fold(ident.store.0, u64::max);
-    Ok(Some(Survey { ident, told: engines.log.told()?, largest_id, regions }))
+    Ok(met.chain(in_log).chain(gone).chain(in_state).fold(0, u64::max))
 }
 
 /// The next peer's id stands behind those of all peers that ever were here.

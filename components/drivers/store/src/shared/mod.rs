@@ -50,7 +50,7 @@ impl Shared {
         let snapshots = Arc::new(Snapshots::new(&env, &router, &disk, next_snapshot));
         let reads = Arc::new(Reads::new(&env, &regions, &router));
         let layers = Layers::new(&env, &regions, &router, &reads);
-        let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims));
+        let lifecycle = Arc::new(Lifecycle::new(&env, &regions, &router, &liveness, &watermark, &snapshots, claims)?);
         let supervisor = Arc::new(Supervisor::new(&env, &router, &reads, &layers));
         Ok(Self {
             env,

@@ -40,6 +40,7 @@ pub use coordinator_node::CoordinatorNode;
 pub use error::NodeError;
 pub use recovery::RecoverFrom;
 pub use store_node::StoreNode;
+pub use wire::GrpcWire;
 
 /// Draws the id of a new cluster.
 fn new_cluster_id() -> ClusterId {

@@ -18,14 +18,15 @@ use types::RequestError;
 const MAX_IDLE: usize = 1024;
 
 /// Carries questions to the main ports of servers.
-pub(super) struct GrpcWire {
+pub struct GrpcWire {
     security: Security,
     /// Only connections whose last question was answered. After a silence the address is dialled anew: another machine may have it.
     idle: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 
 impl GrpcWire {
-    pub(super) fn new(security: Security) -> Self {
+    /// A wire whose connections have this protection.
+    pub fn new(security: Security) -> Self {
         Self { security, idle: Arc::default() }
     }
 }

@@ -124,6 +124,8 @@ impl StatusSource for StoreStatus {
                 .iter()
                 .map(|(store, silence)| (store.0, silence.as_millis() as u64))
                 .collect(),
+            cordoned: self.store.cordoned() as u64,
+            banned: self.store.banned().iter().map(|store| store.0).collect(),
             hangs_ms: vitals.hangs_for.as_millis() as u64,
             log_write_ms: vitals.log_write.as_millis() as u64,
         })

@@ -198,9 +198,14 @@ impl PdClient {
 
     /// All stores that are not tombstones.
     pub async fn get_all_stores(&self) -> Result<Vec<metapb::Store>, PdError> {
+        self.list_stores(true).await
+    }
+
+    /// All stores, with or without the tombstones.
+    pub async fn list_stores(&self, exclude_tombstone_stores: bool) -> Result<Vec<metapb::Store>, PdError> {
         let answer = self
             .call("GetAllStores", |mut pd, header| async move {
-                let request = pdpb::GetAllStoresRequest { header: Some(header), exclude_tombstone_stores: true };
+                let request = pdpb::GetAllStoresRequest { header: Some(header), exclude_tombstone_stores };
                 pd.get_all_stores(request).await
             })
             .await?;

@@ -95,6 +95,14 @@ impl Receiver for Inbox {
         self.member.compare_cluster(store, cluster);
     }
 
+    fn is_banned(&self, other: StoreId) -> bool {
+        self.member.store().is_banned(other)
+    }
+
+    fn banned_by(&self, other: StoreId) {
+        self.member.store().hear_of_ban(other);
+    }
+
     fn unreachable(&self, store: StoreId) {
         self.member.store().unreachable(store);
     }
@@ -129,8 +137,7 @@ impl InstanceCheck for Inbox {
     /// Members meet before they send each other anything else, so a disk that is not known has not been met.
     fn check(&self, store: StoreId, came: InstanceId) -> Result<(), InstanceError> {
         match self.member.store().instance_of(store) {
-            Some(known) if known == came => Ok(()),
-            Some(known) => Err(InstanceError::Changed { store, known, came }),
+            Some(known) => InstanceError::compare(store, known, came),
             None => Err(InstanceError::Unavailable { store, cause: "the two members have not met yet".to_owned() }),
         }
     }

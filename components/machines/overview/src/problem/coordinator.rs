@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::StoreId;
 
-use super::{Kind, Problem, agree, count, name};
+use super::{Kind, Problem, agree, count, last_resort, name};
 use crate::hosting::{Clock, Mode};
 use crate::poll::Poll;
 
@@ -50,8 +50,9 @@ fn outage(poll: &Poll, error: &str) -> Problem {
     };
     let text = format!(
         "The coordinator has no leader. It needs most of its voters, on {}: {why}. Transactions and new clients wait, and no \
-         region is moved.",
-        name("store", &voters)
+         region is moved.{}",
+        name("store", &voters),
+        last_resort(poll)
     );
     Problem::new(Kind::CoordinatorLeaderless, text).of_stores(&voters)
 }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::StoreId;
 use types::range::HexKey;
 
-use super::{Kind, Problem, agree, capital, name};
+use super::{Kind, Problem, agree, capital, last_resort, name};
 use crate::answers::Region;
 use crate::census::{Census, is_missing};
 use crate::poll::{Doubt, Poll};
 use crate::quorum::Loss;
 
 pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
-    let mut problems = without_quorum(census);
+    let mut problems = without_quorum(poll, census);
     let (frozen, stalled) = (&census.frozen, &census.stalled);
     problems.extend(of_regions(Kind::RegionsFrozen, frozen, || {
         let is = agree(frozen, "is", "are");
@@ -34,7 +34,7 @@ fn of_regions(kind: Kind, regions: &BTreeSet<u64>, rest: impl FnOnce() -> String
 }
 
 /// One problem for all regions that lack a quorum for the same reason.
-fn without_quorum(census: &Census) -> Vec<Problem> {
+fn without_quorum(poll: &Poll, census: &Census) -> Vec<Problem> {
     let mut lost: BTreeMap<&Loss, BTreeSet<u64>> = BTreeMap::new();
     for (region, loss) in &census.lost {
         lost.entry(loss).or_default().insert(*region);
@@ -48,7 +48,8 @@ fn without_quorum(census: &Census) -> Vec<Problem> {
             Loss::NoLeader => ("the members elect no leader".to_owned(), BTreeSet::new()),
         };
         let have = agree(&regions, "has", "have");
-        let rest = || format!("{have} no quorum: {why}. The keys can be neither read nor written.");
+        let rest =
+            || format!("{have} no quorum: {why}. The keys can be neither read nor written.{}", last_resort(poll));
         Some(of_regions(Kind::NoQuorum, &regions, rest)?.of_stores(&stores))
     };
     lost.into_iter().filter_map(problem).collect()

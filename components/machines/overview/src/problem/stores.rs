@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, NAMED, Problem, name};
+use super::{Kind, NAMED, Problem, count, name, recover};
 use crate::answers::Store;
 use crate::poll::{Doubt, Poll};
 
@@ -86,6 +86,15 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     }
     if let Some(text) = certificate(&format!("store {id}"), now.certificate_expires_at, unix_ms) {
         add(Kind::CertificateExpires, text);
+    }
+    if let Some(vitals) = now.vitals.as_ref().filter(|vitals| vitals.cordoned > 0) {
+        let (replicas, command) = (count(vitals.cordoned, "replica"), recover(&vitals.banned));
+        add(
+            Kind::RecoveryUnfinished,
+            format!(
+                "A recovery has stopped {replicas} on store {id}, and has not ended: repeat {command} with its --accept."
+            ),
+        );
     }
     if !now.is_serving() {
         add(Kind::StoreNotServing, format!("Store {id} does not serve: its state is \"{}\".", now.state));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use types::cordon::CORDON_STEP;
 use types::{Peer, planted};
 
 use crate::plan::candidates::{Context, Unfit};
@@ -25,7 +26,11 @@ impl Context<'_> {
 
     /// Whether a region's repairs wait neither for limits nor for the reports of other regions.
     pub(crate) fn is_urgent(&self, region: &RegionReport) -> bool {
-        region.is_system() || self.policy.is_founding
+        // The successor of a recovery has the last copy of its keys (U9).
+        let is_last_copy = region.descriptor.epoch.version >= CORDON_STEP
+            && region.voters().count() == 1
+            && self.replicas(&region.descriptor.range) > 1;
+        region.is_system() || self.policy.is_founding || is_last_copy
     }
 
     /// Whether a store's labels let it take a new replica of a region.

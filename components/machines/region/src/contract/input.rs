@@ -135,6 +135,8 @@ pub enum RangeInput {
         /// Whether the neighbour's data differ from most others'.
         is_quarantined: bool,
     },
+    /// The answer to a [`Drain`](crate::Drain): a recovery has ended the neighbour's peer on this store. This peer is stranded (U10).
+    SourceGone,
     /// This peer of another region claims this peer's keys for that region.
     Contested(Peer),
     /// Compare the replicas. Ignored if the peer does not lead; ask again later.

@@ -99,3 +99,16 @@ pub enum Pace {
     /// Every tick.
     Awake,
 }
+
+/// What a recovery finds when it [examines](crate::Region::examine) a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// The peer has committed entries to apply first, or is about to end.
+    Unsettled,
+    /// The peer leads, and no change of its range is on the way.
+    Leads,
+    /// The peer knows no leader.
+    Leaderless,
+    /// Any other peer.
+    Settled,
+}

@@ -14,9 +14,9 @@ use prost::Message as _;
 use proto::log::{Admin, Command, EntryBatch, admin, command};
 use slog::info;
 use types::entry::{BOUNDARY_CONTEXT, GUARDED_ENTRY_VERSION, RECORDS_ENTRY_VERSION, context_of, version_of};
-use types::{CommandKind, EndedRegion, FrozenRegion, LogIndex, RangeChanges, RegionEpoch, Term};
+use types::{CommandKind, EndedRegion, FrozenRegion, LogIndex, RangeChanges, RegionEpoch, Term, planted};
 
-use super::Core;
+use super::{Core, PIECE_BYTES};
 use crate::contract::RegionError;
 
 /// Whether the commit index must be written down when it passes this entry.
@@ -43,6 +43,12 @@ pub(crate) fn absorbed_by(entry: &Entry) -> Option<(RegionEpoch, FrozenRegion)> 
     let Admin { kind: Some(admin::Kind::Absorb(absorb)), conf_ver } = batch.admin? else { return None };
     // A damaged entry is apply's to find.
     Some((RegionEpoch { conf_ver, version: batch.region_version }, absorb.try_into().ok()?))
+}
+
+/// The version under which a normal entry was proposed.
+fn proposed_version(entry: &Entry) -> Option<u64> {
+    let data = (entry.get_entry_type() == EntryType::EntryNormal).then(|| entry.data.clone())?;
+    Some(EntryBatch::decode(data).ok()?.region_version)
 }
 
 impl Core {
@@ -134,6 +140,30 @@ impl Core {
         if ended.last.0 > log.committed && log.match_term(ended.last.0, ended.last_term.0) {
             self.commit_up_to(ended.last);
         }
+    }
+
+    /// Whether the next unapplied change of range in the stored log is committed. Raises the commit index if the log proves that: a
+    /// leader proposes under the version that it has applied, so a later entry with a higher version is a proof (U5).
+    pub(crate) fn prove_next_change(&mut self) -> Result<bool, RegionError> {
+        let (mut low, mut change) = (self.apply_state().applied.next(), None);
+        let end = LogIndex(self.node.raft.raft_log.unstable.offset);
+        while low < end {
+            for entry in self.storage().read(low, end, PIECE_BYTES)? {
+                change = change.or(is_split(&entry).then_some(low));
+                low = low.next();
+                let Some(change) = change else { continue };
+                if change <= self.committed() {
+                    return Ok(true);
+                }
+                let is_proof =
+                    proposed_version(&entry) > Some(self.descriptor.epoch.version) && !planted!("proof-skipped");
+                if (is_proof || planted!("unproven-change-runs")) && !self.leads() {
+                    self.commit_up_to(change);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn commit_up_to(&mut self, index: LogIndex) {

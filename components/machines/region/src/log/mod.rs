@@ -239,8 +239,12 @@ impl Log {
 
     /// The held entry, at most once in a tick, and only after all entries before it are applied: they may decide about it.
     pub(crate) fn poll_held(&mut self, core: &Core) -> Option<LogIndex> {
-        let index = self.applies.held()?;
-        (core.apply_state().applied.next() == index && !core.is_removed() && self.applies.may_ask()).then_some(index)
+        self.applies.held().filter(|_| self.is_at_held(core) && !core.is_removed() && self.applies.may_ask())
+    }
+
+    /// Whether an entry is held back, and all entries before it are applied.
+    pub(crate) fn is_at_held(&self, core: &Core) -> bool {
+        self.applies.held() == Some(core.apply_state().applied.next())
     }
 
     /// Lets the held entry go to apply.

@@ -11,6 +11,7 @@ mod merges;
 mod messages;
 mod pre_transfer;
 mod ready;
+mod recovery;
 mod removal;
 mod requests;
 mod role;
@@ -34,6 +35,7 @@ use crate::lease::{LeaderLease, Lease};
 use crate::log::{LeaderLog, Log};
 use crate::members::{LeaderMembers, Members};
 use crate::range::{LeaderRange, Range};
+use crate::recovery::Recovery;
 use crate::requests::{LeaderRequests, Requests};
 use crate::sleep::Sleep;
 
@@ -45,6 +47,7 @@ pub struct Region {
     range: Range,
     members: Members,
     consistency: Consistency,
+    recovery: Recovery,
     lease: Lease,
     requests: Requests,
     sleep: Sleep,
@@ -104,6 +107,7 @@ impl Region {
             members: Members::new(&core, restored.invitation),
             range: Range::new(&core, restored),
             consistency: Consistency::default(),
+            recovery: Recovery::default(),
             lease: Lease::new(&core),
             requests: Requests::default(),
             sleep: Sleep::default(),

@@ -114,13 +114,15 @@ impl Region {
         Ok(())
     }
 
-    /// Whether the peer's own log holds entries that the peer knows to be committed and has not applied. A removed peer
+    /// Whether the peer's own log holds entries that the peer knows to be committed and has not applied. A removed or stranded peer
     /// applies nothing more.
     pub(super) fn is_behind_its_log(&self) -> bool {
         if planted!("split-skipped") {
             return self.election.is_replaying(&self.core);
         }
-        !self.core.is_removed() && self.core.apply_state().applied < self.core.committed()
+        !self.core.is_removed()
+            && !self.recovery.is_stranded()
+            && self.core.apply_state().applied < self.core.committed()
     }
 
     /// Ends a peer that must end, but not before it has applied all entries that it knows to be committed: one of them

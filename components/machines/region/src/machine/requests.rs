@@ -66,6 +66,7 @@ impl Region {
         if !self.lease.follows_fortified_leader(&self.core)
             || !self.is_sound_member()
             || self.consistency.is_quarantined()
+            || self.recovery.is_stranded()
         {
             return self.on_read(read, effects);
         }

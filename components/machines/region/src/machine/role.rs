@@ -75,7 +75,8 @@ impl Region {
     /// Whether the peer may campaign now. A peer whose state is missing, or differs from most others, never campaigns.
     pub(super) fn may_campaign(&self) -> bool {
         let trusted = !self.election.is_fenced() && !self.consistency.is_quarantined();
-        trusted && (self.core.raft().state == StateRole::Leader || self.log.allows_campaign(&self.core))
+        let can_serve = !self.recovery.is_cordoned() && !self.recovery.is_stranded();
+        trusted && can_serve && (self.core.raft().state == StateRole::Leader || self.log.allows_campaign(&self.core))
     }
 
     /// Begins a transfer, or refuses it.

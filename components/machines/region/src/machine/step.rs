@@ -15,7 +15,7 @@ impl Region {
     /// # Errors
     /// When the log cannot be read. The region must get no further input then.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        if self.has_ended() {
+        if self.has_ended() || !self.recovery.admits(&input) {
             self.refuse(input, effects);
             return Ok(());
         }
@@ -35,6 +35,7 @@ impl Region {
                 effects.push(Effect::Answer(Answer::Status(inspector, Box::new(self.status()))))
             }
         }
+        self.recovery.silence(effects);
         self.after_raft(effects)
     }
 
@@ -66,13 +67,14 @@ impl Region {
         if let Some(leader) = &mut self.leader {
             leader.lease.issue_read_lease(&self.core, &self.range, effects);
         }
+        self.recovery.silence(effects);
         // Last, because every step above may have given the peer a reason for ticks (Q1).
         self.wake_if_needed();
         self.assert_invariants();
         Ok(())
     }
 
-    /// Handles an input after the machine has ended. A request gets an answer, and a snapshot is declined. Everything else
+    /// Handles an input that the machine does not take. A request gets an answer, and a snapshot is declined. Everything else
     /// is dropped.
     fn refuse(&self, input: Input, effects: &mut Vec<Effect>) {
         if let Some(Input::Message(message)) = input.send_away(self.core.region(), effects)
@@ -159,6 +161,7 @@ impl Region {
             RangeInput::Dismiss => self.on_dismiss(effects),
             RangeInput::Yield { ended, to, merged } => self.on_yield(&ended, to, merged, effects),
             RangeInput::Drained { source, is_quarantined } => self.on_drained(source, is_quarantined, effects)?,
+            RangeInput::SourceGone => self.on_source_gone(effects),
             RangeInput::Contested(by) => self.members.on_contested(&self.core, by),
             RangeInput::CheckConsistency => self.on_check_consistency()?,
             RangeInput::Quarantine => self.inherit_quarantine(effects),

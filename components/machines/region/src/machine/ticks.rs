@@ -39,6 +39,7 @@ impl Region {
         // Before `settle_held`, which asks for the neighbour's end once in a tick.
         self.log.tick();
         self.settle_held(effects)?;
+        self.recovery.tick(&mut self.core);
         self.tick_members(effects)?;
         self.tick_removal(effects)?;
         self.tick_log(effects)?;

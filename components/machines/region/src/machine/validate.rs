@@ -80,7 +80,8 @@ impl Region {
         let fits = !self.core.is_removed() && install::descriptor_of(&self.core, message.get_snapshot()).is_some();
         require(fits, DropReason::BadSnapshot)?;
         // An older one would make raft acknowledge what is lost.
-        require(!self.is_fenced() || metadata.index >= self.core.last_index().0, DropReason::BadSnapshot)
+        let has_asked = self.is_fenced() || self.core.raft().pending_request_snapshot != raft::INVALID_INDEX;
+        require(!has_asked || metadata.index >= self.core.last_index().0, DropReason::BadSnapshot)
     }
 
     fn check_heartbeat(&self, message: &Message) -> Verdict {

@@ -49,14 +49,21 @@ pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, Path
     Ok(Json(bridge.query(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
 }
 
-/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server.
+/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server. A recovery adds `banned`, which skips
+/// the checks for a quorum (U7).
 pub(super) async fn leave(
     State(bridge): State<Bridge>,
     id: Result<Path<u64>, PathRejection>,
     wanted: Wanted,
 ) -> Answer {
     let store = StoreId(id?.0);
-    let is_lost = match wanted?.0.iter().find(|(word, _)| word == "force").map(|(_, value)| value.as_str()) {
+    let words = wanted?.0;
+    if words.iter().any(|(word, value)| word == "banned" && value == "true") {
+        bridge.ask(|reply| Change::BanStore { store, reply }).await?;
+        warn!(bridge.logger(), "a recovery has banned a store: its peers are replaced"; "store_id" => store.0);
+        return Ok(Json(json!("The store is set as Tombstone.")));
+    }
+    let is_lost = match words.iter().find(|(word, _)| word == "force").map(|(_, value)| value.as_str()) {
         None | Some("false") => false,
         Some("" | "true") => true,
         Some(other) => return Err(bad(format!("force is {other:?}: give true or false"))),

@@ -1,0 +1,107 @@
+//! A store's part in a recovery after a lost quorum: bans and cordons (U3, U4), [`survey`]s (U2, U5), and [`succession`]s (U8, U9).
+//!
+//! The lifecycle's worker takes all these requests. So no snapshot reserves keys, and no removal begins, between a check and its step.
+
+pub(super) mod succession;
+pub(super) mod survey;
+
+use std::sync::Arc;
+
+use engine::{Family, StateBatch, meta};
+use proto::recovery::{Orders, Response, Survey};
+use region::Input;
+use slog::warn;
+use types::{Cordons, KeySet, PeerId, RegionId, RequestError, Responder, planted};
+
+use super::worker::{Context, Step};
+use super::{Lifecycle, PeerState, Task};
+use crate::error::StoreError;
+use crate::peer::RecoveryResponder;
+
+const OUTBID: RequestError = RequestError::ServerIsBusy { reason: "another recovery has set a newer cordon" };
+
+/// A request of a recovery's driver.
+pub(crate) enum RecoveryTask {
+    Survey(Survey),
+    Cordon(u64, KeySet),
+    Orders(Orders),
+    /// Other work that may wait for an engine.
+    Job(Box<dyn FnOnce() -> Result<Response, StoreError> + Send>),
+}
+
+impl Lifecycle {
+    pub(crate) fn recover(&self, task: RecoveryTask, responder: RecoveryResponder) {
+        self.push(Task::Recover(Box::new(task), responder));
+    }
+
+    pub(crate) fn cordons(&self) -> Arc<Cordons> {
+        Arc::clone(&self.cordons.read())
+    }
+
+    /// See [`Claims::is_gone`](super::Claims::is_gone).
+    pub(crate) fn is_gone(&self, region: RegionId, peer: PeerId) -> bool {
+        self.claims.is_gone(region, peer)
+    }
+
+    /// Whether a merge's source may hold the last copy of lost keys. No snapshot or removal of its target may end it then (U4).
+    pub(super) fn is_cordoned_source(&self, region: RegionId) -> Result<bool, StoreError> {
+        let cordons = self.cordons();
+        if cordons.newest() == 0 || planted!("source-cleared") {
+            return Ok(false);
+        }
+        Ok(meta::read_descriptor(&*self.env.engines.state, region)?.is_some_and(|source| cordons.cover(&source)))
+    }
+
+    /// Whether orders are under way.
+    fn has_orders(&self) -> bool {
+        let mut receipts = self.receipts.lock();
+        receipts.retain(|receipt| receipt.strong_count() > 0);
+        !receipts.is_empty()
+    }
+}
+
+/// A cordon that is durable. Its answer waits for the snapshots and orders that had begun before it.
+pub(super) struct Cordoning {
+    keys: KeySet,
+    responder: Option<RecoveryResponder>,
+}
+
+impl Cordoning {
+    /// Sets a cordon, or refuses it.
+    pub(super) fn begin(
+        context: &mut Context<'_>,
+        version: u64,
+        keys: KeySet,
+        responder: RecoveryResponder,
+    ) -> Result<Option<Self>, StoreError> {
+        let lifecycle = context.lifecycle;
+        let mut cordons = Cordons::clone(&lifecycle.cordons());
+        if version <= cordons.newest() {
+            responder.respond(Err(OUTBID));
+            return Ok(None);
+        }
+        cordons.add(version, &keys);
+        let mut batch = StateBatch::default();
+        batch.put(Family::Meta, meta::cordons_key(), meta::encode_cordons(&cordons));
+        context.write(batch)?;
+        context.writer.fence()?;
+        warn!(lifecycle.env.logger, "a recovery has cordoned keys"; "version" => version, "ranges" => keys.ranges().count());
+        *lifecycle.cordons.write() = Arc::new(cordons);
+        // After the change, and before the answer: a peer finds the cordon before any message that is sent after the answer.
+        for region in lifecycle.claims.holdings().into_keys() {
+            lifecycle.router.force_send(region, Input::Inspect(Responder::new(drop)));
+        }
+        Ok(Some(Self { keys, responder: Some(responder) }))
+    }
+
+    pub(super) fn step(&mut self, lifecycle: &Lifecycle) -> Step {
+        let mut holdings = lifecycle.claims.holdings().into_values();
+        if lifecycle.has_orders()
+            || holdings.any(|holding| holding.state == PeerState::Replacing && holding.overlaps(&self.keys))
+        {
+            return Step::Blocked;
+        }
+        self.responder.take().into_iter().for_each(|responder| responder.respond(Ok(Response::default())));
+        Step::Ended
+    }
+}

@@ -1,0 +1,82 @@
+//! A coordinator in a process of its own, or pd-server, as a recovery asks it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::admin::AskError;
+use client::http::Method;
+use client::{PdClient, PdError};
+use coordinator::lost_quorum::{Directory, Listed};
+use futures::future::BoxFuture;
+use proto::metapb;
+use tokio::sync::OnceCell;
+use types::{KeyRange, RegionDescriptor, StoreId};
+
+use crate::ctl::{Cluster, CtlArgs, data};
+
+const PAGE_REGIONS: u32 = 1024;
+
+/// Connects at the first call. Stores that host their coordinator need none.
+pub(super) struct Outside {
+    args: CtlArgs,
+    cluster: Cluster,
+    pd: OnceCell<PdClient>,
+}
+
+impl Outside {
+    pub(super) fn new(args: &CtlArgs, cluster: &Cluster) -> Self {
+        Self { args: args.clone(), cluster: cluster.clone(), pd: OnceCell::new() }
+    }
+
+    async fn pd(&self) -> Result<&PdClient, String> {
+        self.pd
+            .get_or_try_init(|| data::connect(&self.args, Duration::from_secs(self.args.timeout)))
+            .await
+            .map_err(words)
+    }
+}
+
+impl Directory for Outside {
+    fn stores(&self) -> BoxFuture<'_, Result<Vec<Listed>, String>> {
+        let list = |store: metapb::Store| Listed {
+            store: store.id.into(),
+            is_removed: store.state() == metapb::StoreState::Tombstone,
+            address: store.address,
+        };
+        Box::pin(async move {
+            Ok(self.pd().await?.list_stores(false).await.map_err(words)?.into_iter().map(list).collect())
+        })
+    }
+
+    fn routes_from(&self, key: Bytes) -> BoxFuture<'_, Result<Vec<RegionDescriptor>, String>> {
+        Box::pin(async move {
+            let routes = self.pd().await?.scan_regions(&KeyRange::new(key, ""), PAGE_REGIONS).await.map_err(words)?;
+            Ok(routes.into_iter().map(|route| route.descriptor).collect())
+        })
+    }
+
+    fn allocate_ids(&self, count: u32) -> BoxFuture<'_, Result<Vec<u64>, String>> {
+        Box::pin(async move {
+            let pd = self.pd().await?;
+            match pd.alloc_ids(count).await {
+                // Some versions of pd-server know no batches.
+                Err(PdError::Answer { .. }) => futures::future::try_join_all((0..count).map(|_| pd.alloc_id())).await,
+                batch => batch.map(Vec::from_iter),
+            }
+            .map_err(words)
+        })
+    }
+
+    fn ban(&self, store: StoreId) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            match self.cluster.pd(Method::Delete, &format!("/store/{store}?force=true&banned=true"), None).await {
+                Ok(_) | Err(AskError::Refused { status: 404 | 410, .. }) => Ok(()),
+                Err(error) => Err(words(error)),
+            }
+        })
+    }
+}
+
+fn words(error: impl ToString) -> String {
+    error.to_string()
+}

@@ -1,0 +1,172 @@
+//! `raftyard ctl recover`: the way back after a lost quorum. This program is the driver.
+
+mod directory;
+
+use std::sync::Arc;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use client::layer::TokioExecutor;
+use coordinator::hosted::Destination;
+use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source, Surroundings, Timing, recover};
+use parking_lot::Mutex;
+use runtime::clock::{MonotonicClock, SystemWallClock};
+use serde_json::{Value, json};
+use server::node::GrpcWire;
+use tokio::runtime::Handle;
+use types::range::HexKey;
+use types::{KeyRange, StoreId};
+
+use self::directory::Outside;
+use super::keys::Notation;
+use super::output::{Output, Side, duration, list, table};
+use super::{Cluster, CtlArgs, CtlError};
+
+/// Most ranges in a table. JSON has all.
+const SHOWN_RANGES: usize = 50;
+
+/// The arguments of `recover`.
+#[derive(Clone, Debug, Args)]
+pub struct RecoverArgs {
+    /// The stores that are lost for good, such as 2,3. `raftyard ctl health` names them. All other stores must run.
+    #[arg(long, value_name = "IDS", required = true, value_delimiter = ',')]
+    failed: Vec<u64>,
+    /// Ban these stores for ever, and recover. Names the worst loss that you accept: the newest writes, an old replica, or all data
+    /// of some keys.
+    #[arg(long, value_name = "LOSS", value_parser = PossibleValuesParser::new(["newest", "old", "all"]).map(|name| loss(&name)))]
+    accept: Option<Loss>,
+}
+
+fn loss(name: &str) -> Loss {
+    [Loss::Newest, Loss::Old, Loss::All]
+        .into_iter()
+        .find(|loss| loss.to_string() == name)
+        .expect("clap has checked the name")
+}
+
+pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &RecoverArgs) -> Result<(), CtlError> {
+    let last_step = Mutex::new(String::new());
+    let around = Surroundings {
+        executor: Arc::new(TokioExecutor::new(Handle::current(), Arc::new(MonotonicClock::new()))),
+        wire: Arc::new(GrpcWire::new(args.security.open()?)),
+        seeds: args.pd.iter().map(Destination::at).collect(),
+        directory: Some(Arc::new(Outside::new(args, cluster))),
+        wall_clock: Arc::new(SystemWallClock),
+        tell: Arc::new(move |step| {
+            if std::mem::replace(&mut *last_step.lock(), step.to_owned()) != step {
+                eprintln!("{step} …");
+            }
+        }),
+        timing: Timing::default(),
+    };
+    let show = |recovery: &Recovery, is_done| {
+        output.show(&to_json(recovery, is_done), || told(recovery, is_done, output.keys))
+    };
+    match recover(around, wanted.failed.iter().copied().map(StoreId).collect(), wanted.accept).await {
+        Ok(recovery) => Ok(show(&recovery, recovery.is_needed && wanted.accept.is_some())?),
+        Err(error) => {
+            if let RecoverError::NotAccepted(plan) = &error {
+                show(plan, false)?;
+            }
+            Err(error.into())
+        }
+    }
+}
+
+fn to_json(recovery: &Recovery, is_done: bool) -> Value {
+    let source =
+        |source: Source| json!({ "store_id": source.store.map(StoreId::get), "loss": source.loss.to_string() });
+    let range = |range: &KeyRange, mut fields: Value| {
+        fields["start_key"] = HexKey(&range.start).to_string().into();
+        fields["end_key"] = HexKey(&range.end).to_string().into();
+        fields
+    };
+    json!({
+        "needed": recovery.is_needed,
+        "done": is_done,
+        "survivors": Vec::from_iter(recovery.survivors.iter().map(|store| store.0)),
+        "silence_ms": recovery.silence.map(|silence| silence.as_millis() as u64),
+        "loss": recovery.loss().map(|loss| loss.to_string()),
+        "coordinator": recovery.coordinator.map(source),
+        "lost": Vec::from_iter(recovery.lost.iter().map(|lost| range(&lost.range, source(lost.source)))),
+        "recovered": Vec::from_iter(recovery.recovered.iter().map(|keys| range(keys, json!({})))),
+        "stores_to_add": recovery.stores_to_add,
+    })
+}
+
+fn told(recovery: &Recovery, is_done: bool, keys: Notation) -> String {
+    if !recovery.is_needed {
+        return "All keys are served, so nothing was changed. `raftyard ctl store remove` takes a lost store out."
+            .to_owned();
+    }
+    let silence = recovery.silence.map(|silence| format!("; the others were last heard {} ago", duration(silence)));
+    let survivors = list(recovery.survivors.iter().map(ToString::to_string));
+    let mut lines =
+        vec![format!("survivors: {survivors}{}", silence.unwrap_or_default()), losses(recovery, keys), String::new()];
+    match recovery.loss() {
+        _ if is_done => lines.extend(next_steps(recovery, keys)),
+        Some(loss) => lines.extend([
+            "If a failed store can still start, and is not banned yet, start it instead: then nothing may be lost."
+                .to_owned(),
+            format!("Otherwise switch the failed stores off for good, and add: --accept {loss}"),
+        ]),
+        None => lines
+            .push("These stores are banned. To finish what is left of their recovery, add: --accept newest".to_owned()),
+    }
+    lines.join("\n")
+}
+
+fn losses(recovery: &Recovery, keys: Notation) -> String {
+    let row = |what: String, source: Source, texts: [&str; 3]| {
+        [
+            what,
+            source.store.map_or("nowhere".to_owned(), |store| format!("store {store}")),
+            texts[source.loss as usize].to_owned(),
+        ]
+    };
+    let of_settings =
+        ["newest: its last settings may be missing", "OLD: settings and rules are old", "ALL settings and rules"];
+    let of_keys = [
+        "newest: writes that only the failed stores had",
+        "OLD: all since this replica was left behind; deleted keys return",
+        "ALL",
+    ];
+    // The worst first, so that a cut table shows them.
+    let mut lost: Vec<&LostRange> = recovery.lost.iter().collect();
+    lost.sort_by_key(|lost| std::cmp::Reverse(lost.source.loss));
+    let coordinator = recovery.coordinator.map(|source| row("coordinator".to_owned(), source, of_settings));
+    let ranges = lost.iter().take(SHOWN_RANGES).map(|lost| row(span(&lost.range, keys), lost.source, of_keys));
+    let columns = [("range", Side::Left), ("from", Side::Left), ("loss", Side::Left)];
+    table(columns, coordinator.into_iter().chain(ranges).collect(), "no key is without a region") + &more(lost.len())
+}
+
+fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
+    let mut lines = vec!["All keys are served again. The failed stores are banned.".to_owned()];
+    if recovery.stores_to_add > 0 {
+        lines.push(format!(
+            "Regions lack replicas. New stores to start, with empty directories: {}.",
+            recovery.stores_to_add
+        ));
+    }
+    if !recovery.recovered.is_empty() {
+        let ranges = list(recovery.recovered.iter().take(SHOWN_RANGES).map(|range| span(range, keys)));
+        lines.push(
+            "If a backup has more than these ranges, use `raftyard ctl restore FOLDER --replace --from KEY --to KEY`:"
+                .to_owned(),
+        );
+        lines.push(ranges + &more(recovery.recovered.len()));
+    }
+    lines
+}
+
+fn span(range: &KeyRange, keys: Notation) -> String {
+    format!("[{}, {})", keys.start(&range.start), keys.end(&range.end))
+}
+
+fn more(ranges: usize) -> String {
+    if ranges > SHOWN_RANGES {
+        format!("\n… and {} more ranges: --json has all", ranges - SHOWN_RANGES)
+    } else {
+        String::new()
+    }
+}
