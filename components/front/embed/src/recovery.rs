@@ -43,7 +43,7 @@ impl Store {
     }
 
     fn drive_recovery(&self, failed: BTreeSet<StoreId>, accept: Option<Loss>) -> RecoveryOperation {
-        let around = recovery_surroundings(&self.node, self.cluster(), Arc::new(SystemWallClock), self.new_run().id);
+        let around = recovery_surroundings(&self.0.node, self.cluster(), Arc::new(SystemWallClock), self.new_run().id);
         Pending::new(lost_quorum::recover(around, failed, accept))
     }
 }
