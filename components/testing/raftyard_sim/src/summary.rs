@@ -20,6 +20,8 @@ pub(crate) struct Summary {
     simulated: Duration,
     /// How many regions ended in others.
     merges: u64,
+    /// How many regions recoveries have made.
+    successors: u64,
     /// Operators of schedulers that finished during the faults.
     scheduled: u64,
     /// How long it took.
@@ -38,6 +40,7 @@ impl Summary {
         self.undecided += report.undecided_registers;
         self.simulated += report.simulated;
         self.merges += report.merges;
+        self.successors += report.successors;
         self.scheduled += report.scheduled.iter().sum::<u64>();
         self.last_hash = report.hash;
     }
@@ -49,7 +52,7 @@ impl fmt::Display for Summary {
         let simulated = self.simulated.as_secs_f64();
         write!(
             f,
-            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} transactions, {} merges, {} moves of schedulers, {} events in {real:.1} s: {:.0} simulated seconds, \
+            "{} runs, {} failed; {:.2} simulated hours, {} operations, {} transactions, {} merges, {} successors, {} moves of schedulers, {} events in {real:.1} s: {:.0} simulated seconds, \
              {:.0} operations and {:.0} events per second",
             self.passed + self.failures,
             self.failures,
@@ -57,6 +60,7 @@ impl fmt::Display for Summary {
             self.operations,
             self.transactions,
             self.merges,
+            self.successors,
             self.scheduled,
             self.steps,
             simulated / real,

@@ -76,6 +76,7 @@ pub(crate) struct Failed {
     pub(crate) error: String,
     /// Whether a fault of the disk explains it.
     pub(crate) is_explained: bool,
+    pub(crate) is_banned: bool,
 }
 
 struct Inner {
@@ -459,9 +460,11 @@ impl StoreObserver for Life {
 
     fn store_failed(&self, error: &StoreError) {
         let Some(mut inner) = self.alive() else { return };
-        let failed = Failed { error: error.to_string(), is_explained: inner.has_faults && is_disk_trouble(error) };
+        let is_banned = matches!(error, StoreError::Banned { .. });
+        let is_explained = inner.has_faults && is_disk_trouble(error);
+        let failed = Failed { error: error.to_string(), is_explained, is_banned };
         self.cell.recorder.tell(self.cell.number, "failed", failed.error.clone());
-        let event = Event::Failed { error: failed.error.clone(), expected: failed.is_explained };
+        let event = Event::Failed { error: failed.error.clone(), expected: is_explained || is_banned };
         self.cell.recorder.observe(self.cell.store, event);
         inner.failed = Some(failed);
     }

@@ -12,6 +12,7 @@ use crate::call::{Call, CallId};
 use crate::cell::note_of;
 use crate::coordinator_node;
 use crate::guests::Host;
+use crate::node::Loss;
 use crate::observation::Event;
 use crate::session::{BREAK_AFTER, CONNECT_TIMEOUT, Step};
 use crate::simulation::{Due, Happening, Simulation, Wrong};
@@ -93,6 +94,9 @@ impl Simulation {
     /// A packet arrives.
     pub(crate) fn arrive(&mut self, packet: Packet) -> Result<(), Wrong> {
         let (at, now) = (packet.to.0, self.now);
+        if self.is_severed(packet.from, packet.to) {
+            return Ok(());
+        }
         if packet.to == self.clients_endpoint() {
             match packet.cargo {
                 Cargo::Reply { id, reply } => {
@@ -120,10 +124,13 @@ impl Simulation {
             Cargo::Welcome { from, instance, life, attempt } => {
                 self.welcome(packet.from, at, from, instance, life, attempt)
             }
-            Cargo::Refused { attempt } => {
-                let from = packet.from.0;
+            Cargo::Refused { attempt, is_banned } => {
+                let (from, by) = (packet.from.0, self.nodes[packet.from.0].store);
                 let asked =
                     self.nodes[at].running_mut().is_some_and(|running| running.session(from).is_connecting(attempt));
+                if asked && is_banned && self.nodes[at].loss == Some(Loss::Failed) {
+                    self.run(at, true, |running, _| running.stepper.handle().hear_of_ban(by))?;
+                }
                 if asked { self.lose_connection(at, from) } else { Ok(()) }
             }
             Cargo::Reset { ends } => {
@@ -188,7 +195,7 @@ impl Simulation {
                 let own = running.ident;
                 Cargo::Welcome { from: own.store, instance: own.instance, life: running.life.number, attempt }
             }
-            _ => Cargo::Refused { attempt },
+            running => Cargo::Refused { attempt, is_banned: running.is_some_and(|running| running.has_banned(store)) },
         };
         self.send(Duration::ZERO, Packet { from: Endpoint(at), to: from, cargo });
         Ok(())
@@ -228,7 +235,10 @@ impl Simulation {
         mut messages: Vec<Arc<RegionMessage>>,
     ) -> Result<(), Wrong> {
         messages.retain(|message| self.unheard != Some((message.region, message.to.store_id)));
+        let sender = self.nodes[from.0].store;
         let running = self.nodes[at].running().filter(|running| running.life.number == ends.1);
+        // The streams of a banned store end (U3).
+        let running = running.filter(|running| !running.has_banned(sender));
         let accepted = running.and_then(|running| running.accepted.get(&from.0)).filter(|(life, _)| *life == ends.0);
         let Some((_, instance)) = accepted.copied() else {
             self.send(Duration::ZERO, Packet { from: Endpoint(at), to: from, cargo: Cargo::Reset { ends } });

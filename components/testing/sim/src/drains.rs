@@ -44,7 +44,7 @@ impl Simulation {
     pub(crate) fn drain(&mut self, choice: u64, lasts: Duration) {
         let homes = self.homes();
         let is_free = self.draining.is_none() && self.burial_race.is_none() && self.directives.open().is_none();
-        if !self.is_born() || !is_free || homes.len() <= self.shape.replicas {
+        if !self.is_born() || !is_free || self.disaster.is_some() || homes.len() <= self.shape.replicas {
             return;
         }
         if let Some(store) = Choice(choice).pick(&homes).filter(|store| self.are_peers_reported(*store)) {

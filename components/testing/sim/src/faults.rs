@@ -214,7 +214,7 @@ pub(crate) struct Faults {
 }
 
 /// Engine calls in which a process can die.
-const KILL_POINTS: [FaultPoint; 11] = [
+pub(crate) const KILL_POINTS: [FaultPoint; 11] = [
     FaultPoint::LogWrite,
     FaultPoint::LogSync,
     FaultPoint::LogSync,

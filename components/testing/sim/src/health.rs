@@ -56,7 +56,7 @@ impl Simulation {
             return Ok(());
         }
         self.health.next_look = now + LOOK_INTERVAL;
-        let regions = self.stores_watch.ledger().regions().filter(|(_, truth)| !truth.has_ended);
+        let regions = self.stores_watch.ledger().living_regions();
         self.health.outages =
             regions.filter_map(|(id, truth)| Some((id, self.outage(id, truth.replay().frozen)?))).collect();
         let inquiry = self.health.inquiry.take();

@@ -17,7 +17,7 @@
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
 //! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
 //! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `hosting` for a coordinator inside the stores,
-//! `static_mode` for members without a coordinator, and [`cluster`] for
+//! `static_mode` for members without a coordinator, `disaster` for a lost quorum, and [`cluster`] for
 //! tests of programs that embed a store.
 
 mod absence;
@@ -34,6 +34,7 @@ mod coordinator_node;
 mod delivery;
 mod direct_moves;
 mod directives;
+mod disaster;
 mod drains;
 mod engines;
 mod executor;

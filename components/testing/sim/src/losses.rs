@@ -97,6 +97,7 @@ impl Simulation {
         if is_bearable {
             match loss {
                 Loss::Damaged => self.damage(at),
+                Loss::Failed => unreachable!("a disaster asks no one whether it is bearable"),
                 Loss::Wiped | Loss::Scrapped if self.hosting.is_on() => self.replace_disk(at),
                 Loss::Wiped | Loss::Scrapped => self.empty(at),
             }

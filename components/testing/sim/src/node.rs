@@ -105,6 +105,8 @@ pub(crate) enum Loss {
     Wiped,
     /// It is thrown away.
     Scrapped,
+    /// A recovery goes on without it. It keeps its disk, and is off while it is away.
+    Failed,
 }
 
 /// One node.
@@ -219,7 +221,7 @@ impl Node {
             observer: Arc::new(CoordinatorObserver { coordinator: listener, life: life.clone() }),
             clock: Arc::clone(&clock),
             metrics: Arc::clone(&metrics),
-            logger: observe::discard_logger(),
+            logger: self.cell.recorder.logger(self.cell.number),
         };
 
         let store = Store::open(config, engines, around)?;
@@ -279,6 +281,10 @@ impl Running {
     /// The coordinator in this process, which need not lead.
     pub(crate) fn coordinator(&self) -> Option<Coordinator> {
         self.single.clone().or_else(|| self.hosted.as_ref()?.coordinator())
+    }
+
+    pub(crate) fn has_banned(&self, store: StoreId) -> bool {
+        self.stepper.handle().is_banned(store)
     }
 
     pub(crate) fn has_system_peer(&self) -> bool {

@@ -57,6 +57,20 @@ impl DiskContent {
     }
 }
 
+/// What a recovery after a lost quorum means for a store.
+#[derive(Clone, Debug)]
+pub enum RecoveryEvent {
+    /// It is lost for good, although it may run again.
+    GivenUp,
+    /// It has told a driver that these stores are banned (U3).
+    Banned(Vec<StoreId>),
+    /// It has told a driver of all its replicas (U5).
+    Reported {
+        /// The version of its newest cordon.
+        cordon: u64,
+    },
+}
+
 /// What can happen to a store. The order of observations is the order in which things took effect. What a store writes
 /// while it is bootstrapped or opened is observed like everything else.
 #[derive(Clone, Debug)]
@@ -201,6 +215,8 @@ pub enum Event {
     },
     /// The coordinator writes that the store is gone for good.
     Buried,
+    /// A step of a recovery.
+    Recovery(RecoveryEvent),
     /// A step of a transaction: in this store, or with store 0 at a client.
     Txn(TxnEvent),
     /// It did a piece of work: what its queues hold now.

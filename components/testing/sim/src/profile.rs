@@ -24,6 +24,9 @@ pub enum Profile {
     Static,
     /// A few faults in a cluster with the sizes, loads and disks of production. Afterwards stores join.
     Balance,
+    /// Most stores are lost for good, and a person recovers the cluster during the faults. A [`Cluster`](crate::Cluster) gets only
+    /// these faults, and loses no store.
+    Disaster,
 }
 
 /// A kind of fault.
@@ -127,6 +130,18 @@ const IDLE: Mixture = &[
     (Pause, 2),
 ];
 const BALANCE: Mixture = &[(MoveLeader, 4), (StopInOrder, 1), (KillMachine, 2), (CutOff, 2), (Weather, 1)];
+const DISASTER: Mixture = &[
+    (KillProcess, 2),
+    (KillMachine, 2),
+    (KillInCall, 4),
+    (KillInStart, 2),
+    (ReplaySlowly, 2),
+    (RestApply, 4),
+    (StallWrites, 2),
+    (IoError, 1),
+    (Drift, 1),
+    (Pause, 2),
+];
 
 /// The faults of a hosted coordinator. Each joins the mixtures that have the first fault of its line, and comes as often.
 pub(crate) const HOSTING: [(FaultKind, FaultKind); 5] = [
@@ -139,7 +154,7 @@ pub(crate) const HOSTING: [(FaultKind, FaultKind); 5] = [
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Calm,
         Self::Network,
         Self::Crash,
@@ -149,6 +164,7 @@ impl Profile {
         Self::Idle,
         Self::Static,
         Self::Balance,
+        Self::Disaster,
     ];
 
     /// The name, as it is written on the command line.
@@ -163,6 +179,7 @@ impl Profile {
             Self::Idle => "idle",
             Self::Static => "static",
             Self::Balance => "balance",
+            Self::Disaster => "disaster",
         }
     }
 
@@ -176,6 +193,7 @@ impl Profile {
             Self::Everything | Self::Static => [CALM, NETWORK, CRASH, DISK, CLOCK].concat(),
             Self::Idle => IDLE.to_vec(),
             Self::Balance => BALANCE.to_vec(),
+            Self::Disaster => [CALM, NETWORK, DISASTER].concat(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use slog::{Level, Logger};
 use types::{Instant, StoreId};
 
 use crate::observation::{Event, Observation};
@@ -74,6 +75,15 @@ impl Recorder {
     /// See [`Trace::explain`].
     pub(crate) fn explain(&self, text: impl FnOnce() -> String) {
         self.0.lock().trace.explain(text);
+    }
+
+    /// The log of a process. Only a run that says everything shows it.
+    pub(crate) fn logger(&self, node: u64) -> Logger {
+        if !self.0.lock().trace.aloud {
+            return observe::discard_logger();
+        }
+        let recorder = self.clone();
+        observe::closure_logger(Level::Info, move |_, line| recorder.explain(|| format!("node {node} logs: {line}")))
     }
 
     pub(crate) fn digest(&self) -> u64 {

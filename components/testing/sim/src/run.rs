@@ -13,6 +13,7 @@ use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
 use crate::directives::Directives;
+use crate::disaster::Disaster;
 use crate::faults::Faults;
 use crate::guests::NoGuests;
 use crate::hosting::WayIn;
@@ -46,6 +47,9 @@ const FOUNDING_BOUND: Duration = Duration::from_secs(60);
 
 /// The profile `idle` has so many times the regions that are asked for.
 const IDLE_REGIONS: usize = 15;
+
+/// The faults go on during a recovery for at most so many times the events before it.
+const DISASTER_FACTOR: u64 = 3;
 
 /// What is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +114,8 @@ pub struct Report {
     pub slow_stores: u64,
     /// How many stores have left the cluster.
     pub burials: u64,
+    /// How many successors recoveries have made.
+    pub successors: u64,
     /// How many operations of clients were answered.
     pub operations: u64,
     /// How many transactions with writes were acknowledged.
@@ -153,7 +159,7 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let is_balance = settings.profile == Profile::Balance;
     let mut simulation = if is_balance { crate::balance::prepare(settings) } else { prepare_cluster(settings) };
-    if settings.profile != Profile::Static {
+    if simulation.static_cluster.is_none() {
         simulation.choose_way(settings.coordinator, settings.seed);
     }
     if settings.api != Api::Raw {
@@ -163,10 +169,14 @@ pub(crate) fn prepare(settings: &Settings) -> Simulation {
 }
 
 fn prepare_cluster(settings: &Settings) -> Simulation {
-    let (seed, is_static) = (settings.seed, settings.profile == Profile::Static);
+    let (seed, is_disaster) = (settings.seed, settings.profile == Profile::Disaster);
+    let mut fate = Dice::fork(seed, "disaster", 0);
+    let is_static = settings.profile == Profile::Static || is_disaster && fate.one_in(4);
+    // With more stores than replicas, some regions keep their quorum, and others lose all replicas.
+    let stores = if is_disaster { settings.stores.max(3) + 2 * fate.place(2) } else { settings.stores };
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
-    let shape = Shape::draw(settings.stores, regions, &mut Dice::fork(seed, "shape", 0));
+    let shape = Shape::draw(stores, regions, &mut Dice::fork(seed, "shape", 0));
     let mut shape = shape.with_kind(settings.api.kind(settings.profile));
     shape.preempts_apply = settings.profile == Profile::Clock;
     shape.store.split = draw_splits(&mut Dice::fork(seed, "splitting", 0));
@@ -189,14 +199,21 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
     } else {
         shape.with_spares().with_schedulers(settings.topic, &mut Dice::fork(seed, "schedulers", 0))
     };
-    let growth = is_static.then(|| Growth::draw(&mut shape, settings.topic, &mut Dice::fork(seed, "growth", 0)));
+    let growth = if is_disaster {
+        let has_replicas = is_static && fate.one_in(2);
+        has_replicas.then(|| Growth::by_hand(stores)).inspect(|_| shape.allow_growth(3, 0))
+    } else {
+        is_static.then(|| Growth::draw(&mut shape, settings.topic, &mut Dice::fork(seed, "growth", 0))).flatten()
+    };
+    let shape = if is_disaster { shape.with_disaster() } else { shape };
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
     if is_static {
-        simulation.make_static(Dice::fork(seed, "static", 1), growth.flatten(), None);
-    } else if settings.topic.is_none() {
+        simulation.make_static(Dice::fork(seed, "static", 1), growth, None);
+    } else if settings.topic.is_none() && !is_disaster {
         simulation.directives = Directives::new(Dice::fork(seed, "directives", 0));
     }
+    simulation.disaster = is_disaster.then(|| Disaster::new(fate));
     simulation
 }
 
@@ -210,15 +227,16 @@ pub(crate) fn caught(
     let outcome = catch_unwind(AssertUnwindSafe(|| work(&mut simulation)));
     let what = match outcome {
         Ok(Ok(())) => {
+            let ledger = simulation.stores_watch.ledger();
             return Ok(Report {
                 hash: simulation.recorder.digest(),
                 steps: simulation.steps,
                 simulated: simulation.now.since(Instant::ORIGIN),
-                merges: simulation.stores_watch.ledger().regions().filter(|(_, region)| region.has_ended).count()
-                    as u64,
+                merges: ledger.regions().filter(|(_, region)| region.has_ended).count() as u64,
                 scheduled: simulation.scheduling.finished,
                 slow_stores: simulation.scheduling.slow_stores.len() as u64,
                 burials: simulation.nodes.iter().filter(|node| node.has_left).count() as u64,
+                successors: ledger.regions().filter(|(_, region)| region.is_successor).count() as u64,
                 operations: simulation.workload.as_ref().map_or(0, |workload| workload.tally().served()),
                 transactions: simulation.transactions.as_ref().map_or(0, Transactions::commits),
                 full_disks: simulation.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),
@@ -228,7 +246,8 @@ pub(crate) fn caught(
         Ok(Err(wrong)) => wrong,
         Err(payload) => format!("panic: {}", words(&*payload)),
     };
-    let trace = format!("{settings:?}\n{:#?}\n{}{what}\n", simulation.shape, simulation.recorder.read());
+    let (events, peers) = (simulation.recorder.read(), simulation.stores_watch.ledger().describe_peers());
+    let trace = format!("{settings:?}\n{:#?}\n{events}{peers}{what}\n", simulation.shape);
     let failure = Failure { settings: *settings, what, at: simulation.now, trace };
     // Its parts may be half changed by a panic: nothing of it is dropped, so that no destructor runs into that.
     std::mem::forget(simulation);
@@ -254,6 +273,9 @@ impl Simulation {
         self.disturb(settings.steps)?;
         if settings.topic == Some(Topic::Growth) && self.static_cluster.is_some() {
             self.await_growth()?;
+        }
+        if self.disaster.is_some() {
+            self.play_disaster(DISASTER_FACTOR * settings.steps)?;
         }
         self.moves.are_over = true;
         self.heal();
@@ -343,6 +365,15 @@ impl Simulation {
         Ok(())
     }
 
+    /// Steps for a while.
+    pub(crate) fn pass(&mut self, time: Duration) -> Result<(), Wrong> {
+        let end = self.now + time;
+        while self.now < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+
     /// Steps until something is so.
     pub(crate) fn until(
         &mut self,
@@ -368,8 +399,7 @@ impl Simulation {
             return Err(format!("of {} regions only {seen} were ever seen", self.shape.regions));
         }
         // The last members of a region that has ended in a merge may all be replaced later.
-        let living = ledger.regions().filter(|(_, truth)| !truth.has_ended);
-        let regions: Vec<_> = living.map(|(_, truth)| (*truth.replay().descriptor).clone()).collect();
+        let regions: Vec<_> = ledger.living_regions().map(|(_, truth)| (*truth.replay().descriptor).clone()).collect();
         let lost = |store| self.nodes.iter().any(|node| node.store == store && node.loss.is_some());
         match regions.iter().find(|region| !keeps_majority(region, &lost)) {
             Some(region) => Err(format!("region {} has lost its majority: {:?}", region.id, region.peers)),
@@ -430,10 +460,7 @@ impl Simulation {
     pub(crate) fn come_to_rest(&mut self) -> Result<(), Wrong> {
         self.wait_for_rest()?;
         // Logs that were kept for somebody are compacted now.
-        let end = self.now + REST;
-        while self.now < end {
-            self.step()?;
-        }
+        self.pass(REST)?;
         self.wait_for_rest()
     }
 
@@ -444,10 +471,7 @@ impl Simulation {
                 let bound = REST_BOUND.as_secs();
                 return Err(format!("not within {bound} simulated seconds: every member has applied everything"));
             }
-            let end = self.now + LOOK_INTERVAL;
-            while self.now < end {
-                self.step()?;
-            }
+            self.pass(LOOK_INTERVAL)?;
         }
         Ok(())
     }

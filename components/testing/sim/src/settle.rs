@@ -47,15 +47,16 @@ impl Simulation {
                 self.mend_placement()?;
                 self.evict_leaders()?;
             }
-            let end = self.now + LOOK_INTERVAL;
-            while self.now < end {
-                self.step()?;
-            }
+            self.pass(LOOK_INTERVAL)?;
         }
     }
 
     /// People have the coordinator mend what it can.
     fn mend_placement(&mut self) -> Result<(), Wrong> {
+        // A recovery may lose the coordinator's settings.
+        if self.disaster.is_some() {
+            self.configure(&[("replication.max-replicas", &self.shape.replicas.to_string())])?;
+        }
         self.configure(&[
             ("schedule.halt-scheduling", "false"),
             ("schedule.replica-schedule-limit", "64"),
@@ -134,7 +135,8 @@ impl Simulation {
             };
             peers.insert(store, found);
         }
-        let open = self.open_replacement().or_else(|| self.open_directive()).or_else(|| self.what_is_amiss(&peers));
+        let open = self.open_recovery().or_else(|| self.open_replacement()).or_else(|| self.open_directive());
+        let open = open.or_else(|| self.what_is_amiss(&peers));
         Ok(open.or_else(|| self.open_hosting()).or_else(|| self.strangers()).or_else(|| self.open_operator()))
     }
 

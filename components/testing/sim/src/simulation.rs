@@ -7,6 +7,7 @@ use std::time::Duration;
 use coordinator::home_region;
 use engine::memory::MemDisk;
 use runtime::clock::Clock;
+use types::cordon::CORDON_STEP;
 use types::{Instant, RegionId, StoreId};
 
 use crate::agent::Calls;
@@ -17,6 +18,7 @@ use crate::chance::Dice;
 use crate::check::{self, Watch};
 use crate::clock::Timepiece;
 use crate::directives::Directives;
+use crate::disaster::{Disaster, Letter};
 use crate::drains::BurialRace;
 use crate::faults::{Fault, Undo};
 use crate::guests::{Guests, NoGuests};
@@ -146,6 +148,10 @@ pub(crate) enum Happening {
     Administer,
     /// The administrator and the checkers look at a hosted coordinator.
     Oversee,
+    /// The person who recovers the cluster takes a step.
+    Recover,
+    /// A request of `raftyard ctl recover` arrives.
+    Deliver(Box<Letter>),
     /// What another fault has led to.
     Inflict(Fault),
     Undo(Undo),
@@ -155,7 +161,7 @@ pub(crate) enum Happening {
         heals: u32,
     },
     WakeClient(ClientId),
-    /// A timer of the transactional clients.
+    /// A timer of the transactional clients, of a script, or of the driver of a recovery.
     WakeClients,
     /// How far are a region and the snapshot that waits for its children?
     LookAtHeld(Box<HeldSnapshot>),
@@ -190,6 +196,8 @@ pub(crate) struct Simulation {
     pub(crate) static_cluster: Option<StaticCluster>,
     /// Only in a cluster that does not begin raw.
     pub(crate) transactions: Option<Transactions>,
+    /// Only in the profile `disaster` and its scenes.
+    pub(crate) disaster: Option<Disaster>,
     pub(crate) hosting: Hosting,
     pub(crate) dice: Dice,
     pub(crate) faults: crate::faults::Faults,
@@ -301,6 +309,7 @@ impl Simulation {
             guests,
             static_cluster: None,
             transactions: None,
+            disaster: None,
             hosting: Hosting::new(WayIn::Single, seed, shape.stores),
             dice: Dice::fork(seed, "schedule", 0),
             faults,
@@ -374,6 +383,8 @@ impl Simulation {
             Happening::Retire => self.retire(),
             Happening::Administer => self.administer()?,
             Happening::Oversee => self.oversee()?,
+            Happening::Recover => self.recover()?,
+            Happening::Deliver(letter) => self.deliver(*letter)?,
             Happening::Inflict(fault) if !self.faults.are_over => self.inflict(fault)?,
             Happening::Inflict(_) => {}
             // This fault has been healed. Its end must not end a later fault of the same kind.
@@ -390,6 +401,7 @@ impl Simulation {
             Happening::WakeClients => {}
         }
         self.run_clients()?;
+        self.run_drivers()?;
         self.look()?;
         self.check_health()
     }
@@ -407,6 +419,10 @@ impl Simulation {
             }
             // The answers of a single coordinator must fit those of the hosted one that follows it.
             let is_answer = matches!(observation.event, Event::Given { .. } | Event::IdsGiven { .. });
+            // No answer of a failed store reaches a client.
+            if is_answer && self.stores_watch.ledger().is_given_up(observation.store) {
+                continue;
+            }
             let watch =
                 if observation.store == HOME && !is_answer { &mut self.home_watch } else { &mut self.stores_watch };
             watch.observe(&observation).map_err(|violation| violation.to_string())?;
@@ -427,6 +443,9 @@ impl Simulation {
                     node.show(self.now);
                     running.life.observe_lease(&running.stepper.handle(), view.descriptor.id);
                 }
+            }
+            if view.role == region::Role::Leader && view.descriptor.epoch.version >= CORDON_STEP {
+                self.observe_old_owners(&view.descriptor);
             }
         }
     }

@@ -70,7 +70,7 @@ impl Simulation {
 
     fn begin(&mut self, at: usize) -> Result<(), Wrong> {
         match (self.nodes[at].part, self.nodes[at].loss) {
-            (Part::Store, None) => {
+            (Part::Store, None | Some(Loss::Failed)) => {
                 if self.hosting.is_on() {
                     self.start_hosted(at)?;
                 }
@@ -191,7 +191,10 @@ impl Simulation {
         if node.cell.take_crash().is_some() {
             self.ended(at);
         } else if let Some(failed) = failed {
-            if !failed.is_explained {
+            if failed.is_banned && node.loss == Some(Loss::Failed) {
+                // The file `BANNED` keeps it from starting.
+                node.is_away = true;
+            } else if !failed.is_explained {
                 let store = node.store;
                 self.look()?;
                 return Err(format!("store {store} failed: {}", failed.error));

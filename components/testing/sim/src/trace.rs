@@ -51,7 +51,7 @@ pub(crate) struct Trace {
     hash: Xxh3,
     count: u64,
     kept: VecDeque<Note>,
-    aloud: bool,
+    pub(crate) aloud: bool,
 }
 
 impl Trace {

@@ -30,7 +30,7 @@ pub(crate) enum Cargo {
     /// It is accepted.
     Welcome { from: StoreId, instance: InstanceId, life: u64, attempt: u64 },
     /// It is refused, or nobody is there.
-    Refused { attempt: u64 },
+    Refused { attempt: u64, is_banned: bool },
     /// Messages on a connection.
     Messages { ends: Ends, signals: Vec<Signal>, messages: Vec<Arc<RegionMessage>> },
     /// The other end of the connection is gone.

@@ -28,7 +28,7 @@ mod task;
 mod value;
 mod verdict;
 
-use types::{Instant, KeyRange};
+use types::{Instant, KeyRange, KeySet};
 
 pub use config::WorkloadConfig;
 pub use report::{ProbeReport, Report, Tally};
@@ -92,6 +92,19 @@ impl Workload {
     pub fn stop(&mut self) {
         self.shared.mode = Mode::Rest;
         self.shared.required.clear();
+    }
+
+    /// A recovery may take writes of these keys back. Checks their registers, and puts new ones in their place.
+    pub fn excuse(&mut self, keys: &KeySet) {
+        let Shared { layout, history, .. } = &mut self.shared;
+        let is_lost = |id| history.register(id).keys.iter().any(|key| keys.ranges().any(|range| range.contains(key)));
+        let lost: Vec<_> = layout.registers().enumerate().filter(|(_, id)| is_lost(*id)).collect();
+        let verdict = lost.iter().try_for_each(|(_, id)| verdict::check_register(history.register(*id)).map(drop));
+        for (slot, id) in lost {
+            history.excuse(id);
+            layout.renew(slot, history);
+        }
+        self.shared.note(verdict);
     }
 
     /// Whether no client has anything to do.

@@ -48,8 +48,8 @@ use self::knowledge::{Knowledge, Stage};
 pub use self::roster::{Entry, Roster};
 pub use self::shared::{Jobs, Surroundings};
 use self::shared::{Shared, State};
-pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal};
-pub(crate) use self::wire::{answer_recovery, within};
+pub(crate) use self::wire::answer_recovery;
+pub use self::wire::{Destination, MAX_MESSAGE_BYTES, Wire, refusal, within};
 use crate::{Coordinator, member_requests};
 
 /// A store's part of the hosted coordinator. Clones are the same. No function blocks, except [`new`](Self::new).

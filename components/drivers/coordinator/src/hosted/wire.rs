@@ -89,7 +89,7 @@ pub(super) async fn ask_for_meet(
 }
 
 /// The result of a future; `None` if the time passes first.
-pub(crate) async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub async fn within<T>(executor: &dyn Executor, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     unless(executor.sleep_until(executor.now() + limit), future).await
 }
 

@@ -71,7 +71,7 @@ impl Driver {
             return Err(RecoverError::Usage("name the failed stores by their ids".to_owned()));
         }
         self.stores.tell("asking the stores");
-        let (mut idle, mut last) = (0, RecoverError::Unfinished("keys are lost again and again".to_owned()));
+        let (mut idle, mut last) = (0, RecoverError::Unfinished("each survey finds more work".to_owned()));
         for _ in 0..MAX_ROUNDS {
             match self.round().await {
                 Ok(Some(recovery)) => return Ok(recovery),
@@ -93,6 +93,10 @@ impl Driver {
     /// Gives the result, if the recovery has come to its end.
     async fn round(&mut self) -> Result<Option<Recovery>, RecoverError> {
         let survey = Survey::take(&mut self.stores, &self.given_up).await?;
+        // A member that has just joined knows no other member. Its recovery would be a second, empty cluster.
+        if self.stores.directory().is_none() && survey.descriptors().next().is_none() {
+            return Err(RecoverError::Usage("this member has no region yet: recover at an older member".to_owned()));
+        }
         self.given_up = survey.lost.clone();
         self.voters = self.voters.max(survey.voters().unwrap_or(0));
         let newcomers = survey.reports.values().flat_map(|report| report.newcomers.iter().copied()).collect();

@@ -170,14 +170,6 @@ impl Simulation {
             self.pass(LOOK_INTERVAL)?;
         }
     }
-
-    fn pass(&mut self, time: Duration) -> Result<(), Wrong> {
-        let end = self.now + time;
-        while self.now < end {
-            self.step()?;
-        }
-        Ok(())
-    }
 }
 
 /// The copies stay below 1.5 times the replicas that end on another store.

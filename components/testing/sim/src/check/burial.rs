@@ -20,7 +20,7 @@ impl Checker for Burial {
     fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
         let Event::Buried = observation.event else { return Ok(()) };
         let store = observation.store;
-        for (region, truth) in ledger.regions().filter(|(_, truth)| !truth.has_ended) {
+        for (region, truth) in ledger.living_regions().filter(|_| !ledger.is_given_up(store)) {
             if let Some(peer) = truth.replay().descriptor.peer_on(store).filter(|peer| peer.role != PeerRole::Learner) {
                 let what = format!("store {store} is buried with voter {} of region {region}", peer.id);
                 return Err(Violation::new(NAME, what));

@@ -16,6 +16,7 @@ pub mod linearizability;
 pub mod merges;
 pub mod opening;
 pub mod oracle;
+pub mod owners;
 pub mod peers;
 pub mod promises;
 pub mod promotion;
@@ -26,6 +27,7 @@ pub mod removal;
 pub mod replay;
 pub mod resources;
 pub mod restart;
+pub mod salvage;
 pub mod scans;
 pub mod silence;
 pub mod splits;
@@ -95,6 +97,8 @@ pub struct Config {
 pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(opening::Opening),
+        Box::new(salvage::Salvage::default()),
+        Box::new(owners::Owners::default()),
         Box::new(system::System::default()),
         Box::new(oracle::Oracle::default()),
         Box::new(promises::Promises::default()),

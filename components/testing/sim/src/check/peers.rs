@@ -95,7 +95,7 @@ impl Checker for Peers {
                 LogOp::Remove { region, next_peer } => self.on_removed(store, *region, *next_peer),
                 LogOp::PutInstance { store: other, instance } => {
                     let known = ledger.store(store).and_then(|account| account.log.durable().instances.get(other));
-                    ensure(NAME, known.is_none_or(|known| known == instance), || {
+                    ensure(NAME, known.is_none_or(|known| known == instance) || *instance == InstanceId::BANNED, || {
                         format!(
                             "store {store} takes instance {instance} of store {other} for the one that it knew: {known:?}"
                         )

@@ -1,6 +1,6 @@
 //! Regions tile the key space, their epochs only grow, and a key has one leader that serves it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use region::Role;
 use store::RegionView;
@@ -79,11 +79,18 @@ impl Regions {
         for (region, truth) in ledger.regions() {
             self.newest.entry(region).or_insert_with(|| (*truth.replay().descriptor).clone());
         }
-        // A store that lags still reports regions that have been merged.
-        self.newest.retain(|region, _| !ledger.region(*region).is_some_and(|truth| truth.has_ended));
+        self.forget_ended(ledger);
+        // Lost keys have no region for a while. The checker `owners` looks for overlaps then.
+        self.are_complete &= ledger.cordons().newest() == 0;
         let tiles = self.check_tiles();
         self.are_complete |= tiles.is_ok();
         if self.are_complete { tiles } else { Ok(()) }
+    }
+
+    /// A store that lags still reports regions that have been merged or cordoned.
+    fn forget_ended(&mut self, ledger: &Ledger) {
+        let living: BTreeSet<RegionId> = ledger.living_regions().map(|(region, _)| region).collect();
+        self.newest.retain(|region, _| living.contains(region));
     }
 
     /// The newest descriptors of all regions cover every key once.
@@ -132,9 +139,10 @@ impl Regions {
     }
 }
 
-/// Whether a region serves no request: it waits to end in another one, or has ended.
+/// Whether a region serves no request: it waits to end in another one, or has ended, or is cordoned.
 fn is_frozen(region: RegionId, ledger: &Ledger) -> bool {
-    ledger.region(region).is_some_and(|truth| truth.replay().frozen.is_some())
+    let replay = ledger.region(region).map(|truth| truth.replay());
+    replay.is_some_and(|replay| replay.frozen.is_some() || ledger.cordons().cover(&replay.descriptor))
 }
 
 /// Whether a store has applied all that is known to be committed: a leader that has not may not know of a split yet.
@@ -180,7 +188,8 @@ impl Checker for Regions {
         }
     }
 
-    fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
+    fn finish(&mut self, ledger: &Ledger) -> Result<(), Violation> {
+        self.forget_ended(ledger);
         self.check_tiles()
     }
 }

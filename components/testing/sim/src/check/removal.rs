@@ -1,6 +1,6 @@
 //! A peer is destroyed only when the members no longer need it, and after it has applied the entries that it must (D9).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use engine::{Birth, LogOp};
 use types::{LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, RegionId, StoreId};
@@ -18,6 +18,8 @@ pub struct Removal {
     at_start: BTreeMap<(StoreId, RegionId), LogIndex>,
     /// The peer of each region on each store, as written to the log engines.
     peers: BTreeMap<(StoreId, RegionId), PeerId>,
+    /// The peers that were cordoned when their records left S. A recovery ends them, although their regions may count on them (U9).
+    cordoned: BTreeSet<PeerId>,
 }
 
 /// How far a member durably knows the log to be committed.
@@ -59,8 +61,12 @@ fn check_dispensable(
 
 impl Removal {
     /// A region's records leave the state engine.
-    fn on_gone(&self, store: StoreId, before: &StateAccount, ledger: &Ledger) -> Result<(), Violation> {
+    fn on_gone(&mut self, store: StoreId, before: &StateAccount, ledger: &Ledger) -> Result<(), Violation> {
         let (region, applied) = (before.descriptor.id, before.apply_state.applied);
+        if ledger.cordons().cover(&before.descriptor) {
+            self.cordoned.extend(self.peers.get(&(store, region)));
+            return Ok(());
+        }
         let committed = self.at_start.get(&(store, region)).copied().unwrap_or_default();
         // A peer executes nothing after the entry that removed it.
         let is_removed = before.descriptor.peer_on(store).is_none();
@@ -79,7 +85,8 @@ impl Removal {
             return Ok(());
         };
         // The checker `merges` checks the peers of a region that has been merged.
-        if !truth.has_ended && truth.counts_on(peer, account.instance()) {
+        let is_cordoned = self.cordoned.contains(&peer) || ledger.cordons().cover(&truth.replay().descriptor);
+        if !truth.has_ended && !is_cordoned && truth.counts_on(peer, account.instance()) {
             check_dispensable(store, region, peer, truth, ledger)?;
         }
         Ok(())

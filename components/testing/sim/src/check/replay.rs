@@ -118,7 +118,8 @@ impl Checker for Replayed {
     }
 
     fn finish(&mut self, ledger: &Ledger) -> Result<(), Violation> {
-        for (region, truth) in ledger.regions() {
+        for (region, truth) in ledger.regions().filter(|(_, truth)| !ledger.cordons().cover(&truth.replay().descriptor))
+        {
             for peer in &truth.replay().descriptor.peers {
                 let (store, frontier) = (peer.store_id, truth.frontier());
                 let Some(account) = ledger.store(store).filter(|account| account.is_open) else { continue };

@@ -29,6 +29,8 @@ impl Checker for System {
         let mut states = new.filter_map(|change| ledger.state(store, change.region));
         let birth =
             states.find(|state| state.descriptor.is_system() && state.apply_state.applied.0 == INITIAL_LOG_INDEX);
+        // The checker `owners` judges successors.
+        let birth = birth.filter(|_| ledger.successors().is_empty());
         let Some(region) = birth.map(|state| &state.descriptor) else { return Ok(()) };
         let (first, known) = self.born.get_or_insert_with(|| (store, region.clone()));
         ensure(NAME, known == region, || {

@@ -209,8 +209,13 @@ impl History {
 
     /// Forgets what was done to a register: it is left alone from now on.
     pub fn retire(&mut self, id: RegisterId) {
-        let register = self.register_mut(id);
-        register.operations = Vec::new();
+        self.register_mut(id).operations = Vec::new();
+        self.excuse(id);
+    }
+
+    /// Retires a register that clients may still use. Its operations stay, and are not checked.
+    pub fn excuse(&mut self, id: RegisterId) {
+        let register = self.register(id);
         let (family, keys) = (register.family, register.keys.clone());
         for key in keys {
             self.owners.insert((family, key), None);

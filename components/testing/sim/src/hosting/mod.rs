@@ -106,7 +106,7 @@ impl Simulation {
 
     /// The committed members of the system region, if there is one.
     pub(crate) fn system_region(&self) -> Option<&RegionDescriptor> {
-        let mut regions = self.stores_watch.ledger().regions().map(|(_, truth)| &*truth.replay().descriptor);
+        let mut regions = self.stores_watch.ledger().living_regions().map(|(_, truth)| &*truth.replay().descriptor);
         regions.find(|region| region.is_system())
     }
 

@@ -39,7 +39,7 @@ impl Tasks {
         Arc::new(Packets(self.life.clone()))
     }
 
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runner.executor.spawn(Box::pin(task));
     }
 
@@ -120,7 +120,7 @@ impl Simulation {
     }
 
     /// An event of a server's `Hosted`, whether the store is open or not.
-    pub(super) fn with_hosted(&mut self, at: usize, work: impl FnOnce(&Hosted, &Tasks)) -> Result<(), Wrong> {
+    pub(crate) fn with_hosted(&mut self, at: usize, work: impl FnOnce(&Hosted, &Tasks)) -> Result<(), Wrong> {
         self.with_tasks(at, |tasks| {
             if let Some(hosted) = &tasks.hosted {
                 work(hosted, tasks);

@@ -51,7 +51,7 @@ impl Wire for Packets {
 
 impl Simulation {
     /// The node whose process listens at an address.
-    pub(super) fn listener(&self, address: &str) -> Option<usize> {
+    pub(crate) fn listener(&self, address: &str) -> Option<usize> {
         self.nodes.iter().position(|node| node.address == address && !node.is_down())
     }
 

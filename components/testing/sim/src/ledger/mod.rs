@@ -25,10 +25,10 @@ use std::sync::Arc;
 
 use engine::{Durability, LogBatch, LogOp, StateBatch};
 use layer::Mutation;
-use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId};
+use types::{Cordons, InstanceId, LogIndex, PeerId, RegionDescriptor, RegionId, StoreId};
 
 use crate::check::Violation;
-use crate::observation::{DiskContent, Event, Observation};
+use crate::observation::{DiskContent, Event, Observation, RecoveryEvent};
 pub use log::{LogAccount, LogContent, LogLedger, Slot};
 pub use region::{Committed, RegionTruth};
 pub use replay::{Outcome, Replay};
@@ -45,6 +45,8 @@ pub struct StoreLedger {
     pub state: StateLedger,
     /// Whether it was opened and did not crash, stop or fail since.
     pub is_open: bool,
+    /// Whether it is lost for good, and a recovery goes on without it.
+    is_given_up: bool,
     /// What peers of its emptied disks had known to be committed: a peer that never votes again forgets nothing (D14).
     lost: BTreeMap<(RegionId, PeerId), LogIndex>,
 }
@@ -98,6 +100,8 @@ pub struct Ledger {
     changes: Vec<StateChange>,
     commands: Vec<CommittedCommand>,
     writes: Vec<Vec<Mutation>>,
+    successors: Vec<RegionDescriptor>,
+    cordons: Cordons,
 }
 
 impl Ledger {
@@ -121,6 +125,26 @@ impl Ledger {
         self.regions.iter().map(|(id, region)| (*id, region))
     }
 
+    /// The regions that have keys, or the coordinator's records: they have not ended in a merge, and are not cordoned.
+    pub fn living_regions(&self) -> impl Iterator<Item = (RegionId, &RegionTruth)> {
+        self.regions().filter(|(_, truth)| !truth.has_ended && !self.cordons.cover(&truth.replay().descriptor))
+    }
+
+    /// The durable cordons of all survivors (U4).
+    pub fn cordons(&self) -> &Cordons {
+        &self.cordons
+    }
+
+    /// The successors that the last observation, a batch of S, has made (U8).
+    pub fn successors(&self) -> &[RegionDescriptor] {
+        &self.successors
+    }
+
+    /// Whether a recovery goes on without a store.
+    pub fn is_given_up(&self, store: StoreId) -> bool {
+        self.store(store).is_some_and(|account| account.is_given_up)
+    }
+
     /// What is durable of a region's log on a store.
     pub fn log(&self, store: StoreId, region: RegionId) -> Option<&LogAccount> {
         self.stores.get(&store)?.region_log(region)
@@ -129,6 +153,25 @@ impl Ledger {
     /// What is visible of a region in a store's S.
     pub fn state(&self, store: StoreId, region: RegionId) -> Option<&StateAccount> {
         self.stores.get(&store)?.state.regions().get(&region)
+    }
+
+    /// A line for each peer on each disk, for the reader of a trace.
+    pub fn describe_peers(&self) -> String {
+        let mut lines = String::new();
+        for (store, account) in self.stores().filter(|(_, account)| !account.is_given_up) {
+            for (region, log) in &account.log.durable().regions {
+                let Some(peer) = log.peer() else { continue };
+                let (last, commit) = (log.last_index(), log.known_commit());
+                lines += &format!("store {store}, region {region}, peer {peer}: last {last}, committed {commit}");
+                if let Some(StateAccount { descriptor, apply_state, .. }) = self.state(store, *region) {
+                    let RegionDescriptor { range, epoch, peers, .. } = descriptor;
+                    let peers = Vec::from_iter(peers.iter().map(|peer| (peer.id.0, peer.store_id.0, peer.role)));
+                    lines += &format!(", applied {}; {range}, {epoch:?}, {peers:?}", apply_state.applied);
+                }
+                lines.push('\n');
+            }
+        }
+        lines
     }
 
     /// The regions of which the last observation, a batch of S, held records.
@@ -154,6 +197,7 @@ impl Ledger {
         self.changes.clear();
         self.commands.clear();
         self.writes.clear();
+        self.successors.clear();
         let store = observation.store;
         let kept = match &observation.event {
             Event::LogWritten { batch, durability } => self.log_written(store, batch, *durability),
@@ -169,6 +213,12 @@ impl Ledger {
             Event::StateFlushed => {
                 self.store_mut(store).state.flush();
                 self.forget_settled();
+                self.read_cordons();
+                Ok(())
+            }
+            Event::Recovery(RecoveryEvent::GivenUp) => {
+                self.store_mut(store).is_given_up = true;
+                self.read_cordons();
                 Ok(())
             }
             Event::Opened { content } => self.opened(store, content),
@@ -188,6 +238,13 @@ impl Ledger {
 
     fn store_mut(&mut self, store: StoreId) -> &mut StoreLedger {
         self.stores.entry(store).or_default()
+    }
+
+    fn read_cordons(&mut self) {
+        self.cordons = Cordons::default();
+        for account in self.stores.values().filter(|account| !account.is_given_up) {
+            account.state.cordons().iter().for_each(|(version, keys)| self.cordons.add(version, keys));
+        }
     }
 
     fn log_written(&mut self, store: StoreId, batch: &Arc<LogBatch>, durability: Durability) -> Result<(), String> {
@@ -248,7 +305,9 @@ impl Ledger {
             if let Some(now) = account.state.regions().get(&region)
                 && self.regions.get(&region).is_none_or(RegionTruth::is_undecided)
             {
-                self.regions.insert(region, RegionTruth::new(now, &account.state)?);
+                let truth = RegionTruth::new(now, &account.state)?;
+                self.successors.extend(truth.is_successor.then(|| now.descriptor.clone()));
+                self.regions.insert(region, truth);
             }
         }
         Ok(())
@@ -261,6 +320,11 @@ impl Ledger {
         account.log.open(found, &origin)?;
         account.state.open(found)?;
         account.is_open = true;
+        // A crash may undo the batch that has made a successor (U8).
+        regions.retain(|region, truth| {
+            let is_here = truth.replay().descriptor.peer_on(store).is_some();
+            !(truth.is_successor && truth.is_undecided() && is_here) || account.state.regions().contains_key(region)
+        });
         let instance = account.instance();
         for (region, log) in &account.log.durable().regions {
             let (Some(peer), Some(truth)) = (log.peer(), regions.get_mut(region)) else { continue };
@@ -268,6 +332,7 @@ impl Ledger {
             truth.see(peer, instance, log, first).map_err(|cause| format!("region {region}: {cause}"))?;
         }
         self.forget_settled();
+        self.read_cordons();
         Ok(())
     }
 

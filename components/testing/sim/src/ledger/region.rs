@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use engine::ApplyState;
+use types::cordon::CORDON_STEP;
 use types::limits::{INITIAL_LOG_INDEX, INITIAL_LOG_TERM};
 use types::{InstanceId, LogIndex, Peer, PeerId, PeerRole, RegionDescriptor, Term};
 
@@ -81,23 +82,25 @@ pub struct RegionTruth {
     replay: Replay,
     /// Whether the region has ended in another one.
     pub has_ended: bool,
+    /// Whether a recovery has made the region (U8).
+    pub is_successor: bool,
 }
 
 impl RegionTruth {
-    /// A region as it was born with a cluster, before any entry of its log.
+    /// A region as it was born with a cluster or in a recovery, before any entry of its log.
     ///
     /// # Errors
-    /// When it has users' data, because no log explains them. A system region is born with its records (C3).
+    /// When it has users' data, because no log explains them. A system region is born with its records (C3), and the checker
+    /// `salvage` judges the data of a successor.
     pub fn new(account: &StateAccount, state: &StateLedger) -> Result<Self, String> {
         let ApplyState { applied, applied_term, truncated, truncated_term } = account.apply_state;
-        if account.digest != 0 && !account.descriptor.is_system() {
+        let is_successor = account.descriptor.epoch.version >= CORDON_STEP;
+        if account.digest != 0 && !account.descriptor.is_system() && !is_successor {
             return Err(format!("region {} appears with data, and out of nothing", account.descriptor.id));
         }
         let mut replay = Replay::new(account.descriptor.clone(), (truncated, truncated_term));
-        for ((_, key), value) in state.content(&account.descriptor) {
-            replay.set_record(key.clone(), Some(value.clone()));
-        }
-        Ok(Self::beginning_at(applied, applied_term, replay))
+        replay.fill(state.content(&account.descriptor).map(|(place, value)| (place.clone(), value.clone())));
+        Ok(Self { is_successor, ..Self::beginning_at(applied, applied_term, replay) })
     }
 
     /// A region that was born by a split.
@@ -123,6 +126,7 @@ impl RegionTruth {
             configurations: VecDeque::from([replay.descriptor.peers.clone()]),
             replay,
             has_ended: false,
+            is_successor: false,
         }
     }
 
@@ -131,10 +135,10 @@ impl RegionTruth {
         self.origin.0
     }
 
-    /// Whether the region is a system region that no log engine has known yet. A founder that crashes at this point decides anew,
-    /// with other first records.
+    /// Whether the region is a system region or a successor that no log engine has known yet. A founder that crashes at this point
+    /// decides anew, with other first records.
     pub fn is_undecided(&self) -> bool {
-        self.replay.descriptor.is_system() && self.bits.is_empty()
+        (self.replay.descriptor.is_system() || self.is_successor) && self.bits.is_empty()
     }
 
     /// The newest index that any store has applied.

@@ -70,6 +70,11 @@ impl Replay {
         &self.content
     }
 
+    /// Adds pairs that no entry has written.
+    pub fn fill(&mut self, pairs: impl IntoIterator<Item = ((Family, Bytes), Bytes)>) {
+        pairs.into_iter().for_each(|(place, value)| self.make(Change::Set(place, value)));
+    }
+
     /// Carries an entry out.
     ///
     /// # Errors
@@ -238,7 +243,7 @@ impl Replay {
     }
 
     /// Sets or deletes a record of the system region, by its key in `meta`.
-    pub(super) fn set_record(&mut self, key: Bytes, value: Option<Bytes>) {
+    fn set_record(&mut self, key: Bytes, value: Option<Bytes>) {
         let place = (Family::Meta, key);
         self.make(match value {
             Some(value) => Change::Set(place, value),

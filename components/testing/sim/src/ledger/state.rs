@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use engine::{ApplyState, Family, StateBatch, StateOp, meta};
 use types::codec::DecodeError;
-use types::{KeyRange, PeerId, RegionDescriptor, RegionId};
+use types::{Cordons, KeyRange, PeerId, RegionDescriptor, RegionId};
 
 use super::digest::pair_hash;
 use crate::observation::DiskContent;
@@ -79,6 +79,8 @@ pub struct StateLedger {
     starts: BTreeMap<Bytes, RegionId>,
     cuts: VecDeque<Cut>,
     durable: BTreeMap<RegionId, StateAccount>,
+    /// The cordons that no crash can take.
+    cordons: Cordons,
     /// Ranges whose files were changed since the last flush: what a crash leaves of them is no part of any cut (D6).
     torn: Vec<KeyRange>,
     /// Bytes of keys and values that no flush has made durable.
@@ -94,6 +96,24 @@ impl StateLedger {
     /// What no crash can take of every region.
     pub fn durable(&self) -> &BTreeMap<RegionId, StateAccount> {
         &self.durable
+    }
+
+    /// The cordons that no crash can take.
+    pub fn cordons(&self) -> &Cordons {
+        &self.cordons
+    }
+
+    /// The users' pairs of a range as they were before the last batch.
+    pub fn before_last_batch(&self, range: &KeyRange) -> BTreeMap<Key, Bytes> {
+        let mut pairs: BTreeMap<_, _> = self.pairs(range).map(|(key, value)| (key.clone(), value.clone())).collect();
+        let replaced = self.cuts.back().into_iter().flat_map(|cut| cut.replaced.iter().rev());
+        for (key, before) in replaced.filter(|((family, key), _)| *family != Family::Meta && range.contains(key)) {
+            match before {
+                Some(held) => pairs.insert(key.clone(), held.value.clone()),
+                None => pairs.remove(key),
+            };
+        }
+        pairs
     }
 
     /// How many batches wait for a flush.
@@ -170,6 +190,13 @@ impl StateLedger {
         if self.durable != self.regions {
             self.durable.clone_from(&self.regions);
         }
+        self.read_cordons();
+    }
+
+    fn read_cordons(&mut self) {
+        if let Some(held) = self.pairs.get(&(Family::Meta, meta::cordons_key())) {
+            self.cordons = meta::decode_cordons(&held.value).expect("the store has written its cordons");
+        }
     }
 
     /// Pairs became visible and durable at once. Nothing else of their range is known to be durable (D6).
@@ -217,6 +244,7 @@ impl StateLedger {
         self.unflushed_bytes = 0;
         self.read_regions()?;
         self.durable.clone_from(&self.regions);
+        self.read_cordons();
         Ok(())
     }
 

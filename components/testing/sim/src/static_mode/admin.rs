@@ -11,7 +11,7 @@ use node::route::Operation;
 use types::StoreId;
 
 use super::process::MemberProcess;
-use crate::node::Loss;
+use crate::node::{Loss, Node};
 use crate::shape::border;
 use crate::simulation::{Happening, Simulation, Wrong};
 
@@ -95,12 +95,12 @@ impl Simulation {
     }
 
     fn begin_replacement(&mut self) {
-        let (sound, is_disturbed) = (self.sound_members(), !self.faults.are_over);
+        let (sound, may_retire) = (self.sound_members(), !self.faults.are_over && self.disaster.is_none());
         let cluster = self.cluster();
         let members: Vec<StoreId> = cluster.members.iter().copied().collect();
         let lost = members.iter().copied().find(|member| !sound.contains(member));
         let bought = sound.iter().copied().find(|store| !members.contains(store));
-        let (retires, retired) = (is_disturbed && cluster.dice.one_in(RETIRES_ONE_IN), *cluster.dice.pick(&members));
+        let (retires, retired) = (may_retire && cluster.dice.one_in(RETIRES_ONE_IN), *cluster.dice.pick(&members));
         let (at, spare) = (retired.0 as usize - 1, self.spares().next());
         let (from, to) = match (lost.zip(bought), spare) {
             (Some(pair), _) => pair,
@@ -182,12 +182,10 @@ impl Simulation {
         let members: Vec<StoreId> = cluster.members.iter().copied().filter(|store| Some(*store) != but).collect();
         let store = *cluster.dice.pick(&members);
         let at = store.0 as usize - 1;
-        if let Some(process) = cluster.processes.get(store).filter(|_| !self.nodes[at].is_paused(self.now)) {
-            let operation = operate(&process);
-            process.network.spawn(async move { _ = sender.send(operation.await.is_ok()) });
-            // The process may crash in its turn, and nothing may hold its store then.
-            drop(process);
-            self.run(at, true, |_, _| {})?;
+        let is_awake = |node: &Node| !node.is_paused(self.now) && node.loss != Some(Loss::Failed);
+        let process = self.static_cluster.as_ref().and_then(|cluster| cluster.processes.get(store));
+        if let Some(operation) = process.filter(|_| is_awake(&self.nodes[at])).map(|process| operate(&process)) {
+            self.spawn_at_member(at, async move { _ = sender.send(operation.await.is_ok()) })?;
         }
         Ok(receiver)
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coordinator::remote::{Cluster, Replicas, open_member};
+use coordinator::lost_quorum;
+use coordinator::remote::{Cluster, Replicas, open_member, recovery_surroundings};
 use futures::executor::LocalPool;
 use futures::task::SpawnExt;
 use node::members::MemberConfig;
@@ -145,7 +146,7 @@ impl Simulation {
             timers: network.timers.clone(),
             timeout,
             metrics: Arc::clone(&metrics),
-            logger: observe::discard_logger(),
+            logger: life.cell.recorder.logger(life.cell.number),
             observer: Some(Arc::new(life.clone())),
             on_failure: None,
         };
@@ -177,6 +178,27 @@ impl Simulation {
         Ok(())
     }
 
+    /// What a member that runs gives to the driver of a recovery.
+    pub(crate) fn recovery_surroundings(&mut self, at: usize, seed: u64) -> Option<lost_quorum::Surroundings> {
+        let node = Some(&self.nodes[at]).filter(|node| !node.is_paused(self.now))?;
+        let process = self.static_cluster.as_ref()?.processes.get(node.store)?;
+        Some(recovery_surroundings(&process.node, &process.cluster, Arc::new(node.cell.wall_clock.clone()), seed))
+    }
+
+    /// Runs a task in the process of a member.
+    pub(crate) fn spawn_at_member(
+        &mut self,
+        at: usize,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Wrong> {
+        let store = self.nodes[at].store;
+        // The process may crash in its turn, and nothing may hold its store then.
+        if let Some(process) = self.cluster().processes.get(store) {
+            process.network.spawn(task);
+        }
+        self.run(at, true, |_, _| {})
+    }
+
     /// What a member needs for `replicas`, if its configuration asks for them.
     fn replicas(&self, network: &Arc<MemberNetwork>) -> Option<Replicas> {
         let (cell, jobs, shape) = (&network.life.cell, Arc::downgrade(network), &self.shape);
@@ -198,7 +220,7 @@ impl Simulation {
     /// The first members keep their first configuration, so one with an emptied disk creates its store again. A spare machine joins
     /// the members that there shall be. With a coordinator it names one other member, and an emptied disk may try to join too.
     fn member_config(&mut self, at: usize) -> MemberConfig {
-        let (store, is_wiped) = (self.nodes[at].store, self.nodes[at].loss.is_some());
+        let (store, is_wiped) = (self.nodes[at].store, self.nodes[at].loss == Some(Loss::Wiped));
         let is_hosted = self.cluster().is_hosted();
         let joins = at >= self.shape.stores || is_hosted && is_wiped && !self.cluster().dice.one_in(3);
         let mut members: Vec<StoreId> = self.first_members().collect();

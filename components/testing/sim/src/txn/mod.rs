@@ -62,7 +62,7 @@ pub enum Api {
     Raw,
     /// Transactional ones.
     Txn,
-    /// The cluster begins open, and a client of each kind races for the decision. A static cluster is transactional instead.
+    /// The cluster begins open, and a client of each kind races for the decision. The profiles `static` and `disaster` are transactional instead.
     Open,
 }
 
@@ -74,7 +74,7 @@ impl Api {
     pub(crate) fn kind(self, profile: Profile) -> ClusterKind {
         match self {
             Self::Raw => ClusterKind::Raw,
-            Self::Open if profile != Profile::Static => ClusterKind::Open,
+            Self::Open if !matches!(profile, Profile::Static | Profile::Disaster) => ClusterKind::Open,
             Self::Txn | Self::Open => ClusterKind::TXN,
         }
     }
@@ -159,6 +159,11 @@ impl Simulation {
             oracle: OwnOracle::default(),
             dice,
         });
+    }
+
+    /// From now on no checker judges the transactions.
+    pub(crate) fn excuse_transactions(&mut self) {
+        self.transactions.iter_mut().for_each(|transactions| transactions.checkers.clear());
     }
 
     /// A client's process without a program. Its tasks run after each step.

@@ -124,10 +124,7 @@ impl Simulation {
         let life_time = transactions.shared.mix.gc.life_time;
         let deadline = self.now + life_time * COLLECTION_LIFE_TIMES + Duration::from_secs(30);
         while self.now < deadline && garbage::left(self.stores_watch.ledger()).is_some() {
-            let end = self.now + life_time / 4;
-            while self.now < end {
-                self.step()?;
-            }
+            self.pass(life_time / 4)?;
         }
         Ok(())
     }

@@ -75,6 +75,11 @@ impl Layout {
         Some((at, self.slots[at].id))
     }
 
+    /// The register of each slot.
+    pub fn registers(&self) -> impl Iterator<Item = RegisterId> {
+        self.slots.iter().map(|slot| slot.id)
+    }
+
     /// Puts a fresh register in the place of one that is retired.
     pub fn renew(&mut self, at: usize, history: &mut History) -> RegisterId {
         let slot = &mut self.slots[at];

@@ -28,7 +28,8 @@ enum Stage {
     Asked,
     Found(Finding),
     Confirming,
-    Served(RegionDescriptor),
+    /// A quorum has confirmed a read at this version.
+    Served(u64),
 }
 
 type Stages = Arc<Mutex<BTreeMap<RegionId, Stage>>>;
@@ -127,8 +128,7 @@ impl Survey {
         self.stages.lock().insert(region, Stage::Confirming);
         let stages = Arc::clone(&self.stages);
         let responder = GrantResponder::new(move |granted| {
-            let served =
-                granted.ok().and_then(|grant| grant.tenure).map(|tenure| RegionDescriptor::clone(tenure.descriptor()));
+            let served = granted.ok().and_then(|grant| grant.tenure).map(|tenure| tenure.descriptor().epoch.version);
             if let Some(stage @ Stage::Confirming) = stages.lock().get_mut(&region) {
                 *stage = served.map_or(Stage::Found(Finding::Settled), Stage::Served);
             }
@@ -155,8 +155,9 @@ impl Survey {
                 report.next = Some(state.descriptor.range.start);
                 break;
             }
-            if let Some(Stage::Served(region)) = stages.get(&state.descriptor.id) {
-                report.served.push(region.into());
+            let RegionDescriptor { id, epoch, .. } = state.descriptor;
+            if matches!(stages.get(&id), Some(Stage::Served(version)) if *version == epoch.version) {
+                report.served.push((&state.descriptor).into());
             }
             report.replicas.extend(describe(lifecycle, &state)?.inspect(|replica| bytes += replica.encoded_len()));
         }

@@ -14,7 +14,7 @@ use crate::ledger::Ledger;
 
 /// The first garbage in the committed data of the regions; `None` if there is none.
 pub fn left(ledger: &Ledger) -> Option<String> {
-    ledger.regions().filter(|(_, region)| !region.has_ended).find_map(|(_, region)| left_in(region.replay().content()))
+    ledger.living_regions().find_map(|(_, region)| left_in(region.replay().content()))
 }
 
 pub(super) fn check(ledger: &Ledger) -> Result<(), Violation> {

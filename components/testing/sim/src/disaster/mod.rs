@@ -1,0 +1,231 @@
+//! The profile `disaster`: most stores are lost for good, and a person recovers the cluster while the faults go on (U1 to U10).
+//!
+//! Invariants:
+//! - Nothing here plans an event or draws a number in a run of another profile.
+//! - A failed store may come back. It then reaches the survivors, but no client and no other failed store: no recovery can stop
+//!   stores that keep their own quorum.
+//! - This module makes things happen. `check::salvage` and `check::owners` judge them.
+//!
+//! Reading order: this file, `person` (the runs of the driver), `wire` (the driver's requests).
+
+mod person;
+mod wire;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use types::{RegionDescriptor, StoreId};
+
+pub(crate) use self::person::Person;
+pub(crate) use self::wire::Letter;
+use crate::chance::Dice;
+use crate::faults::Fault;
+use crate::node::Loss;
+use crate::observation::{Event, RecoveryEvent};
+use crate::run::LIVENESS_BOUND;
+use crate::settle::SETTLE_BOUND;
+use crate::shape::Shape;
+use crate::simulation::{Happening, Simulation, Wrong};
+use crate::wire::Endpoint;
+
+/// The time between two steps of the person.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// In one step of so many, a failed store comes back or goes off again, or one more store fails.
+const RETURNS_ONE_IN: u64 = 15;
+const FAILS_ONE_IN: u64 = 25;
+/// How long a failed store runs after the recovery.
+const LAST_RETURN: Duration = Duration::from_secs(3);
+
+/// The stores that fail in a run, and the person who recovers the cluster.
+pub(crate) struct Disaster {
+    dice: Dice,
+    /// The stores that are lost for good. The person names all of them.
+    failed: BTreeSet<StoreId>,
+    /// Whether one more store fails during the recovery.
+    strikes_again: bool,
+    pub(crate) person: Person,
+}
+
+impl Disaster {
+    pub(crate) fn new(mut dice: Dice) -> Self {
+        let person = Person::new(Dice::fork(dice.number(), "person", 0));
+        Self { failed: BTreeSet::new(), strikes_again: dice.one_in(3), person, dice }
+    }
+}
+
+impl Shape {
+    /// The same cluster with a spare machine for each store that may fail, and no newcomer.
+    pub(crate) fn with_disaster(mut self) -> Self {
+        (self.machines, self.has_newcomer) = (2 * self.stores - 1, false);
+        self
+    }
+}
+
+impl Simulation {
+    pub(crate) fn disaster(&mut self) -> &mut Disaster {
+        self.disaster.as_mut().expect("the run has a disaster")
+    }
+
+    /// Lets stores fail, and the person recover the cluster: under the faults for at most so many events, and then without faults.
+    pub(crate) fn play_disaster(&mut self, steps: u64) -> Result<(), Wrong> {
+        self.until(SETTLE_BOUND, "the cluster is founded", |simulation| simulation.is_founded())?;
+        self.strike_majority()?;
+        self.plan(INTERVAL, Happening::Recover);
+        let end = self.steps + steps;
+        while self.steps < end && !self.disaster().person.is_done {
+            self.step()?;
+        }
+        self.moves.are_over = true;
+        self.heal();
+        self.await_recovery()?;
+        let failed = self.pick_failed();
+        if self.disaster().dice.one_in(2) && self.is_banned_everywhere(failed) {
+            self.switch(failed, true);
+            self.pass(LAST_RETURN)?;
+            self.switch(failed, false);
+        }
+        self.replace_failed()
+    }
+
+    /// Whether all first stores run as members of one cluster.
+    fn is_founded(&self) -> bool {
+        let has_roster = |at: usize| self.nodes[at].hosted().is_none_or(|hosted| hosted.roster().is_some());
+        self.is_born()
+            && (0..self.shape.stores).all(|at| self.nodes[at].running().is_some() && has_roster(at))
+            && self.can_replace(self.home())
+    }
+
+    /// Most stores fail within a moment. Before that, survivors fall behind.
+    fn strike_majority(&mut self) -> Result<(), Wrong> {
+        let (stores, replicas) = (self.shape.stores, self.shape.replicas);
+        let dice = &mut self.disaster().dice;
+        let mut survivors: Vec<usize> = (0..stores).collect();
+        let count = dice.within((replicas / 2 + 1) as u64, (stores / 2 + 1) as u64).min(stores as u64 - 1);
+        let doomed: Vec<usize> = (0..count).map(|_| survivors.remove(dice.place(survivors.len()))).collect();
+        for node in survivors {
+            let dice = &mut self.disaster().dice;
+            let lasts = if dice.one_in(2) { dice.millis(5, 200) } else { dice.millis(200, 3000) };
+            match dice.below(3) {
+                0 => self.carry_out(Fault::CutOff { node, from_all: false, incoming: true, outgoing: false, lasts })?,
+                1 => self.rest_apply(node, lasts * 2),
+                _ => continue,
+            }
+            self.pass(lasts / 2)?;
+        }
+        for at in doomed {
+            self.give_up(at);
+            let dice = &mut self.disaster().dice;
+            let apart = if dice.one_in(2) { Duration::ZERO } else { dice.millis(1, 500) };
+            self.pass(apart)?;
+        }
+        Ok(())
+    }
+
+    /// A store is lost for good.
+    pub(crate) fn give_up(&mut self, at: usize) {
+        let store = self.nodes[at].store;
+        self.recorder.tell(store.0, "lost for good", String::new());
+        self.recorder.observe(store, Event::Recovery(RecoveryEvent::GivenUp));
+        self.nodes[at].loss = Some(Loss::Failed);
+        self.disaster().failed.insert(store);
+        self.switch(at, false);
+        // A recovery may break transactions in two.
+        self.excuse_transactions();
+    }
+
+    /// Turns a failed store's machine on or off.
+    pub(crate) fn switch(&mut self, at: usize, is_on: bool) {
+        self.nodes[at].is_away = !is_on;
+        self.disaster().person.doubt_runs();
+        if is_on { self.plan_start(Duration::ZERO, at) } else { self.kill(at, true) }
+    }
+
+    fn failed_nodes(&self) -> Vec<usize> {
+        self.disaster.iter().flat_map(|disaster| &disaster.failed).map(|store| store.0 as usize - 1).collect()
+    }
+
+    fn pick_failed(&mut self) -> usize {
+        let failed = self.failed_nodes();
+        *self.disaster().dice.pick(&failed)
+    }
+
+    fn survivors(&self) -> Vec<usize> {
+        (0..self.shape.machines).filter(|at| self.nodes[*at].is_expected()).collect()
+    }
+
+    fn is_banned_everywhere(&self, failed: usize) -> bool {
+        let bans = |at: usize| self.nodes[at].running().map(|running| running.stepper.handle().banned());
+        self.survivors().into_iter().all(|at| bans(at).is_some_and(|bans| bans.contains(&self.nodes[failed].store)))
+    }
+
+    /// Whether no packet passes between two endpoints, because one of them is a failed store.
+    pub(crate) fn is_severed(&self, from: Endpoint, to: Endpoint) -> bool {
+        let has_failed = |end: Endpoint| self.nodes.get(end.0).is_some_and(|node| node.loss == Some(Loss::Failed));
+        let is_outside = |end| has_failed(end) || end == self.clients_endpoint();
+        self.disaster.is_some() && from != to && is_outside(from) && is_outside(to)
+    }
+
+    /// One step of the person, and the mishaps of a recovery.
+    pub(crate) fn recover(&mut self) -> Result<(), Wrong> {
+        self.plan(INTERVAL, Happening::Recover);
+        if !self.faults.are_over && self.disaster().person.has_sent_ban() {
+            if self.disaster().dice.one_in(RETURNS_ONE_IN) {
+                let at = self.pick_failed();
+                self.switch(at, self.nodes[at].is_away);
+            }
+            let survivors = self.survivors();
+            let Disaster { dice, strikes_again, .. } = self.disaster();
+            if survivors.len() > 1 && dice.one_in(FAILS_ONE_IN) && std::mem::take(strikes_again) {
+                let at = *dice.pick(&survivors);
+                self.give_up(at);
+            }
+        }
+        self.attend_recovery()
+    }
+
+    /// The failed stores stay off, and the person repeats the command until it succeeds.
+    pub(crate) fn await_recovery(&mut self) -> Result<(), Wrong> {
+        self.switch_failed_off();
+        let deadline = self.now + SETTLE_BOUND;
+        while let Some(open) = self.open_recovery() {
+            if self.now > deadline {
+                return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
+            }
+            self.pass(INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    fn switch_failed_off(&mut self) {
+        for at in self.failed_nodes() {
+            if !self.nodes[at].is_away {
+                self.switch(at, false);
+            }
+        }
+    }
+
+    /// A spare machine takes the place of each failed store.
+    pub(crate) fn replace_failed(&mut self) -> Result<(), Wrong> {
+        self.hosting.seeds = self.survivors().into_iter().map(|at| self.nodes[at].address.clone()).collect();
+        for _ in self.failed_nodes() {
+            self.buy(Duration::ZERO);
+            // A static cluster takes one new member at a time.
+            if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {
+                self.pass(Duration::from_secs(1))?;
+                let is_replaced = |simulation: &mut Self| simulation.open_replacement().is_none();
+                self.until(LIVENESS_BOUND, "a failed member is replaced", is_replaced)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// At the election of a successor, asks all stores for the leases of its keys.
+    pub(crate) fn observe_old_owners(&self, successor: &RegionDescriptor) {
+        for running in self.nodes[..self.home()].iter().filter_map(|node| node.running()) {
+            let handle = running.stepper.handle();
+            for old in handle.regions().iter().filter(|view| view.descriptor.range.overlaps(&successor.range)) {
+                running.life.observe_lease(&handle, old.descriptor.id);
+            }
+        }
+    }
+}
