@@ -85,6 +85,11 @@ fn balance() {
 }
 
 #[test]
+fn disaster() {
+    the_same_thrice(Profile::Disaster);
+}
+
+#[test]
 fn transactions() {
     for (profile, api) in [(Profile::Everything, Api::Txn), (Profile::Network, Api::Open), (Profile::Static, Api::Txn)]
     {

@@ -235,6 +235,9 @@ impl Simulation {
         mut messages: Vec<Arc<RegionMessage>>,
     ) -> Result<(), Wrong> {
         messages.retain(|message| self.unheard != Some((message.region, message.to.store_id)));
+        if let Some(passes) = &self.sieve {
+            messages.retain_mut(|message| passes(Arc::make_mut(message)));
+        }
         let sender = self.nodes[from.0].store;
         let running = self.nodes[at].running().filter(|running| running.life.number == ends.1);
         // The streams of a banned store end (U3).

@@ -178,6 +178,8 @@ pub(crate) enum Happening {
 /// A run that went wrong: what must not be was.
 pub(crate) type Wrong = String;
 
+type Sieve = Box<dyn Fn(&mut region::RegionMessage) -> bool>;
+
 pub(crate) struct Simulation {
     pub(crate) now: Instant,
     pub(crate) schedule: Schedule<Happening>,
@@ -214,6 +216,8 @@ pub(crate) struct Simulation {
     pub(crate) held: BTreeSet<(RegionId, StoreId)>,
     /// A region whose messages to one store get lost.
     pub(crate) unheard: Option<(RegionId, StoreId)>,
+    /// A scene's choice of the raft messages that arrive. It may lower their commit index, as a late leader does (D17).
+    pub(crate) sieve: Option<Sieve>,
     pub(crate) steps: u64,
     /// Messages that the stores' regions have sent, and ticks that they have wanted or got.
     pub(crate) stirs: u64,
@@ -322,6 +326,7 @@ impl Simulation {
             is_someone_absent: false,
             held: BTreeSet::new(),
             unheard: None,
+            sieve: None,
             steps: 0,
             stirs: 0,
             heals: 0,

@@ -114,6 +114,13 @@ fn stores_that_join_a_balanced_cluster() {
     runs(Profile::Balance);
 }
 
+/// The seeds choose servers and embedded members, with each way in.
+#[test]
+fn stores_that_are_lost_for_good() {
+    let successors: u64 = (0..6).map(|seed| passes(seed, Profile::Disaster).successors).sum();
+    assert!(successors >= 12, "recoveries have made only {successors} regions");
+}
+
 /// The end of each run has about twenty commits, so the others were made during the faults.
 #[test]
 fn transactions_in_every_profile() {

@@ -148,7 +148,7 @@ impl Driver {
             new.iter().find(|store| !stores.knows(**store) && survey.views_of(**store).next().is_none())
         {
             return Err(RecoverError::Usage(format!(
-                "the cluster knows no store {unknown}: name the failed stores by their ids"
+                "the cluster knows no store {unknown}: name the failed stores by their ids, and give the addresses of all others"
             )));
         }
         let silence = stores.around.timing.silence;
@@ -218,8 +218,12 @@ impl Driver {
         let has_begun = survey.cordoned().next().is_some() || self.named.iter().all(|store| survey.bans_of(*store) > 0);
         // After an interruption, no region may show how many voters it had.
         let voters = self.voters.max((survivors + self.named.len()).min(3));
+        // A new member of a static cluster waits for all members but the one that it replaces, and the banned ones (D14).
+        let blocks_replacement = self.stores.directory().is_none() && self.named.len() > 1;
         Recovery {
-            is_needed: !parts.is_empty() || has_begun && (self.has_banned || !planted!("ends-when-served")),
+            is_needed: !parts.is_empty()
+                || blocks_replacement
+                || has_begun && (self.has_banned || !planted!("ends-when-served")),
             survivors: survey.reports.keys().copied().collect(),
             silence: self.named.iter().filter_map(|store| survey.silence_of(*store)).min(),
             coordinator,

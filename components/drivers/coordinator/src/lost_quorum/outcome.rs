@@ -50,7 +50,8 @@ pub struct LostRange {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
-    /// False if all keys are served, and no recovery without these stores has begun. Then nothing is changed.
+    /// False if all keys are served, and no recovery without these stores has begun. Then nothing is changed. A static
+    /// cluster also needs a recovery when several members have failed, because only then can it replace them.
     pub is_needed: bool,
     /// The stores that go on.
     pub survivors: Vec<StoreId>,

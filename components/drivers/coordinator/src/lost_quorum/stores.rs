@@ -10,7 +10,7 @@ use proto::cluster::{Question, answer, question, refusal};
 use proto::recovery::request::Kind;
 use proto::recovery::{Report, Request, Response, Survey};
 use runtime::clock::WallClock;
-use types::{KeySet, RequestError, StoreId};
+use types::{KeyRange, KeySet, RequestError, StoreId};
 
 use super::directory::{Directory, HostedDirectory, Listed};
 use super::error::RecoverError;
@@ -166,7 +166,10 @@ impl Stores {
                 break;
             }
             for (store, answer) in open.iter().zip(join_all(open.iter().map(|store| self.report(*store, keys))).await) {
-                answer.iter().try_for_each(|report| self.learn(report))?;
+                if let Ok(report) = &answer {
+                    self.learn(report)?;
+                    self.name_former_hosts(report, keys);
+                }
                 answers.insert(*store, answer);
             }
         }
@@ -213,6 +216,22 @@ impl Stores {
             self.named.entry(named.into()).or_default();
         }
         Ok(())
+    }
+
+    /// In a static cluster only descriptors name the members. A member that has lost its replica of some keys to an interrupted
+    /// recovery may have no descriptor that names the successor's store. Then all stores that it has met must answer.
+    fn name_former_hosts(&mut self, report: &Report, keys: &KeySet) {
+        if self.directory().is_some() || report.cordons.is_empty() || report.unsettled > 0 {
+            return;
+        }
+        let mut gaps = keys.clone();
+        gaps.remove(&KeyRange::system());
+        for region in report.replicas.iter().flat_map(|replica| &replica.region) {
+            gaps.remove(&KeyRange::new(region.start_key.clone(), region.end_key.clone()));
+        }
+        for other in report.neighbours.iter().filter(|_| !gaps.is_empty()) {
+            self.named.entry(other.store_id.into()).or_default();
+        }
     }
 
     /// Asks who is there.

@@ -38,7 +38,6 @@ mod worker;
 
 use std::sync::{Arc, Weak};
 
-use apply::arbiter::Arbiter;
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use engine::meta;
 use parking_lot::{Mutex, RwLock};
@@ -93,7 +92,7 @@ pub(crate) struct Lifecycle {
     liveness: Arc<Liveness>,
     watermark: Arc<Watermark>,
     snapshots: Arc<Snapshots>,
-    claims: Arc<Claims>,
+    claims: Claims,
     /// One copy of the settings for all machines.
     region_config: Arc<RegionConfig>,
     /// Bounded by the number of regions, and by `Capacities::strangers`.
@@ -128,7 +127,7 @@ impl Lifecycle {
             liveness: Arc::clone(liveness),
             watermark: Arc::clone(watermark),
             snapshots: Arc::clone(snapshots),
-            claims: Arc::new(claims),
+            claims,
             region_config: Arc::new(env.config.region.clone()),
             tasks,
             queue,
@@ -137,11 +136,6 @@ impl Lifecycle {
             cordons: RwLock::new(Arc::new(cordons)),
             receipts: Mutex::default(),
         })
-    }
-
-    /// The claims, as apply asks them before it creates the child of a split (D11).
-    pub(crate) fn arbiter(&self) -> Arc<dyn Arbiter> {
-        self.claims.clone()
     }
 
     /// How many tasks wait.

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use apply::arbiter::{self, Arbiter};
 use engine::{Birth, Child, HardState, LogOp};
 use region::{RangeInput, Split};
 use slog::info;
@@ -105,5 +106,13 @@ impl PendingSplit {
             }
         }
         Ok(())
+    }
+}
+
+/// Apply asks the claims before it creates the child of a split (D11).
+impl Arbiter for Lifecycle {
+    fn claim(&self, birth: arbiter::Birth<'_>) -> bool {
+        // No cordon refuses a child, because the keys of a refused child are cleared (U4).
+        !(planted!("child-refused") && self.cordons().cover(birth.child)) && self.claims.claim(birth)
     }
 }

@@ -51,7 +51,7 @@ impl ApplyPoller {
         let shares = planted!("round-key-shared");
         let writer = WriterId::Apply(if shares { 0 } else { number });
         let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
-            .with_arbiter(lifecycle.arbiter())
+            .with_arbiter(lifecycle.clone())
             .with_capacities(env.config.region.capacities);
         Ok(Self {
             watched: liveness.watch_apply(),

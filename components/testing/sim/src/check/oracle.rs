@@ -72,7 +72,11 @@ impl Checker for Oracle {
         NAME
     }
 
-    fn observe(&mut self, observation: &Observation, _: &Ledger) -> Result<(), Violation> {
+    fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
+        // A recovered coordinator may have an older point for sweeps, which only keeps garbage longer (U7).
+        if ledger.successors().iter().any(|successor| successor.is_system()) {
+            self.gc_safe_points = Rise::default();
+        }
         let Event::Given { asked, given } = observation.event else { return Ok(()) };
         let moments = (asked, observation.at);
         match given {

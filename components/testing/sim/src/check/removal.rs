@@ -70,7 +70,7 @@ impl Removal {
         let committed = self.at_start.get(&(store, region)).copied().unwrap_or_default();
         // A peer executes nothing after the entry that removed it.
         let is_removed = before.descriptor.peer_on(store).is_none();
-        ensure(NAME, applied >= committed || is_removed, || {
+        ensure(NAME, applied >= committed || is_removed || ledger.is_stranded(store, region, applied), || {
             format!(
                 "region {region}: its peer on store {store} ends when {applied} is applied, it started with {committed} \
                  committed"
@@ -159,7 +159,8 @@ impl Checker for Removal {
                             return self.on_removed(store, *region, ledger);
                         }
                         let applied = ledger.state(store, *region).map(|state| state.apply_state.applied);
-                        ensure(NAME, applied.is_none_or(|applied| applied >= committed), || {
+                        let has_replayed = |applied| applied >= committed || ledger.is_stranded(store, *region, applied);
+                        ensure(NAME, applied.is_none_or(has_replayed), || {
                             format!(
                                 "region {region}: store {store} takes a snapshot when {applied:?} is applied, it started \
                                  with {committed} committed"

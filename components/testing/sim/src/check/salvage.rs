@@ -1,6 +1,6 @@
 //! A successor has each committed write that a survivor had in its data or its log, once, and no other data (U5, U6, U8).
 //!
-//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under the successor's cordon.
+//! The checker asks the ledger and no report. A survivor's replicas count from its first complete report under a cordon.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +31,10 @@ struct Holding {
 /// Compares each successor with the replicas of all survivors.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// What the survivors had when they reported, by the newest cordon.
-    reported: BTreeMap<u64, Vec<Holding>>,
+    /// What the survivors had when they reported under a cordon, by store and cordon.
+    reported: BTreeMap<(StoreId, u64), Vec<Holding>>,
+    /// The newest cordon at the last loss of a store. Its plan may clear keys that the lost store has won.
+    outdated: u64,
     has_successors: bool,
 }
 
@@ -102,7 +104,7 @@ impl Salvage {
             })
         };
         let (keys, version) = (KeySet::from_iter([successor.range.clone()]), successor.epoch.version);
-        let mut all = self.reported.get(&version).into_iter().flatten().chain(&now);
+        let mut all = self.reported.values().flatten().chain(&now);
         let lost = all.find(|holding| holding.version < version && keys.overlaps(&holding.range) && !has(holding));
         ensure(NAME, lost.is_none(), || {
             format!("{successor:?} lacks the writes of {lost:?}; it comes from {:?}", winner.map(|(state, _)| state))
@@ -152,16 +154,15 @@ impl Checker for Salvage {
     fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
         let store = observation.store;
         match &observation.event {
-            Event::Recovery(RecoveryEvent::Reported { cordon }) => {
-                let now = ledger.store(store).map(|account| self.holdings(store, account, ledger));
-                let reported = self.reported.entry(*cordon).or_default();
-                if reported.iter().all(|holding| holding.store != store) {
-                    reported.extend(now.into_iter().flatten());
-                }
+            Event::Recovery(RecoveryEvent::Reported { cordon }) if *cordon > self.outdated => {
+                let Some(account) = ledger.store(store).filter(|_| !ledger.is_given_up(store)) else { return Ok(()) };
+                let mut now = self.holdings(store, account, ledger);
+                // The other replicas may still move away.
+                now.retain(|holding| account.state.cordons().cover_range(&holding.range, holding.version));
+                self.reported.entry((store, *cordon)).or_insert(now);
             }
-            // A plan without the store has a cordon of its own, unless a driver sets the same version again.
             Event::Recovery(RecoveryEvent::GivenUp) => {
-                self.reported.values_mut().for_each(|reported| reported.retain(|holding| holding.store != store));
+                (self.reported, self.outdated) = (BTreeMap::new(), ledger.cordons().newest());
             }
             Event::StateWritten { .. } if !ledger.successors().is_empty() => {
                 ledger.successors().iter().try_for_each(|successor| self.on_birth(store, successor, ledger))?;

@@ -102,7 +102,7 @@ impl Splits {
     fn check(&self, store: StoreId, region: RegionId, applied: LogIndex, ledger: &Ledger) -> Result<(), Violation> {
         let known = self.logs.get(&(store, region)).zip(ledger.region(region));
         let skipped = known.and_then(|(log, truth)| log.skipped(applied, self.told, truth));
-        ensure(NAME, skipped.is_none(), || {
+        ensure(NAME, skipped.is_none() || ledger.is_stranded(store, region, applied), || {
             format!(
                 "region {region}: store {store} drops its log with the split at {skipped:?}, it has applied {applied}"
             )

@@ -12,8 +12,10 @@ mod person;
 mod wire;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator::hosted::Roster;
 use types::{RegionDescriptor, StoreId};
 
 pub(crate) use self::person::Person;
@@ -70,7 +72,7 @@ impl Simulation {
     pub(crate) fn play_disaster(&mut self, steps: u64) -> Result<(), Wrong> {
         self.until(SETTLE_BOUND, "the cluster is founded", |simulation| simulation.is_founded())?;
         self.strike_majority()?;
-        self.plan(INTERVAL, Happening::Recover);
+        self.begin_recovery();
         let end = self.steps + steps;
         while self.steps < end && !self.disaster().person.is_done {
             self.step()?;
@@ -84,23 +86,30 @@ impl Simulation {
             self.pass(LAST_RETURN)?;
             self.switch(failed, false);
         }
+        self.excuse_transactions();
         self.replace_failed()
     }
 
-    /// Whether all first stores run as members of one cluster.
+    /// From now on the person takes steps.
+    pub(crate) fn begin_recovery(&mut self) {
+        self.plan(INTERVAL, Happening::Recover);
+    }
+
+    /// Whether all first stores run, and know each other.
     fn is_founded(&self) -> bool {
-        let has_roster = |at: usize| self.nodes[at].hosted().is_none_or(|hosted| hosted.roster().is_some());
+        let is_complete = |roster: Arc<Roster>| roster.stores.len() == self.shape.stores;
+        let has_roster = |at: usize| self.nodes[at].hosted().is_none_or(|own| own.roster().is_some_and(is_complete));
         self.is_born()
             && (0..self.shape.stores).all(|at| self.nodes[at].running().is_some() && has_roster(at))
             && self.can_replace(self.home())
     }
 
-    /// Most stores fail within a moment. Before that, survivors fall behind.
+    /// Two stores or most stores fail within a moment. Before that, survivors fall behind.
     fn strike_majority(&mut self) -> Result<(), Wrong> {
-        let (stores, replicas) = (self.shape.stores, self.shape.replicas);
+        let stores = self.shape.stores;
         let dice = &mut self.disaster().dice;
         let mut survivors: Vec<usize> = (0..stores).collect();
-        let count = dice.within((replicas / 2 + 1) as u64, (stores / 2 + 1) as u64).min(stores as u64 - 1);
+        let count = if dice.one_in(4) { 2 } else { stores / 2 + 1 };
         let doomed: Vec<usize> = (0..count).map(|_| survivors.remove(dice.place(survivors.len()))).collect();
         for node in survivors {
             let dice = &mut self.disaster().dice;
@@ -184,7 +193,7 @@ impl Simulation {
     }
 
     /// The failed stores stay off, and the person repeats the command until it succeeds.
-    pub(crate) fn await_recovery(&mut self) -> Result<(), Wrong> {
+    fn await_recovery(&mut self) -> Result<(), Wrong> {
         self.switch_failed_off();
         let deadline = self.now + SETTLE_BOUND;
         while let Some(open) = self.open_recovery() {
@@ -205,7 +214,7 @@ impl Simulation {
     }
 
     /// A spare machine takes the place of each failed store.
-    pub(crate) fn replace_failed(&mut self) -> Result<(), Wrong> {
+    fn replace_failed(&mut self) -> Result<(), Wrong> {
         self.hosting.seeds = self.survivors().into_iter().map(|at| self.nodes[at].address.clone()).collect();
         for _ in self.failed_nodes() {
             self.buy(Duration::ZERO);

@@ -88,10 +88,6 @@ impl Person {
     pub(crate) fn interrupt(&mut self) {
         self.runs.clear();
     }
-
-    pub(crate) fn is_waiting(&self) -> bool {
-        !self.runs.is_empty()
-    }
 }
 
 impl Simulation {
@@ -108,7 +104,7 @@ impl Simulation {
     }
 
     /// The person reads what the drivers have printed, looks at the cluster's health, and starts a driver if one is needed.
-    pub(crate) fn attend_recovery(&mut self) -> Result<(), Wrong> {
+    pub(super) fn attend_recovery(&mut self) -> Result<(), Wrong> {
         for mut run in std::mem::take(&mut self.person().runs) {
             match run.outcome.try_recv() {
                 Ok(None) => self.person().runs.push(run),
@@ -149,7 +145,7 @@ impl Simulation {
     }
 
     /// Starts `raftyard ctl recover`, or calls `Store::recover` at a member.
-    pub(crate) fn start_driver(&mut self) -> Result<(), Wrong> {
+    fn start_driver(&mut self) -> Result<(), Wrong> {
         let (mut survivors, failed) = (self.survivors(), self.disaster().failed.clone());
         survivors.retain(|at| *at < self.shape.stores);
         let counts = self.failed_nodes().into_iter().all(|at| self.nodes[at].is_away);

@@ -86,7 +86,8 @@ impl Hosting {
         if !view.descriptor.is_system() {
             return;
         }
-        self.region = Some(view.descriptor.id);
+        // The successor of a recovery has a higher id.
+        self.region = self.region.max(Some(view.descriptor.id));
         if view.role == Role::Leader {
             self.leader = self.leader.max(Some((view.term, view.peer.store_id)));
         }

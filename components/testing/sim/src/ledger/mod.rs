@@ -140,6 +140,13 @@ impl Ledger {
         &self.successors
     }
 
+    /// Whether a peer's committed log leads to keys that its store has cordoned. The peer may never get past that merge (U10).
+    pub fn is_stranded(&self, store: StoreId, region: RegionId, applied: LogIndex) -> bool {
+        let (Some(account), Some(truth)) = (self.store(store), self.region(region)) else { return false };
+        let mut later = (applied.0 + 1..=truth.frontier().0).filter_map(|index| truth.committed(LogIndex(index)));
+        account.state.cordons().newest() > 0 && later.any(|entry| account.state.cordons().cover(&entry.descriptor))
+    }
+
     /// Whether a recovery goes on without a store.
     pub fn is_given_up(&self, store: StoreId) -> bool {
         self.store(store).is_some_and(|account| account.is_given_up)

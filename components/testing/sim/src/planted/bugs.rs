@@ -509,4 +509,60 @@ bugs! {
     first_records_without_instances: "instances-unrecorded", "C8", Static about Replicas,
         "A member that has lost its disk before it registered joins again under its old id.",
         &[("members", "takes part with an emptied disk")];
+
+    // Recovery after a lost quorum.
+    a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
+        "A successor gets the applied data of its winner, and not the writes in the tail.",
+        WRONG_DATA;
+    a_removed_peers_tail_that_is_dropped: "removed-tail-dropped", "U8", Calm in a_removed_peer_survives,
+        "The writes behind the removal of a winner are not executed.",
+        WRONG_DATA;
+    a_proof_that_is_skipped: "proof-skipped", "U5", Calm in a_survivor_misses_the_commits,
+        "A peer does not apply a split although later entries prove its commit.",
+        WRONG_WINNER;
+    a_change_without_a_proof: "unproven-change-runs", "U5", Calm in a_split_is_never_committed,
+        "A peer applies a split in its tail that may never have been committed.",
+        &[("committed", "no quorum ever had on disk")];
+    a_child_that_a_cordon_refuses: "child-refused", "U4", Calm in a_cordoned_parent_splits,
+        "A cordoned parent applies a split, and the store refuses the child and clears its keys.",
+        LOST_KEY;
+    a_version_that_is_ignored: "version-ignored", "U6", Calm in a_parent_has_the_longer_log,
+        "The longest log wins, although a child has the keys at a later version.",
+        WRONG_WINNER;
+    a_plan_before_the_cordon: "plan-before-cordon", "U6", Calm in a_write_comes_before_the_cordon,
+        "The winners are chosen by the reports from before the cordon.",
+        WRONG_WINNER;
+    a_source_that_is_cleared: "source-cleared", "U4", Calm in a_target_leaves_its_source,
+        "The removal of a healthy target ends a cordoned source, the last copy of lost keys.",
+        WRONG_WINNER;
+    a_target_that_waits_for_ever: "target-waits-for-ever", "U10", Calm in a_target_outlives_its_source,
+        "A lagging target waits for a source that a recovery has ended.",
+        &[("scene", "the stranded peer catches up")];
+    neighbours_that_are_not_confirmed: "neighbours-unconfirmed", "U6", Calm in a_neighbour_absorbs_lost_keys,
+        "The plan has only the keys of the cordon, although a neighbour has absorbed them and is cordoned too.",
+        WRONG_WINNER;
+    an_old_cordon_that_counts: "old-cordon-counts", "U8", Calm in a_winner_fails_too,
+        "A store carries out an order of an older cordon.",
+        WRONG_WINNER;
+    a_freeze_for_a_dead_target: "freezes-for-dead-target", "U4", Calm in a_merge_names_a_cordoned_target,
+        "A healthy region freezes for a cordoned neighbour.",
+        &[("scene", "a healthy region must go on")];
+    answers_that_are_not_added: "answers-not-added", "U2", Calm in each_look_finds_a_gap,
+        "The driver wants all keys to be served in one look.",
+        &[("scene", "two looks must be enough")];
+    a_recovery_that_ends_when_keys_are_served: "ends-when-served", "U9", Calm in a_parent_has_the_longer_log,
+        "A repeated command leaves the cordoned peers, because all keys are served.",
+        &[("scene", "the recovery ends")];
+    a_ban_that_is_forgotten: "ban-forgotten", "U3, U4", Calm in a_failed_store_returns,
+        "A restart forgets bans and cordons.",
+        &[("owners", "which it has banned")];
+    a_promise_that_is_not_awaited: "no-wait-for-promise", "U3", Calm in a_failed_store_has_a_lease,
+        "A successor starts while the lease of a failed store still rests on a survivor.",
+        &[("owners", "holds a lease")];
+    bounds_that_are_not_raised: "bounds-not-raised", "U7", Calm in the_survivor_has_old_bounds,
+        "A new coordinator goes on at the bounds of the surviving replica.",
+        &[("ids", "before"), WENT_BACK];
+    a_format_that_is_not_raised: "format-not-raised", "U3", Calm in a_split_is_never_committed,
+        "A store takes a ban, and an earlier release can still start on its disk.",
+        &[("upgrade", "an earlier release")];
 }

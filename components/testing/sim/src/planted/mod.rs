@@ -165,6 +165,11 @@ const MISINFORMED: &[(&str, &str)] = &[("isolation", "is misinformed")];
 const SKEW: &[(&str, &str)] = &[("isolation", "is not serializable")];
 const LASTING_CYCLE: &[(&str, &str)] = &[("waits", "a cycle has lasted")];
 
+/// What is said of a successor that has lost writes.
+const WRONG_WINNER: &[(&str, &str)] = &[("salvage", "lacks the writes of")];
+const WRONG_DATA: &[(&str, &str)] = &[("salvage", "differs from its winner")];
+const LOST_KEY: &[(&str, &str)] = &[("scene", "key must be kept")];
+
 macro_rules! bugs {
     ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         /// Every hunt.

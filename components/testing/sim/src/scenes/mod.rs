@@ -4,10 +4,10 @@
 //! stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and the network. Each scene
 //! passes as it is, and fails with each of its [planted bugs](crate::planted).
 //!
-//! Every scene has three stores and two regions. In scenes of transactions, keys below `m` are led by the first store, and the
+//! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first store, and the
 //! others by the second.
 //!
-//! Reading order: `stage` with `faults`, `requests`, `actors`, `hosts`; then the scenes, in the order of [`SCENES`].
+//! Reading order: `stage` with `faults`, `requests`, `actors`, `hosts`, `lost`; then the scenes, in the order of [`SCENES`].
 
 mod actors;
 mod clients;
@@ -15,9 +15,11 @@ mod collection;
 mod faults;
 mod hosted;
 mod hosts;
+mod lost;
 mod meetings;
 mod oracle;
 mod reads;
+mod recovery;
 mod repeats;
 mod requests;
 mod resolving;
@@ -41,6 +43,7 @@ pub struct Scene {
     pub name: &'static str,
     kind: ClusterKind,
     way: WayIn,
+    stores: usize,
     /// With a life time the stores walk. Without one, only the script moves the safe points.
     life_time: Option<Duration>,
     script: fn(&mut Stage<'_>) -> Played,
@@ -52,12 +55,16 @@ macro_rules! scene {
             name: stringify!($script),
             kind: ClusterKind::TXN,
             way: WayIn::Single,
+            stores: 3,
             life_time: None,
             script: $module::$script,
         }
     };
     ($module:ident::$script:ident by $way:ident) => {
         Scene { way: WayIn::$way, ..scene!($module::$script) }
+    };
+    ($module:ident::$script:ident on five) => {
+        Scene { stores: lost::STORES, ..scene!($module::$script) }
     };
     ($module:ident::$script:ident, $life_time:expr) => {
         Scene { life_time: Some($life_time), ..scene!($module::$script) }
@@ -131,6 +138,21 @@ pub const SCENES: &[Scene] = &[
     scene!(meetings::a_client_comes_during_init by Init),
     scene!(meetings::a_sealed_coordinator_restarts by MoveIn),
     scene!(meetings::a_removed_voter_gets_the_decision by MoveIn),
+    scene!(recovery::a_survivor_misses_the_commits on five),
+    scene!(recovery::a_removed_peer_survives on five),
+    scene!(recovery::a_split_is_never_committed on five),
+    scene!(recovery::a_parent_has_the_longer_log on five),
+    scene!(recovery::a_winner_fails_too on five),
+    scene!(recovery::a_write_comes_before_the_cordon on five),
+    scene!(recovery::a_cordoned_parent_splits on five),
+    scene!(recovery::a_neighbour_absorbs_lost_keys on five),
+    scene!(recovery::a_merge_names_a_cordoned_target on five),
+    scene!(recovery::a_target_leaves_its_source on five),
+    scene!(recovery::a_target_outlives_its_source on five),
+    scene!(recovery::each_look_finds_a_gap on five),
+    scene!(recovery::a_failed_store_returns by Init),
+    scene!(recovery::a_failed_store_has_a_lease on five),
+    scene!(recovery::the_survivor_has_old_bounds by Init),
 ];
 
 impl Scene {
@@ -144,7 +166,7 @@ impl Scene {
         let manual = GcConfig { walks: false, ..GcConfig::default() };
         let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true });
         let spares = if self.way == WayIn::Single { 0 } else { hosts::SPARES };
-        let mut simulation = prepare_scene(settings.seed, spares, self.kind, gc, settings.verbose);
+        let mut simulation = prepare_scene(settings.seed, (self.stores, spares), self.kind, gc, settings.verbose);
         simulation.choose_way(self.way, settings.seed);
         caught(settings, simulation, |simulation| {
             let mut stage = Stage::new(simulation);

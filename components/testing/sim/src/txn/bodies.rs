@@ -55,7 +55,8 @@ fn amount(value: Option<&Bytes>) -> u64 {
 impl Attempt {
     /// Creates the accounts, unless they exist.
     pub(super) async fn found_bank(&mut self) -> Result<(), Error> {
-        if self.get(&accounts()[0]).await?.is_none() {
+        let is_broken = self.user.port.shared.state.lock().is_bank_broken;
+        if self.get(&accounts()[0]).await?.is_none() || is_broken {
             accounts().into_iter().for_each(|account| self.put(account, &[TOTAL / ACCOUNTS]));
         }
         Ok(())

@@ -161,9 +161,13 @@ impl Simulation {
         });
     }
 
-    /// From now on no checker judges the transactions.
+    /// From now on no checker judges the transactions. The next transfer founds the bank again.
     pub(crate) fn excuse_transactions(&mut self) {
-        self.transactions.iter_mut().for_each(|transactions| transactions.checkers.clear());
+        if let Some(transactions) = &mut self.transactions {
+            transactions.checkers.clear();
+            let mut state = transactions.shared.state.lock();
+            (state.has_bank, state.is_bank_broken) = (false, true);
+        }
     }
 
     /// A client's process without a program. Its tasks run after each step.
@@ -172,10 +176,16 @@ impl Simulation {
     }
 }
 
-/// Three stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing runs yet.
-pub(crate) fn prepare_scene(seed: u64, spares: usize, kind: ClusterKind, gc: GcConfig, verbose: bool) -> Simulation {
+/// Some stores and some spare ones, with a border at `m`, and without clients, faults, moves or schedulers. Nothing runs yet.
+pub(crate) fn prepare_scene(
+    seed: u64,
+    (stores, spares): (usize, usize),
+    kind: ClusterKind,
+    gc: GcConfig,
+    verbose: bool,
+) -> Simulation {
     let borders = vec![bytes::Bytes::from_static(b"m")];
-    let mut shape = Shape::with_split_keys(3, borders, false, &mut Dice::fork(seed, "shape", 0)).with_kind(kind);
+    let mut shape = Shape::with_split_keys(stores, borders, false, &mut Dice::fork(seed, "shape", 0)).with_kind(kind);
     (shape.machines, shape.balances, shape.old_store) = (shape.stores + spares, false, None);
     let faults = Faults::new(Profile::Calm, Dice::fork(seed, "faults", 0));
     let mut simulation = Simulation::new(seed, shape, faults, None, Box::new(NoGuests), verbose);

@@ -39,6 +39,8 @@ pub(super) struct State {
     pub(super) commits: u64,
     /// Whether a client knows that the accounts exist.
     pub(super) has_bank: bool,
+    /// Whether a recovery may have lost some accounts.
+    pub(super) is_bank_broken: bool,
     /// The first kind, other than open, that a store has had or a served client has shown.
     pub(super) decided: Option<ClusterKind>,
     /// How another kind was seen afterwards.
