@@ -1,7 +1,7 @@
 //! Planted bugs, which prove that the tests would find them.
 //!
 //! A rule that no test can break is a rule that no test checks. So a hook, [`planted!`](crate::planted!), breaks one rule at the
-//! one place that keeps it, and the simulator must find the bug. The list of all bugs is in the simulator.
+//! one place that keeps it, and the simulator must find the bug. Its list has all bugs but those for [`assert_found`].
 //!
 //! A bug is planted for one thread, because a simulated cluster runs on one thread. Only builds with the feature `planted` have
 //! this switch. In other builds a hook is the constant `false`, and the compiler removes the code behind it. Only the simulator's
@@ -33,6 +33,16 @@ pub fn current() -> Option<&'static str> {
 /// Plants a bug, or none, on this thread until the result is dropped.
 pub fn plant(bug: Option<&'static str>) -> Planted {
     Planted { before: BUG.replace(bug) }
+}
+
+/// Requires that a test fails with a bug. For rules whose code no checker of the simulator watches.
+///
+/// # Panics
+/// If the test passes, or the build holds no planted bugs.
+pub fn assert_found(bug: &'static str, test: fn()) {
+    assert!(IS_BUILT_IN, "this build holds no planted bugs: run the test with `make test`");
+    let _bug = plant(Some(bug));
+    assert!(std::panic::catch_unwind(test).is_err(), "the test passes with the bug {bug}");
 }
 
 /// Keeps a bug planted.

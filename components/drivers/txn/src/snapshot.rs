@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use layer::BoxFuture;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
-use types::{KeyRange, RequestError, Timestamp, successor};
+use types::{KeyRange, RequestError, Timestamp, planted, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
@@ -136,7 +136,8 @@ impl Snapshot {
                     for pair in response.pairs {
                         match pair.error {
                             None => drop(found.insert(pair.key, pair.value)),
-                            Some(error) => locks.push(Error::lock_in(*error)?),
+                            Some(_) if planted!("lock-skipped") => {}
+            Some(error) => locks.push(Error::lock_in(*error)?),
                         }
                     }
                 }

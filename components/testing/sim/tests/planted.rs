@@ -29,15 +29,15 @@ macro_rules! bugs {
 
 include!("../src/planted/bugs.rs");
 
-/// Adds the names of all hooks in the Rust files below a directory.
-fn collect_hooks(directory: &Path, hooks: &mut BTreeSet<String>) {
+/// Adds the texts behind each `call` in the Rust files below a directory.
+fn collect(directory: &Path, call: &str, hooks: &mut BTreeSet<String>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            collect_hooks(&path, hooks);
+            collect(&path, call, hooks);
         } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with("planted.rs") {
             let text = std::fs::read_to_string(&path).unwrap();
-            hooks.extend(text.split("planted!(\"").skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()));
+            hooks.extend(text.split(call).skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()));
         }
     }
 }
@@ -45,10 +45,11 @@ fn collect_hooks(directory: &Path, hooks: &mut BTreeSet<String>) {
 /// A hook's name is a string, so the compiler does not notice a wrong one.
 #[test]
 fn every_bug_is_hunted_once() {
-    let mut hooks = BTreeSet::new();
-    collect_hooks(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), &mut hooks);
-    let listed: BTreeSet<String> = HUNTS.iter().map(|hunt| hunt.bug.to_owned()).collect();
+    let (components, mut hooks) = (Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), BTreeSet::new());
+    collect(components, "planted!(\"", &mut hooks);
+    let mut listed: BTreeSet<String> = HUNTS.iter().map(|hunt| hunt.bug.to_owned()).collect();
     assert_eq!(listed.len(), HUNTS.len(), "a bug stands twice in the list");
+    collect(components, "assert_found(\"", &mut listed);
     let unmatched: Vec<_> = hooks.symmetric_difference(&listed).collect();
     assert!(unmatched.is_empty(), "these bugs lack their hook, or their entry in src/planted/bugs.rs: {unmatched:?}");
 }

@@ -510,7 +510,10 @@ bugs! {
         "A member that has lost its disk before it registered joins again under its old id.",
         &[("members", "takes part with an emptied disk")];
 
-    // Recovery after a lost quorum.
+    // Backups, and the recovery after a lost quorum.
+    a_lock_that_a_scan_skips: "lock-skipped", "K2", Calm in a_backup_meets_a_lock,
+        "A backup leaves a locked key out, although its transaction is committed.",
+        &[("scene", "the whole transaction")];
     a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
         "A successor gets the applied data of its winner, and not the writes in the tail.",
         WRONG_DATA;

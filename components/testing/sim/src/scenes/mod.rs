@@ -88,6 +88,7 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::the_newest_version_is_locked),
     scene!(reads::a_value_lies_behind_a_lock_record),
     scene!(reads::locks_are_scanned),
+    scene!(reads::a_backup_meets_a_lock),
     scene!(oracle::a_question_is_in_flight),
     scene!(oracle::blind_writes_come_quickly),
     scene!(oracle::a_read_lies_ahead),

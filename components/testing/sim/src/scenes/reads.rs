@@ -2,9 +2,10 @@
 
 use mvcc::Request;
 use proto::kvrpcpb::{BatchGetRequest, GetRequest, Op, ScanLockRequest, ScanRequest};
+use types::{KeyRange, Timestamp};
 
-use super::requests::{commit, get, lock, one_phase, one_phase_of, prewrite_async, status};
-use super::stage::{Played, Stage};
+use super::requests::{commit, get, lock, one_phase, one_phase_of, prewrite, prewrite_async, status};
+use super::stage::{Played, Stage, require};
 
 /// A commit in one phase has chosen its timestamp, and waits for apply. Reads of each kind come at a later timestamp.
 pub(super) fn reads_meet_a_write(stage: &mut Stage<'_>) -> Played {
@@ -43,6 +44,18 @@ pub(super) fn the_newest_version_is_locked(stage: &mut Stage<'_>) -> Played {
     let locks = [stage.send(prewrite_async("a", start_ts))?, stage.send(prewrite_async("x", start_ts))?];
     stage.send(commit("x", start_ts, locks[0].min_commit_ts.max(locks[1].min_commit_ts)))?;
     stage.send(get("a", u64::MAX)).map(drop)
+}
+
+/// A transaction is committed, and its secondary key is still locked. All keys are read as a backup reads them (K2).
+pub(super) fn a_backup_meets_a_lock(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    let start_ts = stage.timestamp()?;
+    ["a", "x"].into_iter().try_for_each(|key| stage.send(prewrite(key, start_ts)).map(drop))?;
+    let commit_ts = stage.timestamp()?;
+    stage.send(commit("a", start_ts, commit_ts))?;
+    let snapshot = stage.client.clone().snapshot(Timestamp(stage.timestamp()?));
+    let (pairs, _) = stage.run("a scan", Box::pin(async move { snapshot.scan_page(KeyRange::all()).await }))?;
+    require(pairs.iter().any(|(key, _)| key == "x"), "a backup must have the whole transaction", pairs)
 }
 
 /// A transaction has locked a key without a write. A read wants the value with its commit timestamp.
