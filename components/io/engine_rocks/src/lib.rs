@@ -11,6 +11,7 @@
 //! - Only one function flushes the state engine, and it flushes all column families (D2).
 //! - The list of regions, with the peer and the first and last index of each log, is in memory. So a write never reads
 //!   the disk.
+//! - An engine may be dropped on any thread at any time, also while the process exits.
 //!
 //! Only this crate knows RocksDB, and its interface has no RocksDB types. It must never open a directory that another
 //! engine or a newer release made. `docs/format.md` describes every key and record byte by byte.
@@ -22,6 +23,7 @@
 extern crate engine;
 
 pub mod config;
+mod database;
 mod error;
 mod format;
 mod gauges;

@@ -7,6 +7,7 @@ mod common;
 mod compact;
 mod conformance;
 mod damage;
+mod exit;
 mod first_open;
 mod flushes;
 mod full_disk;

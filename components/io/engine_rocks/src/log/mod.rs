@@ -34,6 +34,7 @@ use self::stage::Staged;
 use self::table::{RegionRecord, RegionTable};
 use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
+use crate::database::Database;
 use crate::error::Engine;
 use crate::gauges::{EngineGauges, compaction_bytes};
 use crate::keys::{
@@ -54,7 +55,7 @@ const DEAD_SHARE: u64 = 4;
 
 /// Raft logs of all regions of a store, on RocksDB.
 pub struct RocksLogEngine {
-    db: DB,
+    db: Database,
     config: LogEngineConfig,
     /// The options that the database was opened with; they hold its statistics.
     options: Options,
@@ -115,7 +116,7 @@ impl RocksLogEngine {
         let (regions_in_use, poison) = (RwLock::default(), OnceLock::new());
         let is_low_on_space = AtomicBool::new(false);
         Ok(Self {
-            db,
+            db: db.into(),
             config: config.clone(),
             options,
             synced,

@@ -36,6 +36,7 @@ use self::shape::Shapes;
 use self::snapshot::RocksSnapshot;
 use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
+use crate::database::Database;
 use crate::error::Engine;
 use crate::gauges::{EngineGauges, compaction_bytes, level0_files};
 use crate::manifest::{Manifest, ManifestNotes};
@@ -43,7 +44,7 @@ use crate::{format, in_use};
 
 /// The data of a store, on RocksDB.
 pub struct RocksStateEngine {
-    db: Arc<DB>,
+    db: Arc<Database>,
     /// The options that the database was opened with; they hold its statistics.
     options: Options,
     write_options: WriteOptions,
@@ -85,7 +86,7 @@ impl RocksStateEngine {
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
         let engine = Self {
-            db: Arc::new(db),
+            db: Arc::new(db.into()),
             options,
             write_options: options::write(),
             flush_options: options::flush(),

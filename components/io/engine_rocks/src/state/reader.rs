@@ -8,6 +8,7 @@ use engine::{EngineError, FileReader, IngestFile, Result};
 use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, Options, ReadOptions};
 
 use super::{options, read_error};
+use crate::database::Database;
 use crate::error::Engine;
 
 /// What is put behind the name of a file that is looked into.
@@ -17,7 +18,7 @@ const DIRECTORY_SUFFIX: &str = ".check";
 /// otherwise empty database beside it, which goes with this reader.
 pub(super) struct RocksFileReader {
     /// Closed before the directory is removed.
-    db: Option<DB>,
+    db: Option<Database>,
     directory: PathBuf,
     /// The key that was read last.
     last: Option<Bytes>,
@@ -36,7 +37,7 @@ impl RocksFileReader {
         let family = ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, Options::default());
         let db = DB::open_cf_descriptors(&options, &directory, [family]).map_err(open_error)?;
         let link = directory.join("file");
-        let reader = Self { db: Some(db), directory: directory.clone(), last: None };
+        let reader = Self { db: Some(db.into()), directory: directory.clone(), last: None };
         std::fs::hard_link(&file.path, &link).map_err(failed)?;
         reader.db().ingest_external_file_opts(&options::ingest(), vec![&link]).map_err(open_error)?;
         reader.refuse_deletions(file)?;

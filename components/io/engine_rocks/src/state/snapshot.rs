@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{Family, IterRange, Result, StateIterator, StateRead};
-use rocksdb::{DB, Snapshot};
+use rocksdb::Snapshot;
 
 use super::iterator::{RocksIterator, read_options};
 use super::{family, read_error, user_read};
+use crate::database::Database;
 
 /// Everything as it was at one moment.
 pub(super) struct RocksSnapshot {
     /// Borrows from `db`, although its lifetime says otherwise. Declared first, so that it is dropped first.
     snapshot: Snapshot<'static>,
-    db: Arc<DB>,
+    db: Arc<Database>,
 }
 
 impl RocksSnapshot {
-    pub(super) fn new(db: &Arc<DB>) -> Self {
+    pub(super) fn new(db: &Arc<Database>) -> Self {
         let snapshot = db.snapshot();
         // SAFETY: the reference in the snapshot points to the database inside the `Arc`, whose address does not change.
         // The clone stored beside it keeps that database alive for as long as this struct lives, and fields are
