@@ -8,10 +8,11 @@ use futures::future::BoxFuture;
 use node::members::{Member, Sealed};
 use node::serve::request::{RegionResponse, execute};
 use region::RegionMessage;
+use runtime::clock::Clock;
 use snapshot::{Received, Reception, Refusal, Transfer};
 use store::Signal;
 use types::limits::MAX_APPEND_BYTES;
-use types::{ClusterId, ClusterKind, InstanceId, RequestError, Responder, StoreId};
+use types::{ClusterId, ClusterKind, InstanceId, Instant, RequestError, Responder, StoreId};
 
 use super::address_book::AddressBook;
 use super::wire::{self, Introduction, MemberCall};
@@ -22,6 +23,12 @@ pub(crate) struct Inbox {
     pub(crate) member: Member,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) address: String,
+}
+
+impl Clock for Inbox {
+    fn now(&self) -> Instant {
+        self.member.store().now()
+    }
 }
 
 impl Receiver for Inbox {

@@ -13,14 +13,13 @@ use observe::{ConnectionMetrics, Registry, critical_logger};
 use parking_lot::RwLock;
 use prost::Message as _;
 use region::RegionMessage;
-use runtime::clock::Clock;
 use slog::Logger;
 use store::{Shipment, Signal, SnapshotCarrier, StoreHandle};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use types::limits::MAX_APPEND_BYTES;
-use types::{Instant, RequestError, RequestHeader, StoreId};
+use types::{RequestError, RequestHeader, StoreId};
 
 use super::address_book::AddressBook;
 use super::inbox::Inbox;
@@ -84,27 +83,27 @@ pub struct TcpNetwork {
 /// The member, once it has come.
 struct Joined {
     member: Member,
+    /// Before the tasks: its end aborts the tasks of its connections.
     transport: Arc<Transport>,
-    tasks: Vec<JoinHandle<()>>,
+    _tasks: Tasks,
 }
 
-impl Drop for Joined {
+/// The tasks of a member. Dropping this waits for their end, so the address and the data directory are free when the member is gone.
+struct Tasks {
+    own: Vec<JoinHandle<()>>,
+    /// The tasks of all connections reach the store only through this.
+    inbox: Arc<Inbox>,
+}
+
+impl Drop for Tasks {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
-        // The address is free when the member is closed. A task that is aborted ends at its next step.
+        self.own.iter().for_each(JoinHandle::abort);
+        // A task that is aborted ends at its next step.
+        let have_ended = || self.own.iter().all(JoinHandle::is_finished) && Arc::strong_count(&self.inbox) == 1;
         let deadline = std::time::Instant::now() + END_TIMEOUT;
-        while self.tasks.iter().any(|task| !task.is_finished()) && std::time::Instant::now() < deadline {
+        while !have_ended() && std::time::Instant::now() < deadline {
             std::thread::park_timeout(END_PAUSE);
         }
-    }
-}
-
-/// The time as a store has it.
-struct StoreClock(StoreHandle);
-
-impl Clock for StoreClock {
-    fn now(&self) -> Instant {
-        self.0.now()
     }
 }
 
@@ -164,8 +163,7 @@ impl TcpNetwork {
     /// Starts the transport of a member. The error tells the member's program why it cannot take part.
     fn connect(&self, member: Member) -> Result<Joined, String> {
         let _in_runtime = self.runtime().enter();
-        let (store, logger) = (member.store().clone(), self.options.logger.clone());
-        let ident = store.ident();
+        let (ident, logger) = (member.store().ident(), self.options.logger.clone());
         let address = self.address_of(ident.store);
         let security = self.options.security.for_server(&address).map_err(|error| error.to_string())?;
         security.show_in(&self.options.metrics, Some(ident.store));
@@ -178,8 +176,8 @@ impl TcpNetwork {
             Collaborators {
                 receiver: inbox.clone(),
                 resolver: inbox.clone(),
-                instances: inbox,
-                clock: Arc::new(StoreClock(store)),
+                instances: inbox.clone(),
+                clock: inbox.clone(),
             },
             TransportMetrics::new(&self.options.metrics, ident.store),
             logger.clone(),
@@ -210,7 +208,7 @@ impl TcpNetwork {
             introductions.run().await;
         });
         let _ = met.recv_timeout(2 * FIRST_MEETING);
-        Ok(Joined { member, transport, tasks: vec![accepting, meeting] })
+        Ok(Joined { member, transport, _tasks: Tasks { own: vec![accepting, meeting], inbox } })
     }
 }
 
