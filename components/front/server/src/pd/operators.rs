@@ -21,6 +21,10 @@ use coordinator::convert::detached;
 /// Most keys of one call; each may cost an operator.
 pub(super) const MAX_SPLIT_KEYS: usize = 4096;
 
+/// How long a command waits for the report that a region's members have caught up, and how often it looks. Stores check four times a second.
+const NEXT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const NEXT_REPORT_PAUSE: Duration = Duration::from_millis(50);
+
 /// Most regions of one call.
 pub(super) const MAX_SCATTERED: usize = 16 << 10;
 
@@ -152,11 +156,31 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     }
 }
 
-pub(super) async fn submit(
+/// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers have answered, so
+/// they count as pending until its next report. A refusal for their health is final only after that report.
+pub(super) async fn submit_patiently(
     bridge: &Bridge,
     region: RegionId,
     admin_request: AdminRequest,
 ) -> Result<(), CoordinatorError> {
+    let deadline = Instant::now() + NEXT_REPORT_TIMEOUT;
+    loop {
+        // Before the attempt: the report may come right after a refusal.
+        let has_pending =
+            move |view: View<'_>| Ok(view.region(region).is_some_and(|info| !info.report.pending_peers.is_empty()));
+        let may_wait = bridge.query(has_pending).await? && Instant::now() < deadline;
+        match submit(bridge, region, admin_request.clone()).await {
+            Err(CoordinatorError::Placement(
+                PlacementError::LosesQuorum { .. } | PlacementError::StoreUnfit { .. },
+            )) if may_wait => {
+                sleep_until(Instant::now() + NEXT_REPORT_PAUSE).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn submit(bridge: &Bridge, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
     // Before the operator: the coordinator takes plain borders only in a cluster that is raw (T21).
     if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = &admin_request
         && keys.iter().any(|key| is_plain(key))

@@ -1,5 +1,7 @@
 //! Commands on the wire, ids for splits, splits and scattering on demand.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use proto::eraftpb::ConfChangeType;
 use proto::metapb;
@@ -53,6 +55,25 @@ pub async fn sync(stream: &mut Stream) {
 
 /// The newest store: the layout is made for 1 to 3, and ids go on behind it.
 const FOURTH: u64 = 16;
+
+/// A new leader reports its followers as pending, until they have answered.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_waits_for_the_next_report_before_it_blames_the_followers() {
+    let port = Port::laid_out().await;
+    let (_client, mut stream, regions) = reported(&port).await;
+    let first = report(&regions[0], leader_on(&regions[0], 1), 7);
+    let pending_peers = regions[0].peers.iter().copied().filter(|peer| peer.store_id != 1).collect();
+    stream.say(RegionHeartbeatRequest { pending_peers, ..first.clone() }).await;
+    sync(&mut stream).await;
+    let body = format!(r#"{{"name":"add-peer","region_id":{},"store_id":{FOURTH}}}"#, regions[0].id);
+    let began = Instant::now();
+    let (_, refusal) = call(&port, "POST", "/operators", &body).await;
+    assert!(refusal.to_string().contains("RY-PLACEMENT-007"), "{refusal}");
+    assert!(began.elapsed() >= Duration::from_secs(1), "the command has not waited for a report");
+    stream.say(first).await;
+    sync(&mut stream).await;
+    assert_eq!(call(&port, "POST", "/operators", &body).await.0, 200);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_goes_over_the_wire_as_the_real_driver_orders_it() {
