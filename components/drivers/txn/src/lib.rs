@@ -35,6 +35,6 @@ pub use error::Error;
 pub use gate::{Gate, Refusal};
 pub use oracle::Oracle;
 pub use pending::{Pending, TxnOperation};
-pub use snapshot::Snapshot;
+pub use snapshot::{Obstacles, Snapshot};
 pub use tasks::{GcConfig, GcStatus, Tasks, start};
 pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Transaction, TxnOptions};

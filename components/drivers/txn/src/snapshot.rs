@@ -38,8 +38,8 @@ struct Limits {
     bytes: usize,
 }
 
-/// The locks that one read has met.
-struct Obstacles<'a> {
+/// The locks that one read has met. A store uses this for a client that may not resolve locks itself.
+pub struct Obstacles<'a> {
     snapshot: &'a Snapshot,
     patience: Patience<'a>,
     /// Transactions that can commit only above the snapshot.
@@ -234,7 +234,8 @@ fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Option<KeyRange
 }
 
 impl<'a> Obstacles<'a> {
-    fn new(snapshot: &'a Snapshot) -> Self {
+    /// For a read of this snapshot.
+    pub fn new(snapshot: &'a Snapshot) -> Self {
         Self { snapshot, patience: snapshot.cluster.patience(), pushed: Vec::new(), has_resolved: false }
     }
 
@@ -243,12 +244,20 @@ impl<'a> Obstacles<'a> {
         (self.patience, self.has_resolved) = (self.snapshot.cluster.patience(), false);
     }
 
+    /// The transactions whose locks the read may pass.
+    pub fn pushed(&self) -> &[u64] {
+        &self.pushed
+    }
+
     fn context(&self) -> Option<Context> {
         (!self.pushed.is_empty()).then(|| Context { resolved_locks: self.pushed.clone(), ..Default::default() })
     }
 
     /// Returns when another try of the read has a chance.
-    async fn clear(&mut self, locks: Vec<LockInfo>) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// `Locked` or `Request` after the timeout.
+    pub async fn clear(&mut self, locks: Vec<LockInfo>) -> Result<(), Error> {
         let Some(mut error) = locks.first().map(Error::locked) else { return Ok(()) };
         let mut must_wait = false;
         for live in resolve(&self.snapshot.cluster, locks, self.snapshot.timestamp).await? {

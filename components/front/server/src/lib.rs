@@ -8,7 +8,7 @@
 //! This crate must never decide what a region does. It sends requests to a store's handle and turns the answers into
 //! messages.
 //!
-//! Reading order: [`node`], [`config`], [`security`], [`kv`], [`moves`], [`health`], [`status`], [`pd`].
+//! Reading order: [`node`], [`config`], [`security`], `read_only`, [`kv`], [`moves`], [`health`], [`status`], [`pd`].
 
 #[macro_use(fail_point)]
 extern crate engine;
@@ -24,5 +24,6 @@ pub mod memory;
 pub mod moves;
 pub mod node;
 pub mod pd;
+mod read_only;
 pub mod security;
 pub mod status;

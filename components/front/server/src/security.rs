@@ -18,12 +18,14 @@ pub struct SecurityConfig {
     pub cert_path: PathBuf,
     /// Its private key: a PEM file.
     pub key_path: PathBuf,
-    /// The common names of those that may connect, and give orders at the status port; empty for all with a certificate.
+    /// The common names of those that may connect, and send commands to the status port; empty for all with a certificate.
     pub cert_allowed_cn: Vec<String>,
+    /// The common names of further clients, which may only read.
+    pub cert_read_only_cn: Vec<String>,
 }
 
 impl SecurityConfig {
-    /// The three files are given together or not at all.
+    /// The three files are given together or not at all, and each name has one meaning.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let files = [("ca-path", &self.ca_path), ("cert-path", &self.cert_path), ("key-path", &self.key_path)];
         for (key, path) in files {
@@ -35,6 +37,14 @@ impl SecurityConfig {
             (Some((key, _)), true) => (*key, "is empty: give ca-path, cert-path and key-path, or none of them"),
             (Some(_), false) if !self.cert_allowed_cn.is_empty() => {
                 ("cert-allowed-cn", "has no effect without ca-path, cert-path and key-path")
+            }
+            // Otherwise a misspelt name would have all rights.
+            _ if !self.cert_read_only_cn.is_empty() && self.cert_allowed_cn.is_empty() => (
+                "cert-read-only-cn",
+                "needs cert-allowed-cn: name the certificates of stores, writers and operators there",
+            ),
+            _ if self.cert_read_only_cn.iter().any(|name| self.cert_allowed_cn.contains(name)) => {
+                ("cert-read-only-cn", "shares a name with cert-allowed-cn: keep each name in one of the two lists")
             }
             _ => return Ok(()),
         };
@@ -52,6 +62,6 @@ impl SecurityConfig {
             key: self.key_path.clone(),
             allowed_names: self.cert_allowed_cn.clone(),
         };
-        Security::open(files, logger.clone())?.for_server(address)
+        Security::open(files, logger.clone())?.with_readers(self.cert_read_only_cn.clone())?.for_server(address)
     }
 }

@@ -11,10 +11,11 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 use tokio_rustls::TlsStream;
-use tonic::transport::server::{Connected, TcpConnectInfo};
+use tonic::transport::server::Connected;
 
+use crate::caller::{Caller, ReadOnly};
 use crate::explain;
-use crate::security::Security;
+use crate::security::{Certificates, Security};
 
 /// What tells the use of an accepted connection: its first bytes.
 pub type Preface = [u8; 8];
@@ -75,11 +76,20 @@ impl Connection {
         bytes
     }
 
-    /// Whether the other side has shown a certificate of one of the authorities, with a name that is allowed.
+    /// Whether the other side has shown a certificate of one of the authorities, with a name that has all rights.
     pub fn has_allowed_certificate(&self) -> bool {
-        let (Io::Encrypted(stream), Some(own)) = (&self.io, self.security.certificates()) else { return false };
-        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        shown.is_some_and(|certificate| own.files.allows(certificate))
+        self.certificates().is_some_and(|(own, shown)| own.files.allows(shown) && own.read_only(shown).is_none())
+    }
+
+    /// The other side's certificate, if it may only read.
+    pub fn read_only(&self) -> Option<ReadOnly> {
+        self.certificates().and_then(|(own, shown)| own.read_only(shown))
+    }
+
+    /// The certificates of this side, and the one that the other side has shown.
+    fn certificates(&self) -> Option<(&Certificates, &[u8])> {
+        let Io::Encrypted(stream) = &self.io else { return None };
+        Some((self.security.certificates()?, stream.get_ref().1.peer_certificates()?.first()?))
     }
 
     /// Whether the connection begins with these bytes, which are read then. Otherwise they are still to be read.
@@ -112,10 +122,10 @@ impl Io {
 }
 
 impl Connected for Connection {
-    type ConnectInfo = TcpConnectInfo;
+    type ConnectInfo = Caller;
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.tcp().connect_info()
+    fn connect_info(&self) -> Caller {
+        Caller { address: self.tcp().peer_addr().ok(), read_only: self.read_only() }
     }
 }
 

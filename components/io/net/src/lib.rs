@@ -9,11 +9,13 @@
 //! Invariants:
 //! - A port closes a connection at once if it is at its limit, and soon if the client sends nothing.
 //! - A refused client gets the reason, as far as its protocol allows, and the log has the reason too.
+//! - A [`ReadOnly`] certificate opens no connection of stores. The services judge its other requests.
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.
 //!
-//! Reading order: [`limits`], [`security`], `tls`, `explain`, [`connection`], `names`, [`mod@dial`], [`port`], [`grpc`].
+//! Reading order: [`limits`], [`security`], `tls`, `explain`, [`connection`], `caller`, `names`, [`mod@dial`], [`port`], [`grpc`].
 
+mod caller;
 pub mod connection;
 pub mod dial;
 mod explain;
@@ -25,6 +27,7 @@ pub mod security;
 mod tls;
 mod x509;
 
+pub use caller::{Caller, ReadOnly};
 pub use connection::Connection;
 pub use dial::{DialError, Protocol, authority, connect, host_and_port};
 pub use port::{Bounds, Port};

@@ -241,6 +241,10 @@ impl Greeter {
             Some((preface, taker)) if connection.begins_with(preface).await.map_err(gone)? => Some(Arc::clone(taker)),
             _ => None,
         };
+        // Only stores begin with the preface.
+        if let Some(read_only) = taker.as_ref().and_then(|_| connection.read_only()) {
+            return Err(format!("it acts as a store, but {}", read_only.refusal()));
+        }
         Ok(Some((connection, taker)))
     }
 }

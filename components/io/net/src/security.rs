@@ -14,8 +14,10 @@ use slog::{Logger, info, warn};
 use tokio::time::Instant;
 use types::StoreId;
 
+use crate::caller::ReadOnly;
 use crate::dial::host_and_port;
 use crate::tls::{self, Configs};
+use crate::x509::Fields;
 
 /// How often the files are looked at, at the most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +69,7 @@ impl Security {
     /// # Errors
     /// When one of the files is missing or has the wrong content, or no server would take the certificate from a client.
     pub fn open(files: CertificateFiles, logger: impl Into<Option<Logger>>) -> Result<Self, SecurityError> {
-        Self::load(files, None, logger.into().unwrap_or_else(discard_logger))
+        Self::load(files, Vec::new(), None, logger.into().unwrap_or_else(discard_logger))
     }
 
     /// The same files, for a process that others reach at `address`. The certificate must be one that these others take from a
@@ -78,15 +80,35 @@ impl Security {
     pub fn for_server(&self, address: &str) -> Result<Self, SecurityError> {
         let Some(certificates) = self.certificates() else { return Ok(Self::plain()) };
         let host = host_and_port(address).map_or(address, |(host, _)| host);
-        Self::load(certificates.files.clone(), Some(host.to_owned()), certificates.logger.clone())
+        let Certificates { files, readers, logger, .. } = certificates;
+        Self::load(files.clone(), readers.clone(), Some(host.to_owned()), logger.clone())
     }
 
-    fn load(files: CertificateFiles, host: Option<String>, logger: Logger) -> Result<Self, SecurityError> {
+    /// The same files, with common names that may connect beside the allowed ones, and count as [`ReadOnly`].
+    ///
+    /// # Errors
+    /// When the files have become unusable.
+    pub fn with_readers(&self, names: Vec<String>) -> Result<Self, SecurityError> {
+        let Some(Certificates { files, host, logger, .. }) = self.certificates() else { return Ok(Self::plain()) };
+        Self::load(files.clone(), names, host.clone(), logger.clone())
+    }
+
+    /// Whether any certificate counts as [`ReadOnly`].
+    pub fn has_readers(&self) -> bool {
+        self.certificates().is_some_and(|certificates| !certificates.readers.is_empty())
+    }
+
+    fn load(
+        files: CertificateFiles,
+        readers: Vec<String>,
+        host: Option<String>,
+        logger: Logger,
+    ) -> Result<Self, SecurityError> {
         // In front of the reading: a change in between is seen later.
         let stamps = files.stamps();
-        let configs = tls::load(&files, host.as_deref())?;
+        let configs = tls::load(&files, &readers, host.as_deref())?;
         let seen = Seen { stamps, looked: Instant::now(), configs, failure: None, warned: None };
-        Ok(Self(Some(Arc::new(Certificates { files, host, seen: Mutex::new(seen), logger }))))
+        Ok(Self(Some(Arc::new(Certificates { files, readers, host, seen: Mutex::new(seen), logger }))))
     }
 
     /// Whether connections are encrypted.
@@ -123,6 +145,8 @@ impl fmt::Debug for Security {
 /// The files, and what they held when they could be used last.
 pub(crate) struct Certificates {
     pub(crate) files: CertificateFiles,
+    /// The common names that may only read.
+    readers: Vec<String>,
     /// The name that the certificate must have; `None` for a process that only connects.
     host: Option<String>,
     seen: Mutex<Seen>,
@@ -166,6 +190,12 @@ impl Certificates {
         seen.configs.clone()
     }
 
+    /// A certificate of one of the authorities, if its name may only read.
+    pub(crate) fn read_only(&self, certificate: &[u8]) -> Option<ReadOnly> {
+        let name = Fields::of(certificate)?.common_name()?;
+        self.readers.iter().any(|reader| reader == name).then(|| ReadOnly { name: name.into() })
+    }
+
     fn renew(&self, seen: &mut Seen) {
         let stamps = self.files.stamps();
         let has_changed = std::mem::replace(&mut seen.stamps, stamps) != stamps;
@@ -173,7 +203,7 @@ impl Certificates {
         if !has_changed && seen.failure.is_none() {
             return;
         }
-        match tls::load(&self.files, self.host.as_deref()) {
+        match tls::load(&self.files, &self.readers, self.host.as_deref()) {
             Ok(configs) => {
                 (seen.configs, seen.failure) = (configs, None);
                 info!(self.logger, "new certificates are used from now on"; "cert" => %self.files.cert.display());

@@ -31,8 +31,8 @@ pub(crate) struct Configs {
     pub(crate) expires_at: u64,
 }
 
-/// Reads the files of a client, or of a process that is also a server at `host`.
-pub(crate) fn load(files: &CertificateFiles, host: Option<&str>) -> Result<Configs, SecurityError> {
+/// Reads the files of a client, or of a process that is also a server at `host`. `readers` may connect beside the allowed names.
+pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&str>) -> Result<Configs, SecurityError> {
     let wrong = |path: &Path, problem: String| SecurityError::File { path: path.to_owned(), problem };
     let authorities = read_certificates(&files.ca)?;
     let mut roots = RootCertStore::empty();
@@ -86,9 +86,10 @@ pub(crate) fn load(files: &CertificateFiles, host: Option<&str>) -> Result<Confi
         .with_root_certificates(roots)
         .with_client_auth_cert(chain.clone(), key.clone_key())
         .map_err(mismatch)?;
+    let allowed = if files.allowed_names.is_empty() { Vec::new() } else { [&files.allowed_names, readers].concat() };
     Ok(Configs {
         client: Arc::new(client),
-        strict: server(Arc::new(NameCheck { inner: strict, allowed: files.allowed_names.clone() }))?,
+        strict: server(Arc::new(NameCheck { inner: strict, allowed }))?,
         lenient: server(lenient)?,
         expires_at: expiry(&chain, &authorities).ok_or_else(|| refused("has no last day".to_owned()))?,
     })

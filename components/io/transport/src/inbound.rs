@@ -86,7 +86,7 @@ impl Inbound {
 #[tonic::async_trait]
 impl StoreTransport for Inbound {
     async fn exchange(&self, request: Request<Streaming<Frame>>) -> Result<Response<BoxStream<Welcome>>, Status> {
-        let remote = request.remote_addr().map_or_else(|| "an unknown address".to_owned(), |addr| addr.to_string());
+        let remote = net::Caller::address_in(request.extensions());
         let mut incoming = request.into_inner();
         let first = async {
             match incoming.message().await? {

@@ -229,6 +229,11 @@ mod tests {
             ("[coordinator]\nsplit-keys = ['b', 'a']", "coordinator.split-keys"),
             ("[security]\nca-path = 'ca.pem'\nkey-path = 'key.pem'", "security.cert-path"),
             ("[security]\ncert-allowed-cn = ['a']", "security.cert-allowed-cn"),
+            ("[security]\ncert-read-only-cn = ['a']", "security.cert-read-only-cn"),
+            (
+                "[security]\nca-path = 'a'\ncert-path = 'b'\nkey-path = 'c'\ncert-allowed-cn = ['a']\ncert-read-only-cn = ['a']",
+                "security.cert-read-only-cn",
+            ),
             ("[raftstore]\nregion-split-size = 1_000_000\nregion-max-size = 1_000_000", "raftstore.region-max-size"),
             ("[gc]\nlife-time = '999ms'", "gc.life-time"),
             ("[gc]\nlife-time = '9000h'", "gc.life-time"),

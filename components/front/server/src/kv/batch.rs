@@ -15,9 +15,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
 use futures::task::AtomicWaker;
+use net::ReadOnly;
 use observe::metrics::server::RequestType;
 use parking_lot::Mutex;
 use prost::Message;
+use proto::convert::Refusal;
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::Response;
@@ -31,9 +33,10 @@ use super::answers::Reservation;
 use super::evaluate::Evaluator;
 use super::header::WrongCluster;
 use super::outgoing::Reservations;
-use super::plan::RawRequest;
+use super::plan::{RawRequest, RawResponse};
 use super::service::HealthFeedbacks;
 use super::transactions::messages;
+use crate::read_only::allows_command;
 
 /// Most answers in one message.
 const MAX_ANSWERS_PER_MESSAGE: usize = 256;
@@ -75,6 +78,8 @@ impl Inbox {
 pub(super) struct BatchStream<S> {
     evaluator: Arc<Evaluator>,
     health: HealthFeedbacks,
+    /// The client's certificate, if it may only read.
+    read_only: Option<ReadOnly>,
     inbound: S,
     inbound_ended: bool,
     /// What is left of the newest message.
@@ -92,11 +97,17 @@ pub(super) struct BatchStream<S> {
 }
 
 impl<S> BatchStream<S> {
-    pub(super) fn new(evaluator: Arc<Evaluator>, health: HealthFeedbacks, inbound: S) -> Self {
+    pub(super) fn new(
+        evaluator: Arc<Evaluator>,
+        health: HealthFeedbacks,
+        inbound: S,
+        read_only: Option<ReadOnly>,
+    ) -> Self {
         evaluator.metrics.batch_streams.inc();
         Self {
             evaluator,
             health,
+            read_only,
             inbound,
             inbound_ended: false,
             waiting: Vec::new().into_iter().zip(Vec::new()),
@@ -125,9 +136,10 @@ impl<S> BatchStream<S> {
             self.unserved(id, None);
             return Ok(());
         };
+        let refused = self.read_only.as_ref().filter(|_| !allows_command(&command));
         macro_rules! evaluate {
             ($request:ident, $reply:ident) => {
-                self.evaluate(id, $request, |response| Some(Reply::$reply(response)))
+                self.evaluate(id, $request, refused, |response| Some(Reply::$reply(response)))
             };
         }
         match command {
@@ -156,7 +168,7 @@ impl<S> BatchStream<S> {
             other => {
                 let (request, inbox) = (messages::request(other), Arc::clone(&self.inbox));
                 let request = request.expect("all other commands belong to transactions");
-                self.evaluator.transact(request, None, move |answer, reservation| {
+                self.evaluator.transact(request, None, self.read_only.clone(), move |answer, reservation| {
                     inbox.put(answer.ok().map(|answer| (id, messages::reply(answer), reservation)));
                 })
             }
@@ -167,8 +179,13 @@ impl<S> BatchStream<S> {
         &self,
         id: u64,
         request: C,
+        refused: Option<&ReadOnly>,
         wrap: fn(C::Response) -> Option<Reply>,
     ) -> Result<(), WrongCluster> {
+        if let Some(read_only) = refused {
+            self.unserved(id, wrap(C::Response::refused(Refusal::Text(read_only.refusal()))));
+            return Ok(());
+        }
         let inbox = Arc::clone(&self.inbox);
         self.evaluator
             .evaluate(request, None, wrap, move |reply, reservation| inbox.put(Some((id, reply, reservation))))

@@ -9,7 +9,7 @@ use store::Query;
 use types::{RegionDescriptor, RequestError};
 
 /// The outermost key at which a read begins. An open bound means the region's own border, and does not count.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum EntryKey {
     /// The lowest start of a forward read.
     Start(Bytes),

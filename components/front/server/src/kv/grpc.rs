@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, FutureExt};
+use net::ReadOnly;
 use proto::backup::exports_server::ExportsServer;
 use proto::tikvpb::tikv_server::TikvServer;
 use proto::txn::layers_server::LayersServer;
@@ -70,11 +71,12 @@ where
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(host) = request.headers().get(forward::HEADER) {
             let host = String::from_utf8_lossy(host.as_bytes()).into_owned();
-            let forwarder = self.forwarder.clone();
+            // The next store would see the certificate of this store.
+            let forwarder = self.forwarder.clone().filter(|_| ReadOnly::of(request.extensions()).is_none());
             let answer = async move {
                 match forwarder {
                     Some(forwarder) => Ok(forwarder.forward(&host, request).await),
-                    None => Ok(Status::unavailable("this store hands no requests on").into_http()),
+                    None => Ok(Status::unavailable("this store hands no requests on for this client").into_http()),
                 }
             };
             return answer.boxed();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use net::ReadOnly;
 use observe::ServerMetrics;
 use proto::backup::exports_server::ExportsServer;
 use proto::kvrpcpb::*;
@@ -72,8 +73,8 @@ impl TikvService {
     }
 
     /// A stream of answers to the requests of `inbound`.
-    pub(super) fn open_stream<S>(&self, inbound: S) -> BatchStream<S> {
-        BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound)
+    pub(super) fn open_stream<S>(&self, inbound: S, read_only: Option<ReadOnly>) -> BatchStream<S> {
+        BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound, read_only)
     }
 
     /// Not generic, so that it is compiled once for all requests of transactions.
@@ -81,9 +82,10 @@ impl TikvService {
         &self,
         request: mvcc::Request,
         left: Option<Duration>,
+        read_only: Option<ReadOnly>,
     ) -> Result<(mvcc::Answer, Reservations), Status> {
         let (sender, receiver) = oneshot::channel();
-        self.evaluator.transact(request, left, move |answer, reservation| {
+        self.evaluator.transact(request, left, read_only, move |answer, reservation| {
             // The call may have been cancelled: then the answer is dropped.
             let _ = sender.send((answer, reservation));
         })?;
@@ -153,7 +155,8 @@ macro_rules! tikv {
             $(
                 async fn $method(&self, request: Request<$command>) -> Result<Response<$answer>, Status> {
                     let left = deadline::left(request.extensions())?;
-                    let (answer, reservations) = self.transact(request.into_inner().into(), left).await?;
+                    let read_only = ReadOnly::of(request.extensions()).cloned();
+                    let (answer, reservations) = self.transact(request.into_inner().into(), left, read_only).await?;
                     let response = <$command as mvcc::Command>::response(answer);
                     Ok(with_reservations(response.expect("an answer is of its request's kind"), reservations))
                 }
@@ -202,7 +205,8 @@ macro_rules! tikv {
                 &self,
                 request: Request<Streaming<BatchCommandsRequest>>,
             ) -> Result<Response<BoxStream<BatchCommandsResponse>>, Status> {
-                let stream = self.open_stream(request.into_inner());
+                let read_only = ReadOnly::of(request.extensions()).cloned();
+                let stream = self.open_stream(request.into_inner(), read_only);
                 let reservations = stream.reservations();
                 Ok(with_reservations(Box::pin(stream), reservations))
             }

@@ -34,6 +34,7 @@ use super::{check, engines, new_cluster_id, unix_seconds};
 use crate::config::Config;
 use crate::http::Guard;
 use crate::pd::{Member, PdServices};
+use crate::read_only;
 use crate::status::coordinator::refresh_gauges;
 use crate::status::health::HealthMetrics;
 use crate::status::{Starting, StatusPort, StatusSource, page, process, with_certificate};
@@ -216,7 +217,7 @@ async fn start(
     runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
     let services = PdServices::new(coordinator, member, inside).with_metrics(Arc::clone(&source)).guarded(guard);
     let routes = services.succeeded_by(move || move_in.successor()).routes().into_axum_router().merge(move_in_routes);
-    let router = grpc::server().accept_http1(true).add_routes(routes.into());
+    let router = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(main.listener, Bounds::clients(), security, metrics, logger.clone());
     runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);

@@ -16,6 +16,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::runtime::NodeRuntime;
+use crate::read_only;
 
 const STARTING: &str = "the store is starting";
 
@@ -34,7 +35,7 @@ pub(super) fn serve(
     // The store's server goes on with the same socket.
     let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
     let listener = TcpListener::from_std(listener)?;
-    let port = Port::new(listener, Bounds::clients(), security, ConnectionMetrics::default(), logger.clone());
+    let port = Port::new(listener, Bounds::clients(), security.clone(), ConnectionMetrics::default(), logger.clone());
     let (end, ended) = oneshot::channel();
     // The stream drops the port at its end. Otherwise a connection that the port still greets would stay open without an answer.
     let incoming = stream::unfold((port, ended), async |(mut port, mut ended)| {
@@ -50,7 +51,7 @@ pub(super) fn serve(
         _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let server = grpc::server().accept_http1(true).add_routes(routes.into());
+    let server = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
     runtime.spawn(async {
         // Only a server with a signal asks its clients to connect anew when the stream has ended.
         let _ends_with_the_last_connection =

@@ -40,6 +40,7 @@ use crate::http::Guard;
 use crate::kv::{Forwarder, TikvService};
 use crate::moves::Splits;
 use crate::pd::PdServices;
+use crate::read_only;
 use crate::status::{CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
 use crate::{health, status};
 
@@ -287,17 +288,18 @@ async fn start(
             None => addresses.is_store(address),
         }
     });
-    let router = grpc::server()
-        .initial_connection_window_size(config.connection_window_bytes())
-        .initial_stream_window_size(config.connection_window_bytes() / 2)
-        .accept_http1(true)
-        .add_routes(routes)
+    let routes = routes
         .add_service(kv.layers_server())
         .add_service(kv.exports_server())
         .add_service(kv.into_server().forwarding(forwarder))
         .add_service(health::service(handle.clone()))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
+    let router = grpc::server()
+        .initial_connection_window_size(config.connection_window_bytes())
+        .initial_stream_window_size(config.connection_window_bytes() / 2)
+        .accept_http1(true)
+        .add_routes(read_only::guard(routes, &security));
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
     let port = Port::new(main.listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port);

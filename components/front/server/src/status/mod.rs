@@ -61,7 +61,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use axum::{Extension, Json, Router};
-use net::{Bounds, Connection, Port, Security};
+use net::{Bounds, Connection, Port, ReadOnly, Security};
 use observe::{ConnectionMetrics, LevelControl};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -131,7 +131,8 @@ impl StatusPort {
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
             let is_command = !matches!(*request.method(), Method::GET | Method::HEAD);
             let mut response = if is_command && !knows_all && !caller.may_command {
-                let reason = "show a certificate to send commands, with one of the names in security.cert-allowed-cn if that has any";
+                let unknown = "show a certificate to send commands, with one of the names in security.cert-allowed-cn if that has any";
+                let reason = caller.read_only.map_or_else(|| unknown.to_owned(), |read_only| read_only.refusal());
                 Refused::from(refuse(StatusCode::FORBIDDEN, reason)).into_response()
             } else {
                 request.extensions_mut().insert(own.clone());
@@ -167,14 +168,15 @@ impl Listener for Doors {
 }
 
 /// The other side of a connection.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Caller {
     may_command: bool,
+    read_only: Option<ReadOnly>,
 }
 
 impl Connected<IncomingStream<'_, Doors>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Doors>) -> Self {
-        Self { may_command: stream.io().has_allowed_certificate() }
+        Self { may_command: stream.io().has_allowed_certificate(), read_only: stream.io().read_only() }
     }
 }
 

@@ -77,7 +77,7 @@ impl SnapshotTransport for InboundSnapshots {
         &self,
         request: Request<Streaming<SnapshotFrame>>,
     ) -> Result<Response<BoxStream<SnapshotAnswer>>, Status> {
-        let remote = request.remote_addr().map_or_else(|| "an unknown address".to_owned(), |addr| addr.to_string());
+        let remote = net::Caller::address_in(request.extensions());
         let mut frames = request.into_inner();
         let permit = Arc::clone(&self.permits).try_acquire_owned();
         let permit = permit.map_err(|_| self.handshakes.refuse(&remote, Refused::Crowded))?;

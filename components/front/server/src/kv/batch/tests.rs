@@ -107,7 +107,7 @@ impl Test {
         let store = stepper.handle();
         let splits = Splits::new(store.clone(), SplitRequests::default(), observe::discard_logger());
         let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics));
-        let stream = Some(service.open_stream(messages));
+        let stream = Some(service.open_stream(messages, None));
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use layer::Call;
 use mvcc::{Answer, Request};
+use net::ReadOnly;
 use node::agent::Purpose;
 use proto::kvrpcpb::Context;
 use store::MemoryBudget;
@@ -17,14 +18,16 @@ use crate::kv::answers::Reservation;
 use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
+use crate::read_only::allows_request;
 
 /// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request for ever.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a caller says beside its request.
+#[derive(Clone)]
 pub(super) struct Conditions {
     header: Result<RequestHeader, RequestError>,
-    deadline: Instant,
+    pub(super) deadline: Instant,
     pub(super) is_background: bool,
     /// A key that must not lie before the region.
     entry: Option<EntryKey>,
@@ -40,12 +43,13 @@ impl Evaluator {
         self: &Arc<Self>,
         request: Request,
         left: Option<Duration>,
+        read_only: Option<ReadOnly>,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let (label, context) = messages::describe(&request);
         let region = context.map_or(0, |context| context.region_id).into();
         let conditions = Conditions { entry: EntryKey::of_layer(&request), ..self.conditions(context, left)? };
-        self.call_layer(request, conditions, move |outcome, reservation| {
+        self.call_as(read_only, request, conditions, move |outcome, reservation| {
             deliver(for_client(label, region, outcome), reservation);
         });
         Ok(())
@@ -61,6 +65,25 @@ impl Evaluator {
         self.check_cluster(context)?;
         let deadline = self.deadline(context, left).unwrap_or_else(|| self.store().now() + DEFAULT_TIMEOUT);
         Ok(Conditions { header: request_header(context, self.store_id()), deadline, is_background: false, entry: None })
+    }
+
+    /// [`call_layer`](Self::call_layer) with the rights of the caller's certificate.
+    pub(super) fn call_as(
+        self: &Arc<Self>,
+        read_only: Option<ReadOnly>,
+        request: Request,
+        conditions: Conditions,
+        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
+    ) {
+        match read_only {
+            None => self.call_layer(request, conditions, deliver),
+            Some(_) if allows_request(&request) => self.read(request, conditions, Box::new(deliver)),
+            Some(read_only) => {
+                let error = RequestError::Invalid { reason: read_only.refusal() };
+                InFlight::new(self, messages::describe(&request).0).fail(&error);
+                deliver(Err(error), None);
+            }
+        }
     }
 
     /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be large.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use client::layer::wire;
 use layer::{Layer, Wire};
 use mvcc::Mvcc;
+use net::ReadOnly;
 use proto::txn::layers_server::Layers;
 use proto::txn::{LayerRequest, LayerResponse};
 use tokio::sync::oneshot;
@@ -30,6 +31,7 @@ impl LayersService {
 impl Layers for LayersService {
     async fn call(&self, request: Request<LayerRequest>) -> Result<Response<LayerResponse>, Status> {
         let left = deadline::left(request.extensions())?;
+        let read_only = ReadOnly::of(request.extensions()).cloned();
         let request = request.into_inner();
         // Our callers take the cluster and the address from one coordinator, so the address is out of date.
         let conditions = self.evaluator.conditions(request.context.as_ref(), left);
@@ -40,7 +42,7 @@ impl Layers for LayersService {
             Err(error) => return Ok(Response::new(wire::response(Err(error)))),
         };
         let (sender, receiver) = oneshot::channel();
-        self.evaluator.call_layer(request, conditions, move |outcome, reservation| {
+        self.evaluator.call_as(read_only, request, conditions, move |outcome, reservation| {
             // The call may have been cancelled: then the answer is dropped.
             let _ = sender.send((outcome, reservation));
         });

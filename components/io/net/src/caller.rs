@@ -1,0 +1,43 @@
+//! The other side of an accepted connection, as the services of gRPC see it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tonic::Extensions;
+
+/// Stands in the extensions of each request of a connection.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) read_only: Option<ReadOnly>,
+}
+
+impl Caller {
+    /// The address of a request's caller, for messages.
+    pub fn address_in(extensions: &Extensions) -> String {
+        let address = extensions.get::<Self>().and_then(|caller| caller.address);
+        address.map_or_else(|| "an unknown address".to_owned(), |address| address.to_string())
+    }
+}
+
+/// A certificate that [may only read](crate::Security::with_readers).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadOnly {
+    pub(crate) name: Arc<str>,
+}
+
+impl ReadOnly {
+    /// The certificate of a request's caller, if it may only read.
+    pub fn of(extensions: &Extensions) -> Option<&Self> {
+        extensions.get::<Caller>()?.read_only.as_ref()
+    }
+
+    /// Says why the holder's request is refused, and names the way out.
+    pub fn refusal(&self) -> String {
+        let name = &self.name;
+        format!(
+            "the certificate {name:?} may only read, because security.cert-read-only-cn names it: \
+             use a certificate with a name in security.cert-allowed-cn"
+        )
+    }
+}
