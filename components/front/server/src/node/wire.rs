@@ -65,6 +65,9 @@ fn unanswered(status: Status) -> RequestError {
         Code::Unimplemented => {
             RequestError::ServerIsBusy { reason: "the program is no server, or is of an earlier release" }
         }
+        Code::PermissionDenied => RequestError::ServerIsBusy {
+            reason: "the caller's certificate may only read; use one with a name in security.cert-allowed-cn",
+        },
         _ => RequestError::Undetermined { reason: "the connection to the server broke" },
     }
 }
