@@ -137,7 +137,7 @@ impl Snapshot {
                         match pair.error {
                             None => drop(found.insert(pair.key, pair.value)),
                             Some(_) if planted!("lock-skipped") => {}
-            Some(error) => locks.push(Error::lock_in(*error)?),
+                            Some(error) => locks.push(Error::lock_in(*error)?),
                         }
                     }
                 }

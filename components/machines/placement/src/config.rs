@@ -232,6 +232,12 @@ impl PlacementConfig {
             ..self.clone()
         }
     }
+
+    /// The same settings without a limit on the copies in a minute. A recovery may leave more such regions than the disks can take.
+    pub(crate) fn without_rates(&self) -> Self {
+        let replica_schedule_limit = self.replica_schedule_limit.max(Self::default().replica_schedule_limit);
+        Self { replica_schedule_limit, store_limit: UNLIMITED, ..self.clone() }
+    }
 }
 
 /// A setting's text and its name.

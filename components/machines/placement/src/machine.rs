@@ -162,7 +162,9 @@ impl Placement {
 
     /// The settings for a region whose operators have no limits.
     pub(crate) fn lifted_limits(&self, now: Instant, region: &RegionReport) -> Option<PlacementConfig> {
-        self.context(now).is_urgent(region).then(|| self.config.without_limits())
+        let is_last_copy = !region.is_system() && !self.policy.is_founding;
+        let lifted = || if is_last_copy { self.config.without_rates() } else { self.config.without_limits() };
+        self.context(now).is_urgent(region).then(lifted)
     }
 
     /// The rules for key ranges.

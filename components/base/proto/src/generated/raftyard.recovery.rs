@@ -63,7 +63,7 @@ pub struct Survey {
     /// The keys that are not known to be served.
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<Range>,
-    /// Leaves out the regions that begin before this key.
+    /// Leaves out the regions that end at this key or before it.
     #[prost(bytes = "bytes", tag = "2")]
     pub from: ::prost::bytes::Bytes,
 }
@@ -110,6 +110,9 @@ pub struct Report {
     /// The `from` of the next page, if there is one.
     #[prost(bytes = "bytes", optional, tag = "16")]
     pub next: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The store's time of day, if it hosts the coordinator or may.
+    #[prost(uint64, tag = "17")]
+    pub unix_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Neighbour {

@@ -36,7 +36,8 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::{BoxFuture, Reply};
 use proto::cluster::refusal::Code;
-use proto::cluster::{Answer, Question, question};
+use proto::cluster::{Answer, Question, answer, question};
+use proto::recovery;
 use store::{Engines, StoreHandle, StoreObserver};
 use types::{ClusterId, StoreId};
 
@@ -94,7 +95,7 @@ impl Hosted {
         let answer = match question.kind {
             Some(question::Kind::Meet(meet)) => meeting::answer(&self.0, meet),
             // The store compares the clusters itself, because a driver begins without an id.
-            Some(question::Kind::Recovery(request)) => return answer_recovery(self.0.store(), request),
+            Some(question::Kind::Recovery(request)) => return self.answer_recovery(request),
             _ if question.cluster_id != cluster.0 => {
                 refusal(Code::OtherCluster, format!("this store is not in cluster {}", question.cluster_id))
             }
@@ -224,6 +225,22 @@ impl Hosted {
     /// The store's ident, once it has founded a cluster or is open.
     pub fn ident(&self) -> Option<StoreIdent> {
         self.0.read(|state| state.known.ident())
+    }
+
+    fn answer_recovery(&self, request: recovery::Request) -> Reply<Answer> {
+        let (store, wall_clock) = (self.0.store(), Arc::clone(&self.0.around.machine.wall_clock));
+        // A store that starts has not failed (U1).
+        if store.is_none() && self.ident().is_some_and(|ident| ident.store.0 == request.store_id) {
+            return Box::pin(ready(Ok(refusal(Code::Busy, "it is starting"))));
+        }
+        let reply = answer_recovery(store, request);
+        Box::pin(async move {
+            let mut answer = reply.await?;
+            if let Some(answer::Kind::Recovery(recovery::Response { report: Some(report), .. })) = &mut answer.kind {
+                report.unix_ms = wall_clock.unix_ms();
+            }
+            Ok(answer)
+        })
     }
 
     /// The roster. An empty seed has one too, in memory, after a member has met it.

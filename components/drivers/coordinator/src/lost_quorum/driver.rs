@@ -143,7 +143,9 @@ impl Driver {
     /// Whether the failed stores are silent (U1). False after a wait, which needs a new survey.
     async fn are_silent(&mut self, survey: &Survey) -> Result<bool, RecoverError> {
         let stores = &self.stores;
-        let new: Vec<StoreId> = self.named.iter().copied().filter(|store| survey.bans_of(*store) == 0).collect();
+        let (named, hearsay): (Vec<StoreId>, Vec<_>) =
+            stores.failed.iter().partition(|store| self.named.contains(store));
+        let mut new: Vec<StoreId> = named.into_iter().filter(|store| survey.bans_of(*store) == 0).collect();
         if let Some(unknown) =
             new.iter().find(|store| !stores.knows(**store) && survey.views_of(**store).next().is_none())
         {
@@ -151,6 +153,8 @@ impl Driver {
                 "the cluster knows no store {unknown}: name the failed stores by their ids, and give the addresses of all others"
             )));
         }
+        // These bans may be those of a banned disk that was recovered alone.
+        new.extend(hearsay.into_iter().filter(|store| survey.bans_of(*store) < survey.reports.len()));
         let silence = stores.around.timing.silence;
         let heard = new.iter().filter_map(|store| Some((survey.silence_of(*store)?, *store))).min();
         if self.is_checked {
@@ -160,10 +164,11 @@ impl Driver {
                 .map_or(Ok(true), |(_, store)| Err(RecoverError::Alive(store)));
         }
         let destinations: Vec<_> = new.iter().map(|store| stores.destination(*store)).collect();
-        if let Some(report) =
-            join_all(destinations.iter().map(|to| stores.greet(to))).await.into_iter().flatten().next()
-        {
-            return Err(RecoverError::Alive(report.store_id.into()));
+        let answers = join_all(destinations.iter().map(|to| stores.greet(to))).await;
+        // Only the store itself says that it is busy, for example while it starts.
+        let runs = |answer: &Result<_, _>| matches!(answer, Ok(_) | Err(RecoverError::Unfinished(_)));
+        if let Some((store, _)) = new.iter().zip(&answers).find(|(_, answer)| runs(answer)) {
+            return Err(RecoverError::Alive(*store));
         }
         self.is_checked = true;
         let Some((ago, store)) = heard.filter(|(ago, _)| *ago < silence) else { return Ok(true) };

@@ -12,7 +12,7 @@ pub enum RecoverError {
     #[error("{0}")]
     Usage(String),
     /// A store that is named as failed runs.
-    #[error("store {0} is named as failed, but it runs: leave it out of the list, or switch it off for good")]
+    #[error("store {0} is named as failed or banned, but it runs: leave it out of the list, or switch it off for good")]
     Alive(StoreId),
     /// A store that is not named as failed does not take part.
     #[error(

@@ -51,7 +51,7 @@ pub(super) fn plan(lost: &KeySet, replicas: &[Replica], mut known: Vec<&RegionDe
         if !ranges.is_empty() {
             left.remove(&region.range);
             let is_member = newest.get(&region.id).unwrap_or(&region).peer(PeerId(told.peer_id)).is_some();
-            let is_old = !is_member || told.is_stranded || moved_on.overlaps(&region.range);
+            let is_old = !is_member || told.is_stranded || told.is_quarantined || moved_on.overlaps(&region.range);
             parts.push(Part {
                 winner: Some(replica.clone()),
                 ranges,
@@ -119,7 +119,7 @@ mod tests {
         replicas[0].told.is_quarantined = true;
         assert_eq!(planned(&replicas, &[]), ["[[41, 45)] 2 newest"]);
         replicas[1].told.is_fenced = true;
-        assert_eq!(planned(&replicas, &[]), ["[[41, 45)] 1 newest"]);
+        assert_eq!(planned(&replicas, &[]), ["[[41, 45)] 1 old"]);
         assert_eq!(planned(&replicas[1..], &[]), ["[[41, 45)] 0 all"]);
     }
 

@@ -31,7 +31,7 @@ pub(super) fn renew(
     stores: &Stores,
     survey: &Survey,
 ) -> Result<Vec<RawRecord>, RecoverError> {
-    let (id, unix_ms) = (survey.largest(|report| report.cluster_id).into(), stores.around.wall_clock.unix_ms());
+    let (id, unix_ms) = (survey.largest(|report| report.cluster_id).into(), survey.unix_ms());
     // Too many replicas cost space, and too few lose data. Successors of an earlier recovery have only one.
     let replicas = survey.voters().unwrap_or(0).max(CoordinatorConfig::new(id).replicas) as u32;
     let mut cluster = ClusterRecord { id, replicas, created_unix_ms: unix_ms, kind: ClusterKind::Open };

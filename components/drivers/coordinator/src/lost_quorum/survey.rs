@@ -11,9 +11,13 @@ use super::directory::Directory;
 use super::error::RecoverError;
 use super::plan::{Part, Replica, plan};
 use super::stores::{Stores, senseless};
+use crate::hosted::MAX_MESSAGE_BYTES;
 
 /// A store that replays its logs has so many times the patience.
 const REPLAY_FACTOR: u32 = 30;
+/// The bound of all cordons and lost ranges. Each report has all cordons, beside a page of regions.
+const MAX_RANGE_BYTES: usize = MAX_MESSAGE_BYTES / 2;
+const RANGE_FRAME_BYTES: usize = 12;
 
 /// The cluster as the survivors have reported it.
 #[derive(Default)]
@@ -66,7 +70,7 @@ impl Survey {
                     stores.tell("waiting for regions that have enough surviving voters")
                 }
                 None => {
-                    if survey.ask_coordinator(stores).await {
+                    if survey.ask_coordinator(stores).await? {
                         return Ok(survey);
                     }
                 }
@@ -93,6 +97,14 @@ impl Survey {
         self.served.retain(|_, (_, region)| !self.cordons.cover(region));
         self.lost = all_keys(is_hosted);
         self.served.values().for_each(|(_, region)| self.lost.remove(&region.range));
+        let ranges = self.cordons.iter().flat_map(|(_, keys)| keys.ranges()).chain(self.lost.ranges());
+        if ranges.map(|range| range.start.len() + range.end.len() + RANGE_FRAME_BYTES).sum::<usize>() > MAX_RANGE_BYTES
+        {
+            return Err(RecoverError::Usage(format!(
+                "the borders of the lost ranges and of earlier recoveries have more than {} MiB: restore a backup into a new cluster",
+                MAX_RANGE_BYTES >> 20
+            )));
+        }
         Ok(())
     }
 
@@ -106,13 +118,14 @@ impl Survey {
     }
 
     /// Takes what a coordinator that serves knows of the lost keys. False if it names a store that has not reported.
-    async fn ask_coordinator(&mut self, stores: &mut Stores) -> bool {
+    async fn ask_coordinator(&mut self, stores: &mut Stores) -> Result<bool, RecoverError> {
         self.routes = stores.roster.iter().map(|roster| roster.system.clone()).collect();
         if let Some(directory) = stores.directory().filter(|_| !self.lost.overlaps(&KeyRange::system())) {
-            stores.list(directory.stores().await.unwrap_or_default());
-            self.routes.extend(routes_of(&*directory, self.lost.clone()).await);
+            let listed = stores.insist("the coordinator", || directory.stores()).await?;
+            stores.list(listed);
+            self.routes.extend(routes_of(stores, &*directory, self.lost.clone()).await?);
         }
-        stores.survivors().eq(self.reports.keys().copied())
+        Ok(stores.survivors().eq(self.reports.keys().copied()))
     }
 
     pub(super) fn plan(&self) -> Vec<Part> {
@@ -149,6 +162,13 @@ impl Survey {
         self.reports.values().map(field).max().unwrap_or(0)
     }
 
+    /// The latest time of day that most survivors have reached. One wrong clock must not carry timestamps into the future (C13).
+    pub(super) fn unix_ms(&self) -> u64 {
+        let mut times: Vec<u64> = self.reports.values().map(|report| report.unix_ms).collect();
+        times.sort_unstable();
+        times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+    }
+
     /// The kind that any survivor has learned.
     pub(super) fn kind(&self) -> ClusterKind {
         let mut kinds = self.reports.values().filter_map(|report| ClusterKind::from_name(&report.kind));
@@ -168,11 +188,15 @@ fn all_keys(with_system: bool) -> KeySet {
 }
 
 /// The routes for some keys, as far as the coordinator has them. They only tell an old replica from the newest one.
-async fn routes_of(directory: &dyn Directory, mut keys: KeySet) -> Vec<RegionDescriptor> {
+async fn routes_of(
+    stores: &Stores,
+    directory: &dyn Directory,
+    mut keys: KeySet,
+) -> Result<Vec<RegionDescriptor>, RecoverError> {
     let mut routes = Vec::new();
     loop {
-        let Some(range) = keys.ranges().next() else { return routes };
-        let page = directory.routes_from(range.start.clone()).await.unwrap_or_default();
+        let Some(range) = keys.ranges().next() else { return Ok(routes) };
+        let page = stores.insist("the coordinator", || directory.routes_from(range.start.clone())).await?;
         let done = page.last().map(|last| KeyRange::new(range.start.clone(), last.range.end.clone()));
         keys.remove(&done.filter(|done| !done.is_empty()).unwrap_or(range));
         routes.extend(page);

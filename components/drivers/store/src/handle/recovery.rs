@@ -110,12 +110,8 @@ impl StoreHandle {
 
     /// How many of the store's regions a recovery has cordoned, and not ended yet (U4). Walks over all regions after a recovery.
     pub fn cordoned(&self) -> usize {
-        let cordons = self.shared.lifecycle.cordons();
-        if cordons.newest() == 0 {
-            0
-        } else {
-            self.all_regions().iter().filter(|view| cordons.cover(&view.descriptor)).count()
-        }
+        // A store whose engines cannot be read has a graver problem, and says so itself.
+        self.shared.lifecycle.cordoned().unwrap_or(0)
     }
 
     fn run_job(

@@ -163,6 +163,8 @@ struct Inner {
     /// range of the same region is left out. This index makes lookups fast: a store has many regions, and messages for
     /// unknown peers may arrive as often as heartbeats.
     starts: BTreeMap<(Bytes, RegionId), Bytes>,
+    /// The children that splits have claimed. A child stays here until a look finds that it has started.
+    children: BTreeSet<RegionId>,
     ends: Ends,
 }
 
@@ -330,8 +332,13 @@ impl Claims {
 
     /// Whether a split of this region has a claimed child that has not started yet.
     pub(super) fn has_pending_children(&self, parent: RegionId) -> bool {
-        let of_parent = |claim: &Claim| matches!(claim.state, PeerState::Splitting(making) if making.parent == parent);
-        self.inner.lock().regions.values().any(of_parent)
+        let Inner { regions, children, .. } = &mut *self.inner.lock();
+        let parent_of = |child: &RegionId| match regions.get(child)?.state {
+            PeerState::Splitting(making) => Some(making.parent),
+            _ => None,
+        };
+        children.retain(|child| parent_of(child).is_some());
+        children.iter().any(|child| parent_of(child) == Some(parent))
     }
 
     /// Notes that a peer runs with this range, also after its range has changed.
@@ -573,6 +580,7 @@ impl Arbiter for Claims {
         claim.peer = Some(peer.id);
         claim.is_quarantined |= is_quarantined;
         inner.set_ranges(child.id, vec![child.range.clone()]);
+        inner.children.insert(child.id);
         true
     }
 }

@@ -56,7 +56,9 @@ impl Checker for Promotion {
             let Some(truth) = ledger.region(change.region) else { return Ok(()) };
             let checked = self.checked.entry(change.region).or_insert_with(|| truth.origin());
             let from = std::mem::replace(checked, truth.frontier());
-            check(change.region, from, truth, ledger)
+            // A failed store may promote a learner that a recovery has ended.
+            let is_cordoned = ledger.cordons().cover(&truth.replay().descriptor);
+            if is_cordoned { Ok(()) } else { check(change.region, from, truth, ledger) }
         })
     }
 }

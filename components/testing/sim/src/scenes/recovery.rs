@@ -266,6 +266,7 @@ pub(super) fn the_survivor_has_old_bounds(stage: &mut Stage<'_>) -> Played {
     (0..4).try_for_each(|_| take_ids(stage))?;
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
+    stage.timestamp()?;
     take_ids(stage)
 }
 

@@ -52,6 +52,23 @@ impl Lifecycle {
         Ok(meta::read_descriptor(&*self.env.engines.state, region)?.is_some_and(|source| cordons.cover(&source)))
     }
 
+    /// How many peers are cordoned. Removed and fenced peers are in no table, and keep their keys too.
+    pub(crate) fn cordoned(&self) -> Result<usize, StoreError> {
+        let (cordons, table) = (self.cordons(), self.regions.table());
+        if cordons.newest() == 0 {
+            return Ok(0);
+        }
+        let mut count = survey::fenced_states(self)?.filter(|state| cordons.cover(&state.descriptor)).count();
+        for (region, _) in self.claims.holdings().into_iter().filter(|(_, held)| held.state == PeerState::Live) {
+            let stored = || meta::read_descriptor(&*self.env.engines.state, region);
+            count += usize::from(match table.get(region) {
+                Some(view) => cordons.cover(&view.descriptor),
+                None => stored()?.is_some_and(|descriptor| cordons.cover(&descriptor)),
+            });
+        }
+        Ok(count)
+    }
+
     /// Whether orders are under way.
     fn has_orders(&self) -> bool {
         let mut receipts = self.receipts.lock();

@@ -7,6 +7,7 @@
 //! | the rest of the peer's removal (D9) | L has forgotten the peer | the restart starts the successors |
 //! | L: the successors' records | all | the successors start like any other peer |
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::id_counter::IdCounter;
@@ -39,10 +40,15 @@ impl Lifecycle {
         }
         let receipt = Receipt::new(orders.len(), responder);
         self.receipts.lock().push(Arc::downgrade(&receipt));
+        let mut ids = BTreeSet::new();
         for asked in orders {
             let Some(order) = read_order(&asked, &receipt).filter(|order| self.is_sound(order, cordon)) else {
                 continue;
             };
+            // No order has claimed its ids yet.
+            if !order.successors.iter().all(|new| ids.insert(new.id)) {
+                continue;
+            }
             match order.ends.as_ref().zip(asked.replica) {
                 Some(((_, region), named)) if !self.is_as_named(region, &named)? => {}
                 Some(((_, region), _)) if !self.claims.leaves_abandoned(region.id) => {
@@ -80,7 +86,8 @@ impl Lifecycle {
     /// Whether a cordoned peer is as the store has reported it. An uninitialized peer has nothing to compare.
     fn is_as_named(&self, region: &RegionDescriptor, named: &recovery::Replica) -> Result<bool, StoreError> {
         let fenced = fenced_states(self)?.find(|state| state.descriptor.id == region.id);
-        let Some(state) = fenced.or(meta::read_region(&*self.env.engines.state, region.id)?) else {
+        // From a snapshot, because apply may write the region's records between two reads.
+        let Some(state) = fenced.or(meta::read_region(&*self.env.engines.state.snapshot(), region.id)?) else {
             return Ok(region.peers.is_empty());
         };
         let is_same = describe(self, &state)?.as_ref() == Some(named) || planted!("plan-before-cordon");

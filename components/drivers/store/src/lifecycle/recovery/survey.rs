@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::recovery::{self, Member, Replica, Report, Response};
 use region::{Finding, GrantResponder, Input, Read, Request};
-use types::{Instant, KeySet, RegionDescriptor, RegionId, RequestHeader, Responder};
+use types::{Instant, KeyRange, KeySet, RegionDescriptor, RegionId, RequestHeader, Responder};
 
 use crate::error::StoreError;
 use crate::lifecycle::claims::Holding;
@@ -49,7 +49,11 @@ pub(in crate::lifecycle) struct Survey {
 
 impl Survey {
     pub(in crate::lifecycle) fn new(asked: recovery::Survey, responder: RecoveryResponder, now: Instant) -> Self {
-        let (keys, from) = (asked.keys.into_iter().collect(), asked.from);
+        let (mut keys, from) = (KeySet::from_iter(asked.keys), asked.from);
+        // Earlier pages have asked the leaders of these keys.
+        if !from.is_empty() {
+            keys.remove(&KeyRange::new("", from.clone()));
+        }
         Self {
             keys,
             from,
@@ -144,7 +148,9 @@ impl Survey {
         let mut held: BTreeMap<_, _> = states.map(|state| (state.descriptor.id, state)).collect();
         held.extend(fenced_states(lifecycle)?.map(|state| (state.descriptor.id, state)));
         let is_wanted = |region: &RegionDescriptor| {
-            region.range.start >= self.from && (self.keys.overlaps(&region.range) || cordons.cover(region))
+            // By its end: a region of the last page may have absorbed the first one of this page.
+            let is_left = region.range.start >= self.from || region.range.is_below_end(&self.from);
+            is_left && (self.keys.overlaps(&region.range) || cordons.cover(region))
         };
         let mut held: Vec<_> = held.into_values().filter(|state| is_wanted(&state.descriptor)).collect();
         held.sort_by(|left, right| left.descriptor.range.start.cmp(&right.descriptor.range.start));
