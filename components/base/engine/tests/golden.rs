@@ -17,8 +17,8 @@ use engine::{
 };
 use types::codec::DecodeError;
 use types::{
-    Bounds, ClusterId, ClusterKind, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer, PeerId,
-    PeerRole, RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
+    Bounds, ClusterId, ClusterKind, Cordons, End, EndedRegion, Freeze, Gap, InstanceId, KeyRange, LogIndex, Peer,
+    PeerId, PeerRole, RangeChanges, RegionDescriptor, RegionEpoch, RegionId, Round, StoreId, StoreState, Term,
 };
 
 fn folder() -> PathBuf {
@@ -262,6 +262,14 @@ fn gone() {
 }
 
 #[test]
+fn cordons() {
+    let mut cordons = Cordons::default();
+    cordons.add(1_000_000, &[KeyRange::new("a", "g")].into_iter().collect());
+    cordons.add(2_000_000, &[KeyRange::new("m", ""), KeyRange::system()].into_iter().collect());
+    check("cordons", cordons, |value| meta::encode_cordons(value).to_vec(), meta::decode_cordons);
+}
+
+#[test]
 fn keys() {
     assert_eq!(meta::descriptor_key(RegionId(258)), golden("descriptor_key"));
     assert_eq!(meta::apply_state_key(RegionId(258)), golden("apply_state_key"));
@@ -272,6 +280,7 @@ fn keys() {
     assert_eq!(meta::end_key(RegionId(258)), golden("end_key"));
     assert_eq!(meta::record_key(RegionId(258), b"ab"), golden("record_key"));
     assert!(meta::record_keys(RegionId(u64::MAX)).contains(&meta::record_key(RegionId(u64::MAX), b"\xFF")));
+    assert_eq!(meta::cordons_key(), golden("cordons_key"));
     assert_eq!(meta::ident_key(), golden("ident_key"));
     assert_eq!(WriterId::Bootstrap.key(), golden("round_bootstrap_key"));
     assert_eq!(WriterId::Lifecycle.key(), golden("round_lifecycle_key"));
@@ -301,5 +310,5 @@ fn every_file_is_checked() {
         let name = file.strip_suffix(".hex").expect("golden files end in .hex");
         assert!(source.contains(&format!("\"{name}\"")), "{file} is of no test");
     }
-    assert_eq!(files.len(), 34);
+    assert_eq!(files.len(), 36);
 }
