@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coordinator::lost_quorum;
 pub use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source};
 use coordinator::remote::recovery_surroundings;
-use runtime::clock::SystemWallClock;
+use runtime::clock::{ManualWallClock, SystemWallClock, WallClock};
 use txn::Pending;
 use types::StoreId;
 
@@ -43,7 +43,14 @@ impl Store {
     }
 
     fn drive_recovery(&self, failed: BTreeSet<StoreId>, accept: Option<Loss>) -> RecoveryOperation {
-        let around = recovery_surroundings(&self.0.node, self.cluster(), Arc::new(SystemWallClock), self.new_run().id);
+        let run = self.new_run();
+        // An attached store may be simulated, and has no time of day then. The stores' own bounds keep timestamps in order (U7).
+        let wall_clock: Arc<dyn WallClock> = if self.0.timer.is_some() {
+            Arc::new(SystemWallClock)
+        } else {
+            Arc::new(ManualWallClock::new(run.began_ms))
+        };
+        let around = recovery_surroundings(&self.0.node, self.cluster(), wall_clock, run.id);
         Pending::new(lost_quorum::recover(around, failed, accept))
     }
 }
