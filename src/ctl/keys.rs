@@ -72,10 +72,15 @@ impl Notation {
 
     /// How to go on behind a list that was cut: with this flag and key.
     pub fn go_on(self, flag: &str, key: &[u8]) -> String {
+        format!("… and more: go on with {}", self.flag(flag, key))
+    }
+
+    /// A flag with a key, for a shell.
+    pub fn flag(self, flag: &str, key: &[u8]) -> String {
         // In single quotes a shell takes everything as it is, but for those. A hyphen at the beginning would make a flag of the key.
         let key = self.show(key).replace('\'', r"\047");
         let key = if key.starts_with('-') { key.replacen('-', r"\055", 1) } else { key };
-        format!("… and more: go on with --{flag} '{key}'")
+        format!("--{flag} '{key}'")
     }
 }
 

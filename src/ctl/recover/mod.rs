@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use server::node::GrpcWire;
 use tokio::runtime::Handle;
 use types::range::HexKey;
-use types::{KeyRange, StoreId};
+use types::{KeyRange, KeySet, StoreId};
 
 use self::directory::Outside;
 use super::keys::Notation;
@@ -100,7 +100,7 @@ fn told(recovery: &Recovery, is_done: bool, keys: Notation) -> String {
             .to_owned();
     }
     let silence = recovery.silence.map(|silence| format!("; the others were last heard {} ago", duration(silence)));
-    let survivors = list(recovery.survivors.iter().map(ToString::to_string));
+    let survivors = list(recovery.survivors.iter().map(|store| format!("store {store}")));
     let mut lines =
         vec![format!("survivors: {survivors}{}", silence.unwrap_or_default()), losses(recovery, keys), String::new()];
     match recovery.loss() {
@@ -148,15 +148,33 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
             recovery.stores_to_add
         ));
     }
-    if !recovery.recovered.is_empty() {
-        let ranges = list(recovery.recovered.iter().take(SHOWN_RANGES).map(|range| span(range, keys)));
+    // Not for the newest replicas: they are usually newer than any backup.
+    let damaged: Vec<&LostRange> = recovery.lost.iter().filter(|lost| lost.source.loss > Loss::Newest).collect();
+    if !damaged.is_empty() {
         lines.push(
-            "If a backup has more than these ranges, use `raftyard ctl restore FOLDER --replace --from KEY --to KEY`:"
-                .to_owned(),
+            "These ranges are old or empty. If a backup is newer, keep clients away from them, and run:".to_owned(),
         );
-        lines.push(ranges + &more(recovery.recovered.len()));
+        let commands = damaged.iter().take(SHOWN_RANGES).map(|lost| restore_command(&lost.range, keys));
+        lines.push(commands.collect::<Vec<_>>().join("\n") + &more(damaged.len()));
+    }
+    // An interrupted command has taken its part of the table along.
+    let listed: KeySet = recovery.lost.iter().map(|lost| lost.range.clone()).collect();
+    let mut earlier: KeySet = recovery.recovered.iter().cloned().collect();
+    listed.ranges().for_each(|range| earlier.remove(&range));
+    let earlier: Vec<String> = earlier.ranges().map(|range| span(&range, keys)).collect();
+    if !earlier.is_empty() {
+        lines.push("An earlier command has recovered these ranges. Its plan says what they have lost:".to_owned());
+        lines.push(list(earlier.iter().take(SHOWN_RANGES).cloned()) + &more(earlier.len()));
     }
     lines
+}
+
+fn restore_command(range: &KeyRange, keys: Notation) -> String {
+    let hex = if keys == Notation::Hex { " --hex" } else { "" };
+    let borders = [("from", &range.start), ("to", &range.end)].into_iter().filter(|(_, key)| !key.is_empty());
+    borders.fold(format!("  raftyard ctl restore FOLDER --replace{hex}"), |command, (flag, key)| {
+        format!("{command} {}", keys.flag(flag, key))
+    })
 }
 
 fn span(range: &KeyRange, keys: Notation) -> String {
