@@ -44,6 +44,13 @@ impl Directory for Outside {
             address: store.address,
         };
         Box::pin(async move {
+            // That release would refuse to give up the failed stores, and only after their ban.
+            let told = self.cluster.pd(Method::Get, "/version", None).await.unwrap_or_default();
+            if let Some(version) = told["version"].as_str().filter(|version| version.starts_with("0.1.")) {
+                return Err(format!(
+                    "the coordinator has version {version}, which knows no recovery: upgrade it first"
+                ));
+            }
             Ok(self.pd().await?.list_stores(false).await.map_err(words)?.into_iter().map(list).collect())
         })
     }
