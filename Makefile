@@ -83,6 +83,7 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 	$(if $(CHAOS_NETWORK),,$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --example member --example bank; \
 	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: backups:: embedding:: bank:: regions_split_and_move while_stores_are_killed \
 	    a_transaction_of_100_mb overload:: $(ARGS))
+	$(if $(CHAOS_NETWORK),,$(SYSTEM_TESTS) --ignored recovery::)
 	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members)
 	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- backups::)
 

@@ -23,6 +23,7 @@ mod overload;
 mod overview;
 mod playground;
 mod power_cuts;
+mod recovery;
 mod released;
 mod restarts;
 mod stateful_set;

@@ -19,11 +19,9 @@ mod shrinking;
 mod upgrade;
 mod wiped;
 
-use std::env;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::support::settings::{minutes, seed, short_or_long};
+use crate::support::settings::{minutes, released, seed, short_or_long};
 use crate::support::{ClusterShape, run_within};
 
 /// Only a test that hangs takes longer.
@@ -89,15 +87,6 @@ fn a_released_version_is_upgraded_process_by_process() {
 fn a_released_version_is_balanced_by_a_new_coordinator_and_gets_its_own_back() {
     let Some(released) = released() else { return };
     run_within(BOUND, upgrade::coordinator_and_back(&released));
-}
-
-/// `make upgrade` names the binary of a released version.
-fn released() -> Option<PathBuf> {
-    let released = env::var_os("RAFTYARD_RELEASED");
-    if released.is_none() {
-        println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
-    }
-    released.map(PathBuf::from)
 }
 
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.

@@ -205,6 +205,27 @@ impl Placement {
         .await;
     }
 
+    /// Has peers moved and removed, until the region with a key lives on exactly the wanted stores.
+    pub async fn put_on(&self, key: &'static str, wanted: &BTreeSet<StoreId>) {
+        until(&format!("the region of {key:?} is on {wanted:?}"), async || {
+            let route = self.pd.get_region(&key.into()).await.map_err(|error| error.to_string())?;
+            let route = route.ok_or("no region holds it")?;
+            let (region, held) = (route.descriptor.id, BTreeSet::from_iter(stores(&route)));
+            // While scheduling is halted, no checker finishes the move of a learner.
+            let learner = route.descriptor.peers.iter().find(|peer| peer.role == PeerRole::Learner);
+            let wishes = (held.difference(wanted).next(), wanted.difference(&held).next());
+            match learner.map_or(wishes, |learner| (Some(&learner.store_id), None)) {
+                (None, None) if self.operators().await? == 0 => return Ok(()),
+                (None, None) => false,
+                (Some(from), Some(to)) => self.has_moved(region, *from, *to).await?,
+                (Some(from), None) => self.has_done("remove-peer", region, json!({ "store_id": from.0 })).await?,
+                (None, Some(to)) => self.has_done("add-peer", region, json!({ "store_id": to.0 })).await?,
+            };
+            Err(format!("it was on {held:?}; operators:{}", self.records().await))
+        })
+        .await;
+    }
+
     /// Has a peer moved, and waits until its operator has ended. Whether it was successful.
     async fn has_moved(&self, region: RegionId, from: StoreId, to: StoreId) -> Result<bool, String> {
         let names = json!({ "from_store_id": from.0, "to_store_id": to.0 });

@@ -1,6 +1,7 @@
 //! What `make chaos` sets through the environment. Without it, every run of a test has the same seed and one round.
 
 use std::env;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The seed of a test's first round.
@@ -27,6 +28,15 @@ pub fn short_or_long<T>(short: T, long: T) -> T {
 /// take twice as long. `make chaos` has that time.
 pub fn pause() -> Duration {
     if number("CHAOS_SEED").is_some() { Duration::ZERO } else { Duration::from_millis(20) }
+}
+
+/// `make upgrade` names the binary of a released version.
+pub fn released() -> Option<PathBuf> {
+    let released = env::var_os("RAFTYARD_RELEASED");
+    if released.is_none() {
+        println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
+    }
+    released.map(PathBuf::from)
 }
 
 /// A number from the environment.

@@ -54,13 +54,21 @@ impl Program {
 
     /// Waits for a line that contains `part`.
     pub fn wait_for(&mut self, part: &str) -> String {
+        assert!(self.says(part), "it has ended, and {part:?} was not said:\n{}", self.seen.join("\n"));
+        self.seen.last().unwrap().clone()
+    }
+
+    /// Waits for a line that contains `part`. False if the program ends first.
+    pub fn says(&mut self, part: &str) -> bool {
         let deadline = Instant::now() + DEADLINE;
         loop {
-            let line = self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            let Ok(line) = line else { panic!("{part:?} was not said ({line:?}):\n{}", self.seen.join("\n")) };
-            self.seen.push(line.clone());
-            if line.contains(part) {
-                return line;
+            match self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+                Ok(line) => self.seen.push(line),
+                Err(RecvTimeoutError::Disconnected) => return false,
+                Err(RecvTimeoutError::Timeout) => panic!("{part:?} was not said:\n{}", self.seen.join("\n")),
+            }
+            if self.seen.last().unwrap().contains(part) {
+                return true;
             }
         }
     }
