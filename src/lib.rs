@@ -49,6 +49,10 @@ struct Readme;
 struct Tour;
 
 #[cfg(doctest)]
+#[doc = include_str!("../docs/backup.md")]
+struct Backup;
+
+#[cfg(doctest)]
 #[doc = include_str!("../docs/embedding.md")]
 struct Embedding;
 
