@@ -84,7 +84,7 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 	  CHAOS_MINUTES=$$(( $(MINUTES) / 3 )) $(SYSTEM_TESTS) moves:: hosted:: backups:: embedding:: bank:: regions_split_and_move while_stores_are_killed \
 	    a_transaction_of_100_mb overload:: $(ARGS))
 	$(if $(CHAOS_NETWORK),,$(SYSTEM_TESTS) --ignored recovery::)
-	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members)
+	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- --ignored thirty_members recovery::)
 	$(if $(CHAOS_NETWORK),,$(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --test library -- backups::)
 
 balance: setup ## watch clusters of real processes balance themselves with default settings, for about 20 minutes; ARGS goes to the tests

@@ -17,6 +17,7 @@ mod public_api;
 #[path = "../../examples/queue.rs"]
 mod queue;
 mod raw;
+mod recovery;
 mod services;
 mod testing;
 mod transactions;
