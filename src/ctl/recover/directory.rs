@@ -15,6 +15,8 @@ use types::{KeyRange, RegionDescriptor, StoreId};
 use crate::ctl::{Cluster, CtlArgs, data};
 
 const PAGE_REGIONS: u32 = 1024;
+/// The longest wait for one call. The driver repeats each call, and a coordinator that is lost too must be reported soon.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects at the first call. Stores that host their coordinator need none.
 pub(super) struct Outside {
@@ -25,14 +27,11 @@ pub(super) struct Outside {
 
 impl Outside {
     pub(super) fn new(args: &CtlArgs, cluster: &Cluster) -> Self {
-        Self { args: args.clone(), cluster: cluster.clone(), pd: OnceCell::new() }
+        Self { args: args.clone(), cluster: cluster.with_timeout(TIMEOUT), pd: OnceCell::new() }
     }
 
     async fn pd(&self) -> Result<&PdClient, String> {
-        self.pd
-            .get_or_try_init(|| data::connect(&self.args, Duration::from_secs(self.args.timeout)))
-            .await
-            .map_err(words)
+        self.pd.get_or_try_init(|| data::connect(&self.args, TIMEOUT)).await.map_err(words)
     }
 }
 
