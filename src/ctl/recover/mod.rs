@@ -10,7 +10,7 @@ use client::layer::TokioExecutor;
 use coordinator::hosted::Destination;
 use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source, Surroundings, Timing, recover};
 use parking_lot::Mutex;
-use runtime::clock::{MonotonicClock, SystemWallClock};
+use runtime::clock::MonotonicClock;
 use serde_json::{Value, json};
 use server::node::GrpcWire;
 use tokio::runtime::Handle;
@@ -51,7 +51,6 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &Rec
         wire: Arc::new(GrpcWire::new(args.security.open()?)),
         seeds: args.pd.iter().map(Destination::at).collect(),
         directory: Some(Arc::new(Outside::new(args, cluster))),
-        wall_clock: Arc::new(SystemWallClock),
         tell: Arc::new(move |step| {
             if std::mem::replace(&mut *last_step.lock(), step.to_owned()) != step {
                 eprintln!("{step} …");

@@ -24,7 +24,7 @@ pub async fn raw(mut shape: ClusterShape) {
     cluster.ctl(&["put", "z", "lost"]).unwrap();
     placement.put_on("z", &placement.ids(&cluster.stores[1..]).await).await;
     until_gone(&cluster, 0, "z").await;
-    assert!(failed.run(&cluster, &["--accept", "all"], 4).contains("is named as failed, but it runs"));
+    assert!(failed.run(&cluster, &["--accept", "all"], 4).contains("is named as failed or banned, but it runs"));
 
     let ledger = Ledger::start(&cluster.tikv_client().await, 2, pause());
     cluster.stores[2].kill();

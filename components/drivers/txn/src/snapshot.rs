@@ -136,7 +136,6 @@ impl Snapshot {
                     for pair in response.pairs {
                         match pair.error {
                             None => drop(found.insert(pair.key, pair.value)),
-                            Some(_) if planted!("lock-skipped") => {}
                             Some(error) => locks.push(Error::lock_in(*error)?),
                         }
                     }
@@ -217,6 +216,7 @@ fn until_lock(page: Vec<KvPair>) -> Result<(Pairs, Vec<LockInfo>), Error> {
     let (mut pairs, mut locks) = (Vec::new(), Vec::new());
     for pair in page {
         match pair.error {
+            Some(_) if planted!("lock-skipped") => {}
             Some(error) => locks.push(Error::lock_in(*error)?),
             None if locks.is_empty() => pairs.push((pair.key, pair.value)),
             None => {}

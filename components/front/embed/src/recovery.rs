@@ -1,12 +1,10 @@
 //! The way back after most members of a region are lost for good: [`Store::recovery_plan`] and [`Store::recover`].
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use coordinator::lost_quorum;
 pub use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source};
 use coordinator::remote::recovery_surroundings;
-use runtime::clock::{ManualWallClock, SystemWallClock, WallClock};
 use txn::Pending;
 use types::StoreId;
 
@@ -43,14 +41,7 @@ impl Store {
     }
 
     fn drive_recovery(&self, failed: BTreeSet<StoreId>, accept: Option<Loss>) -> RecoveryOperation {
-        let run = self.new_run();
-        // An attached store may be simulated, and has no time of day then. The stores' own bounds keep timestamps in order (U7).
-        let wall_clock: Arc<dyn WallClock> = if self.0.timer.is_some() {
-            Arc::new(SystemWallClock)
-        } else {
-            Arc::new(ManualWallClock::new(run.began_ms))
-        };
-        let around = recovery_surroundings(&self.0.node, self.cluster(), wall_clock, run.id);
+        let around = recovery_surroundings(&self.0.node, self.cluster(), self.new_run().id);
         Pending::new(lost_quorum::recover(around, failed, accept))
     }
 }

@@ -33,6 +33,7 @@ pub fn recover(
         stores,
         named: failed,
         accept,
+        greeted: BTreeSet::new(),
         is_checked: false,
         has_banned: false,
         given_up: KeySet::default(),
@@ -49,6 +50,8 @@ struct Driver {
     /// The stores that people have named as failed.
     named: BTreeSet<StoreId>,
     accept: Option<Loss>,
+    /// The failed stores that have been asked whether they run.
+    greeted: BTreeSet<StoreId>,
     /// Whether these stores were found to be silent.
     is_checked: bool,
     /// Whether this driver has waited for the end of their leases.
@@ -92,6 +95,11 @@ impl Driver {
 
     /// Gives the result, if the recovery has come to its end.
     async fn round(&mut self) -> Result<Option<Recovery>, RecoverError> {
+        if !self.is_checked {
+            // Before the survey, which would wait long for the regions that a running store leads.
+            self.stores.find().await?;
+            self.refuse_running(self.named.iter().copied().collect()).await?;
+        }
         let survey = Survey::take(&mut self.stores, &self.given_up).await?;
         // A member that has just joined knows no other member. Its recovery would be a second, empty cluster.
         if self.stores.directory().is_none() && survey.descriptors().next().is_none() {
@@ -163,18 +171,24 @@ impl Driver {
                 .filter(|(ago, _)| *ago < silence / 2)
                 .map_or(Ok(true), |(_, store)| Err(RecoverError::Alive(store)));
         }
-        let destinations: Vec<_> = new.iter().map(|store| stores.destination(*store)).collect();
-        let answers = join_all(destinations.iter().map(|to| stores.greet(to))).await;
-        // Only the store itself says that it is busy, for example while it starts.
-        let runs = |answer: &Result<_, _>| matches!(answer, Ok(_) | Err(RecoverError::Unfinished(_)));
-        if let Some((store, _)) = new.iter().zip(&answers).find(|(_, answer)| runs(answer)) {
-            return Err(RecoverError::Alive(*store));
-        }
+        self.refuse_running(new).await?;
         self.is_checked = true;
         let Some((ago, store)) = heard.filter(|(ago, _)| *ago < silence) else { return Ok(true) };
-        stores.tell(&format!("store {store} was heard a moment ago: waiting whether it stays silent"));
-        stores.sleep(silence - ago).await;
+        self.stores.tell(&format!("store {store} was heard a moment ago: waiting whether it stays silent"));
+        self.stores.sleep(silence - ago).await;
         Ok(false)
+    }
+
+    /// Fails if one of these stores answers. Asks each known store once, because a machine that is off takes the whole timeout.
+    async fn refuse_running(&mut self, mut failed: Vec<StoreId>) -> Result<(), RecoverError> {
+        failed.retain(|store| !self.greeted.contains(store));
+        self.greeted.extend(failed.iter().filter(|store| self.stores.knows(**store)));
+        let destinations: Vec<_> = failed.iter().map(|store| self.stores.destination(*store)).collect();
+        let answers = join_all(destinations.iter().map(|to| self.stores.greet(to))).await;
+        // Only the store itself says that it is busy, for example while it starts.
+        let runs = |answer: &Result<_, _>| matches!(answer, Ok(_) | Err(RecoverError::Unfinished(_)));
+        let running = failed.into_iter().zip(answers).find(|(_, answer)| runs(answer));
+        running.map_or(Ok(()), |(store, _)| Err(RecoverError::Alive(store)))
     }
 
     /// U3.

@@ -17,6 +17,8 @@ mod records;
 mod stores;
 mod successors;
 mod survey;
+#[cfg(test)]
+mod tests;
 
 pub use self::directory::{Directory, Listed};
 pub use self::driver::recover;

@@ -9,7 +9,6 @@ use layer::Executor;
 use proto::cluster::{Question, answer, question, refusal};
 use proto::recovery::request::Kind;
 use proto::recovery::{Report, Request, Response, Survey};
-use runtime::clock::WallClock;
 use types::{KeyRange, KeySet, RequestError, StoreId};
 
 use super::directory::{Directory, HostedDirectory, Listed};
@@ -27,8 +26,6 @@ pub struct Surroundings {
     pub seeds: Vec<Destination>,
     /// The coordinator, unless the stores host one. Without both, the cluster is static.
     pub directory: Option<Arc<dyn Directory>>,
-    /// The time of day, for the timestamps of a new coordinator.
-    pub wall_clock: Arc<dyn WallClock>,
     /// Gets a few words about each step and each wait.
     pub tell: Arc<dyn Fn(&str) + Send + Sync>,
     /// How long the driver waits.

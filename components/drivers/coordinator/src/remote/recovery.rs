@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use layer::Reply;
 use node::StaticNode;
 use proto::cluster::{Answer, Question, question};
-use runtime::clock::WallClock;
 use store::WeakStoreHandle;
 
 use super::cluster::Cluster;
@@ -14,12 +13,7 @@ use crate::hosted::{Destination, Wire, answer_recovery};
 use crate::lost_quorum::{Surroundings, Timing};
 
 /// What [`recover`](crate::lost_quorum::recover) needs at a member, with or without replicas. `seed` decides its random numbers.
-pub fn recovery_surroundings(
-    node: &StaticNode,
-    cluster: &Cluster,
-    wall_clock: Arc<dyn WallClock>,
-    seed: u64,
-) -> Surroundings {
+pub fn recovery_surroundings(node: &StaticNode, cluster: &Cluster, seed: u64) -> Surroundings {
     let (store, (network, timers)) = (node.store(), node.links());
     let wire: Arc<dyn Wire> = match cluster.hosted() {
         Some(hosted) => Arc::new(hosted),
@@ -29,15 +23,7 @@ pub fn recovery_surroundings(
     };
     let (executor, _no_tasks) = node::layers::executor(timers, seed);
     let seeds = vec![Destination::store(store.ident().store)];
-    Surroundings {
-        executor,
-        wire,
-        seeds,
-        directory: None,
-        wall_clock,
-        tell: Arc::new(|_| {}),
-        timing: Timing::default(),
-    }
+    Surroundings { executor, wire, seeds, directory: None, tell: Arc::new(|_| {}), timing: Timing::default() }
 }
 
 /// A member's wire, which also reaches the member itself.

@@ -13,7 +13,7 @@ use types::Instant;
 
 use super::wire::{Carrier, Post, Spy};
 use crate::chance::Dice;
-use crate::clock::{NodeClock, NodeWallClock, true_unix_ms};
+use crate::clock::NodeClock;
 use crate::executor::Runner;
 use crate::hosting::WayIn;
 use crate::simulation::{Happening, Simulation, Wrong};
@@ -34,7 +34,6 @@ pub(crate) struct Person {
     last_error: Option<RecoverError>,
     runner: Runner,
     clock: NodeClock,
-    wall_clock: NodeWallClock,
     wakes_at: Option<Instant>,
 }
 
@@ -68,7 +67,6 @@ impl Person {
             last_error: None,
             runner: Runner::new(clock.clone(), Dice::fork(dice.number(), "tasks", 0)),
             clock,
-            wall_clock: NodeWallClock::default(),
             wakes_at: None,
             dice,
         }
@@ -189,7 +187,6 @@ impl Simulation {
             wire: carrier.clone(),
             seeds,
             directory: is_single.then_some(carrier as Arc<dyn Directory>),
-            wall_clock: Arc::new(person.wall_clock.clone()),
             tell: Arc::new(|_| {}),
             timing: Timing::default(),
         }
@@ -200,7 +197,6 @@ impl Simulation {
         let (now, Some(disaster)) = (self.now, &mut self.disaster) else { return Ok(()) };
         let person = &mut disaster.person;
         person.clock.show(now);
-        person.wall_clock.show(true_unix_ms(now));
         person.wakes_at.take_if(|planned| *planned <= now);
         if let Some(next) = person.runner.run().filter(|next| person.wakes_at.is_none_or(|planned| *next < planned)) {
             person.wakes_at = Some(next);

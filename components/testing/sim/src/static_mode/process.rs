@@ -182,7 +182,7 @@ impl Simulation {
     pub(crate) fn recovery_surroundings(&mut self, at: usize, seed: u64) -> Option<lost_quorum::Surroundings> {
         let node = Some(&self.nodes[at]).filter(|node| !node.is_paused(self.now))?;
         let process = self.static_cluster.as_ref()?.processes.get(node.store)?;
-        Some(recovery_surroundings(&process.node, &process.cluster, Arc::new(node.cell.wall_clock.clone()), seed))
+        Some(recovery_surroundings(&process.node, &process.cluster, seed))
     }
 
     /// Runs a task in the process of a member.
