@@ -132,6 +132,11 @@ fn restore_under_faults(scenario: &Scenario, folder: MemoryFolder) {
     scenario.run(play).unwrap();
 }
 
+/// The cluster for a restore: five members for an odd seed, and one for an even seed.
+fn five_or_one(seed: u64) -> Scenario {
+    if seed.is_multiple_of(2) { Scenario::new(seed).stores(1) } else { Scenario::new(seed).stores(5).replicas(3) }
+}
+
 /// `make chaos` names a fresh first seed, and then there are more of them.
 fn seeds() -> std::ops::Range<u64> {
     std::env::var("CHAOS_SEED").map_or(1..2, |first| first.parse().map(|first: u64| first..first + 30).unwrap())
@@ -150,7 +155,7 @@ fn a_raw_backup_has_each_region_at_one_moment() {
         for pairs in made.iter().map(pairs) {
             assert!(pairs["default"] == pairs["lock"] && pairs["default"] == pairs["write"], "seed {seed}");
         }
-        restore_under_faults(&Scenario::new(seed).stores(5).replicas(3), made.pop().unwrap());
+        restore_under_faults(&five_or_one(seed), made.pop().unwrap());
     }
 }
 
@@ -180,7 +185,7 @@ fn the_sum_of_a_bank_holds_in_a_transactional_backup() {
         for pairs in made.iter().map(pairs) {
             assert_eq!(pairs["default"].values().map(number).sum::<i64>(), 0, "seed {seed}");
         }
-        restore_under_faults(&Scenario::new(seed).transactions().split_keys(["k"]), made.pop().unwrap());
+        restore_under_faults(&five_or_one(seed + 1).transactions().split_keys(["k"]), made.pop().unwrap());
     }
 }
 

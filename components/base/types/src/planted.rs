@@ -38,11 +38,10 @@ pub fn plant(bug: Option<&'static str>) -> Planted {
 /// Requires that a test fails with a bug. For rules whose code no checker of the simulator watches.
 ///
 /// # Panics
-/// If the test passes, or the build holds no planted bugs.
+/// If the test passes. It always does in a build without planted bugs, so run it with `make test`.
 pub fn assert_found(bug: &'static str, test: fn()) {
-    assert!(IS_BUILT_IN, "this build holds no planted bugs: run the test with `make test`");
     let _bug = plant(Some(bug));
-    assert!(std::panic::catch_unwind(test).is_err(), "the test passes with the bug {bug}");
+    assert!(std::panic::catch_unwind(test).is_err(), "the test passes with {bug}; built in: {IS_BUILT_IN}");
 }
 
 /// Keeps a bug planted.

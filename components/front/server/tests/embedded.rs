@@ -1,8 +1,5 @@
 //! Embedded members, each with a network of its own, as in different processes.
 
-#[path = "../../../io/net/tests/certificates.rs"]
-mod certificates;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,7 +10,7 @@ use testkit::wait::until;
 use transport::{TcpNetwork, TcpOptions};
 use types::{ClusterId, ColumnFamily, KeyRange, RequestError, StoreId};
 
-use self::certificates::Authority;
+use crate::certificates::Authority;
 
 const ONE: StoreId = StoreId(1);
 const TWO: StoreId = StoreId(2);
@@ -260,7 +257,7 @@ fn a_network_is_for_one_member() {
 fn a_refused_certificate_is_named_as_the_cause() {
     let data = TempDir::new().unwrap();
     let files = Authority::new("ours").issue(data.path(), "member", |params| params.subject_alt_names.clear());
-    let options = TcpOptions { security: certificates::open(&files), ..Default::default() };
+    let options = TcpOptions { security: crate::certificates::open(&files), ..Default::default() };
     let network = TcpNetwork::start([(ONE, "127.0.0.1:1")], options).unwrap();
     let refused = Store::open(Config::new(ONE, data.path().join("1"), network).first_start(true)).err();
     let Some(Error::Config(why)) = refused else { panic!("{refused:?}") };

@@ -2,6 +2,8 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[path = "../../../io/net/tests/certificates.rs"]
+mod certificates;
 mod driven;
 mod embedded;
 mod nodes;

@@ -27,6 +27,7 @@ fn end_of_exit() -> PipeReader {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the thread is the test")]
 fn engines_may_be_dropped_while_the_process_exits() {
     if let Some((directory, _)) = child_part() {
         let (engines, mut exit) =

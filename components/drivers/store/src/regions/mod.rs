@@ -15,6 +15,7 @@ mod trouble;
 use std::sync::Arc;
 
 use region::{Destroy, MembersEffect, ReadLease, Role, RoleChange};
+use slog::warn;
 use types::{Instant, RegionDescriptor, RegionId};
 
 use self::flow::Flows;
@@ -91,6 +92,10 @@ impl Regions {
     /// Shows a parent with its smaller range, and the children.
     pub(crate) fn split(&self, derived: &Arc<RegionDescriptor>, children: impl Iterator<Item = RegionView>) {
         for view in self.table.split(derived, children) {
+            if let Some(group) = self.env.groups.get().and_then(|all| all.parted_by(&view.descriptor.range.start)) {
+                warn!(self.env.logger, "a split has parted keys that shall stay together: give all members the same \
+                    Config::keep_together"; "group" => %group);
+            }
             self.report_changed(&view);
         }
     }

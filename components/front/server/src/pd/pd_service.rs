@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::PdClient;
+use net::ReadOnly;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb::pd_server::Pd;
 use proto::pdpb::*;
@@ -38,7 +39,8 @@ impl PdService {
 impl Pd for PdService {
     async fn tso(&self, requests: Request<Streaming<TsoRequest>>) -> Result<Response<BoxStream<TsoResponse>>, Status> {
         let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
-        Ok(self.bridge.hold(TimestampExchange { conversation, requests: requests.into_inner() }))
+        let is_reader = ReadOnly::of(requests.extensions()).is_some();
+        Ok(self.bridge.hold(TimestampExchange { conversation, is_reader, requests: requests.into_inner() }))
     }
 
     async fn query_region(

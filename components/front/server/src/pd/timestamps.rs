@@ -1,8 +1,12 @@
 //! Timestamps: the `Tso` stream and `GetMinTS`.
 
+use std::time::Duration;
+
 use coordinator::{CoordinatorError, Request, Timestamp};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
 use tonic::{Status, Streaming};
 
 use super::bridge::Bridge;
@@ -12,6 +16,10 @@ use super::forward::Conversation;
 use super::refusal::{Refusal, status};
 use coordinator::convert;
 
+/// A reader gets so many timestamps at once, and waits so long for each one of a larger batch.
+const READERS_FREE_BATCH: u32 = 64;
+const READERS_PAUSE: Duration = Duration::from_nanos(100);
+
 async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError> {
     bridge.ask(|reply| Request::Timestamps { count, reply }).await
 }
@@ -20,7 +28,19 @@ async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError
 /// timestamps take any answer for one. So every error ends it.
 pub(super) struct TimestampExchange {
     pub(super) conversation: Conversation,
+    /// Whether the client has a read-only certificate.
+    pub(super) is_reader: bool,
     pub(super) requests: Streaming<pdpb::TsoRequest>,
+}
+
+/// Each 262,144 timestamps move the cluster's time by a millisecond. A client that took them without a limit could make locks expire
+/// and old versions go. So all readers of a process take turns for their larger batches.
+async fn pace_reader(count: u32) {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    if count > READERS_FREE_BATCH {
+        let _turn = TURN.lock().await;
+        sleep(READERS_PAUSE * count.min(1 << 18)).await;
+    }
 }
 
 async fn answer(conversation: &Conversation, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
@@ -38,6 +58,10 @@ impl Exchange for TimestampExchange {
 
     async fn next(&mut self) -> Result<Option<pdpb::TsoResponse>, Status> {
         let Some(request) = self.requests.message().await? else { return Ok(None) };
+        // Before the request is forwarded, which hides the certificate.
+        if self.is_reader {
+            pace_reader(request.count).await;
+        }
         let conversation = &self.conversation;
         let measure = conversation.bridge.measure(CoordinatorRequest::Timestamp);
         let here = || answer(conversation, &request);

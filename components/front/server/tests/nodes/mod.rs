@@ -1,7 +1,5 @@
 //! Whole nodes in one process, over real sockets and disks.
 
-#[path = "../../../../io/net/tests/certificates.rs"]
-mod certificates;
 mod cluster;
 mod forwarding;
 mod moves;

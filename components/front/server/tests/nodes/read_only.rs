@@ -23,8 +23,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use types::{ClusterKind, KeyRange};
 
-use super::certificates::{Authority, open};
 use super::cluster::{coordinator_config, logger, store_config};
+use crate::certificates::{Authority, open};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -202,6 +202,19 @@ fn the_store_resolves_locks_for_a_reader_of_transactions() {
         assert_eq!(pairs.into_iter().map(|(_, value)| value).collect::<Vec<_>>(), ["new", "new", "old", "old"]);
         commit(&mut store, "d", running).await;
         assert_eq!(now().await.get("d").await.unwrap().unwrap(), "new");
+    });
+}
+
+/// Each batch is a millisecond of the cluster's time.
+#[test]
+fn a_reader_cannot_push_the_time_ahead() {
+    let (certificates, node) = Certificates::start();
+    Runtime::new().unwrap().block_on(async {
+        let (reader, began) = (pd(&node, &certificates.reader).await, tokio::time::Instant::now());
+        for _ in 0..40 {
+            reader.timestamps((1 << 18) - 1).await.unwrap();
+        }
+        assert!(began.elapsed() > Duration::from_secs(1), "{:?}", began.elapsed());
     });
 }
 

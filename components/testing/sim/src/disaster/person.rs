@@ -168,7 +168,11 @@ impl Simulation {
         let (driver, abort) =
             abortable(recover(Surroundings { wire, tell, timing: person.timing, ..around }, failed, accept));
         person.runs.push(Run { outcome, abort, is_dry: accept.is_none(), counts });
-        let task = async move { _ = driver.await.map(|outcome| sender.send(outcome)) };
+        let task = async move {
+            if let Ok(outcome) = driver.await {
+                _ = sender.send(outcome);
+            }
+        };
         if self.static_cluster.is_some() {
             return self.spawn_at_member(at, task);
         }

@@ -50,8 +50,10 @@ pub(crate) struct Mail {
 /// A request of `raftyard ctl` on its way.
 pub(crate) enum Letter {
     Store { address: String, question: Question, caller: oneshot::Sender<Answer> },
-    Coordinator(Box<dyn FnOnce(&Coordinator, Life) + Send>),
+    Coordinator(Work),
 }
+
+type Work = Box<dyn FnOnce(&Coordinator, Life) + Send>;
 
 fn request_of(question: &Question) -> Option<Request> {
     if let Some(question::Kind::Recovery(request)) = &question.kind { Some(request.clone()) } else { None }
@@ -254,7 +256,11 @@ impl Simulation {
             }
             Letter::Store { question, caller, .. } => {
                 // A process that has crashed within a call goes on to the end of the event, and must not be heard.
-                let give = move |answer| _ = life.is_alive().then(|| caller.send(answer));
+                let give = move |answer| {
+                    if life.is_alive() {
+                        _ = caller.send(answer);
+                    }
+                };
                 if self.nodes[at].hosted().is_some() {
                     return self.with_hosted(at, |hosted, tasks| {
                         let reply = hosted.answer(question);
