@@ -40,7 +40,7 @@ pub(crate) fn answer(coordinator: Option<Coordinator>, request: remote::Request)
             Answer { kind: Some(answer::Kind::Refusal(refusal)) }
         }
         Err(error) => {
-            let refusal = convert::header_type(&error).filter(|_| error != CoordinatorError::RangeNotCovered);
+            let refusal = convert::header_type(&error);
             response(Told::Failure(remote::Failure { refusal: refusal.map(Into::into), reason: in_words(&error) }))
         }
     }))
@@ -94,7 +94,7 @@ fn begin(coordinator: &Coordinator, asked: Asked) -> Result<Pending, Coordinator
         }
         Asked::RouteAt(key) => route(coordinator, key, |view, key| view.route_at(key), end),
         Asked::RouteBefore(key) => route(coordinator, key, route_below, end),
-        Asked::RoutesFrom(key) => coordinator.query(end.look(move |view| page(view, key))),
+        Asked::RoutesFrom(key) => coordinator.query(end.look(move |view| Ok(page(view, key)))),
         Asked::Stores(_) => coordinator.query(end.look(|view| Ok(stores(view)))),
         Asked::Set(remote::Setting { name, value }) => {
             coordinator.request(Change::Configure { settings: vec![(name, value)], reply: end.reply(done) });
@@ -195,15 +195,9 @@ fn route_below<'a>(view: View<'a>, end: &[u8]) -> Option<&'a RegionInfo> {
     Some(last)
 }
 
-/// The regions from a key on, up to the first gap.
-fn page(view: View<'_>, mut next: Bytes) -> Outcome {
-    let mut page = view.scan_regions(&KeyRange::new(next.clone(), Bytes::new()), PAGE_REGIONS);
-    let follows = |info: &&&RegionInfo| {
-        let range = &info.descriptor().range;
-        range.contains(&std::mem::replace(&mut next, range.end.clone()))
-    };
-    page.truncate(page.iter().take_while(follows).count());
-    if page.is_empty() { Err(CoordinatorError::RangeNotCovered) } else { Ok(regions(page)) }
+/// The known regions from a key on. They may have gaps: a region without a quorum never reports to a new leader.
+fn page(view: View<'_>, start: Bytes) -> Told {
+    regions(view.scan_regions(&KeyRange::new(start, Bytes::new()), PAGE_REGIONS))
 }
 
 fn regions<'a>(infos: impl IntoIterator<Item = &'a RegionInfo>) -> Told {

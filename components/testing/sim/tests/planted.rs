@@ -49,7 +49,7 @@ fn every_bug_is_hunted_once() {
     collect(components, "planted!(\"", &mut hooks);
     let mut listed: BTreeSet<String> = HUNTS.iter().map(|hunt| hunt.bug.to_owned()).collect();
     assert_eq!(listed.len(), HUNTS.len(), "a bug stands twice in the list");
-    collect(components, "assert_found(\"", &mut listed);
+    collect(&components.join("drivers"), "assert_found(\"", &mut listed);
     let unmatched: Vec<_> = hooks.symmetric_difference(&listed).collect();
     assert!(unmatched.is_empty(), "these bugs lack their hook, or their entry in src/planted/bugs.rs: {unmatched:?}");
 }

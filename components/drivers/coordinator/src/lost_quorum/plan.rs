@@ -96,20 +96,21 @@ mod tests {
         parts
             .iter()
             .map(|part| format!("{:?} {} {}", part.ranges, part.source().store.unwrap_or_default(), part.loss))
+            .map(|line| line.replace('"', ""))
             .collect()
     }
 
     #[test]
     fn a_child_wins_against_its_parents_longer_log_and_the_rest_is_a_hole() {
         let replicas = [replica(1, ["", "D"], 1, (9, 900)), replica(2, ["B", "C"], 2, (5, 5))];
-        assert_eq!(planned(&replicas, &[]), ["[[42, 43)] 2 newest", "[[41, 42), [43, 44)] 1 old", "[[44, 45)] 0 all"]);
+        assert_eq!(planned(&replicas, &[]), ["[[B, C)] 2 newest", "[[A, B), [C, D)] 1 old", "[[D, E)] 0 all"]);
     }
 
     #[test]
     fn within_a_version_the_later_term_wins_then_the_longer_log_then_the_lower_store() {
         for (logs, winner) in [([(6, 90), (7, 20)], 2), ([(7, 20), (7, 21)], 2), ([(7, 20), (7, 20)], 1)] {
             let replicas = [replica(2, ["", ""], 1, logs[1]), replica(1, ["", ""], 1, logs[0])];
-            assert_eq!(planned(&replicas, &[]), [format!("[[41, 45)] {winner} newest")]);
+            assert_eq!(planned(&replicas, &[]), [format!("[[A, E)] {winner} newest")]);
         }
     }
 
@@ -117,10 +118,10 @@ mod tests {
     fn a_replica_that_differs_comes_last_and_a_fenced_one_never() {
         let mut replicas = [replica(1, ["", ""], 1, (9, 90)), replica(2, ["", ""], 1, (6, 20))];
         replicas[0].told.is_quarantined = true;
-        assert_eq!(planned(&replicas, &[]), ["[[41, 45)] 2 newest"]);
+        assert_eq!(planned(&replicas, &[]), ["[[A, E)] 2 newest"]);
         replicas[1].told.is_fenced = true;
-        assert_eq!(planned(&replicas, &[]), ["[[41, 45)] 1 old"]);
-        assert_eq!(planned(&replicas[1..], &[]), ["[[41, 45)] 0 all"]);
+        assert_eq!(planned(&replicas, &[]), ["[[A, E)] 1 old"]);
+        assert_eq!(planned(&replicas[1..], &[]), ["[[A, E)] 0 all"]);
     }
 
     #[test]
@@ -130,7 +131,7 @@ mod tests {
             let mut route = replicas[0].region.clone();
             route.epoch.conf_ver += 1;
             route.peers.remove(removed);
-            assert_eq!(planned(&replicas, &[route]), [format!("[[41, 45)] 1 {loss}")]);
+            assert_eq!(planned(&replicas, &[route]), [format!("[[A, E)] 1 {loss}")]);
         }
     }
 }

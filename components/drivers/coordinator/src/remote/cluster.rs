@@ -182,6 +182,9 @@ impl Cluster {
             // The link is not held during a wait, so that the operation ends with its store.
             let call = self.link().map(|link| select(link.call(asked.clone()), link.executor.sleep_until(deadline)))?;
             let error = match call.await {
+                Either::Left((Ok(told), _)) if has_gap(&asked, &told) => {
+                    CallError::new(CallErrorKind::Unreachable, "some regions have not reported to the coordinator")
+                }
                 Either::Left((Ok(told), _)) => return Ok(told),
                 Either::Left((Err(error), _)) => error,
                 Either::Right(_) => CallError::new(CallErrorKind::Unreachable, "the coordinator has not answered"),
@@ -206,6 +209,14 @@ impl Cluster {
             pause.await;
         }
     }
+}
+
+/// Whether a page of routes lacks a region.
+fn has_gap(asked: &Asked, told: &Told) -> bool {
+    let (Asked::RoutesFrom(start), Told::Regions(remote::Regions { regions })) = (asked, told) else { return false };
+    let mut next = start;
+    let mut regions = regions.iter().filter_map(|route| route.region.as_ref()).peekable();
+    regions.peek().is_none() || regions.any(|region| region.start_key > *std::mem::replace(&mut next, &region.end_key))
 }
 
 fn member(store: remote::Store) -> MemberInfo {

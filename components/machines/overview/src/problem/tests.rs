@@ -94,8 +94,8 @@ fn regions_without_a_quorum_come_first() {
     let problems = find(&poll);
     let kinds: Vec<Kind> = problems.iter().map(|problem| problem.kind).collect();
     assert_eq!(kinds, [Kind::NoQuorum, Kind::StoreSilent, Kind::StoreSilent, Kind::ReplicasMissing]);
-    let expected =
-        "Regions 7 and 9 have no quorum: stores 2 and 3 do not answer. The keys can be neither read nor written.";
+    let expected = "Regions 7 and 9 have no quorum: stores 2 and 3 do not answer. The keys can be neither read nor written. \
+        If the stores are lost for good, `raftyard ctl recover --failed 2,3` shows the way back.";
     assert_eq!(problems[0].text, expected);
     assert_eq!((&problems[0].region_ids[..], &problems[0].store_ids[..]), (&[7, 9][..], &[2, 3][..]));
     assert_eq!(problems[1].text, "Store 2 (store-2:1) does not answer: refused.");

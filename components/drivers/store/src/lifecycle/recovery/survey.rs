@@ -20,7 +20,7 @@ use crate::peer::{RaftMessage, RecoveryResponder};
 
 /// A page ends with the replica that passes this size. The served regions take at most as much again.
 const PAGE_BYTES: usize = 1 << 20;
-/// Election timeouts without progress after which a survey answers with what it has.
+/// Election timeouts without progress after which a survey answers with its findings so far.
 const IDLE_TIMEOUTS: u32 = 3;
 
 /// How far the survey of one peer is.
