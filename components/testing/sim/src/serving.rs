@@ -143,7 +143,12 @@ impl FastGet {
 
 /// Shows a call's result to the checkers, and sends it to the client.
 fn responder(life: Life, id: CallId, number: u64) -> CallResponder {
+    // The requests of a dead process are not recorded.
+    let was_asked = life.is_alive();
     Responder::new(move |result: Result<Response, RequestError>| {
+        if !was_asked {
+            return;
+        }
         if let Ok(Response::Read(ReadAnswer { region, found: Found::Value(_) })) = &result {
             life.observe(|| Event::KeyRead { region: Arc::clone(region) });
         }

@@ -121,6 +121,12 @@ fn stores_that_are_lost_for_good() {
     assert!(successors >= 12, "recoveries have made only {successors} regions");
 }
 
+/// The first driver dies when no descriptor names one of the two survivors.
+#[test]
+fn a_repeated_recovery_finds_a_member_without_regions() {
+    assert!(passes(146, Profile::Disaster).successors > 0);
+}
+
 /// The end of each run has about twenty commits, so the others were made during the faults.
 #[test]
 fn transactions_in_every_profile() {

@@ -105,6 +105,7 @@ impl Driver {
         if self.stores.directory().is_none() && survey.descriptors().next().is_none() {
             return Err(RecoverError::Usage("this member has no region yet: recover at an older member".to_owned()));
         }
+        self.stores.is_surveyed = true;
         self.given_up = survey.lost.clone();
         self.voters = self.voters.max(survey.voters().unwrap_or(0));
         let newcomers = survey.reports.values().flat_map(|report| report.newcomers.iter().copied()).collect();

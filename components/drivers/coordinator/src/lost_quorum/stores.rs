@@ -9,7 +9,7 @@ use layer::Executor;
 use proto::cluster::{Question, answer, question, refusal};
 use proto::recovery::request::Kind;
 use proto::recovery::{Report, Request, Response, Survey};
-use types::{KeyRange, KeySet, RequestError, StoreId};
+use types::{KeySet, RequestError, StoreId};
 
 use super::directory::{Directory, HostedDirectory, Listed};
 use super::error::RecoverError;
@@ -54,6 +54,8 @@ pub(super) struct Stores {
     pub(super) around: Surroundings,
     /// The stores that people have named as failed, and those that a survivor has banned.
     pub(super) failed: BTreeSet<StoreId>,
+    /// Whether a whole survey has ended. Cordons that come later have hidden no survivor from this driver.
+    pub(super) is_surveyed: bool,
     /// The rosters of all survivors, merged.
     pub(super) roster: Option<Roster>,
     /// The stores that a coordinator, a roster or a descriptor names, with their addresses.
@@ -69,6 +71,7 @@ impl Stores {
         Self {
             around,
             failed,
+            is_surveyed: false,
             roster: None,
             named: BTreeMap::new(),
             seeds: BTreeMap::new(),
@@ -165,7 +168,6 @@ impl Stores {
             for (store, answer) in open.iter().zip(join_all(open.iter().map(|store| self.report(*store, keys))).await) {
                 if let Ok(report) = &answer {
                     self.learn(report)?;
-                    self.name_former_hosts(report, keys);
                 }
                 answers.insert(*store, answer);
             }
@@ -208,27 +210,13 @@ impl Stores {
         self.failed.extend(others().filter(|other| other.is_banned).map(|other| StoreId(other.store_id)));
         // A removed peer is in no table of its store, but its descriptor may name the only store with a newer replica.
         let members = report.replicas.iter().flat_map(|replica| &replica.region).flat_map(|region| &region.peers);
-        let hosts = others().filter(|other| other.is_host).map(|other| other.store_id);
+        // In a static cluster only descriptors name the members, and an interrupted recovery has removed some of them.
+        let needs_all = self.directory().is_none() && !self.is_surveyed && !report.cordons.is_empty();
+        let hosts = others().filter(|other| other.is_host || needs_all).map(|other| other.store_id);
         for named in hosts.chain(members.map(|peer| peer.store_id)).chain([store.0]) {
             self.named.entry(named.into()).or_default();
         }
         Ok(())
-    }
-
-    /// In a static cluster only descriptors name the members. A member that has lost its replica of some keys to an interrupted
-    /// recovery may have no descriptor that names the successor's store. Then all stores that it has met must answer.
-    fn name_former_hosts(&mut self, report: &Report, keys: &KeySet) {
-        if self.directory().is_some() || report.cordons.is_empty() || report.unsettled > 0 {
-            return;
-        }
-        let mut gaps = keys.clone();
-        gaps.remove(&KeyRange::system());
-        for region in report.replicas.iter().flat_map(|replica| &replica.region) {
-            gaps.remove(&KeyRange::new(region.start_key.clone(), region.end_key.clone()));
-        }
-        for other in report.neighbours.iter().filter(|_| !gaps.is_empty()) {
-            self.named.entry(other.store_id.into()).or_default();
-        }
     }
 
     /// Asks who is there.

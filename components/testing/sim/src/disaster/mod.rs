@@ -70,7 +70,15 @@ impl Simulation {
 
     /// Lets stores fail, and the person recover the cluster: under the faults for at most so many events, and then without faults.
     pub(crate) fn play_disaster(&mut self, steps: u64) -> Result<(), Wrong> {
-        self.until(SETTLE_BOUND, "the cluster is founded", |simulation| simulation.is_founded())?;
+        self.until(SETTLE_BOUND, "the cluster is founded", |simulation| {
+            // A store that a disk error kept from opening would stay down until the faults end.
+            for at in 0..simulation.shape.stores {
+                if simulation.nodes[at].is_down() {
+                    simulation.plan_start(INTERVAL, at);
+                }
+            }
+            simulation.is_founded()
+        })?;
         self.strike_majority()?;
         self.begin_recovery();
         let end = self.steps + steps;
