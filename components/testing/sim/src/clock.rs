@@ -92,10 +92,11 @@ impl Timepiece {
         Instant(self.since.1.0 + passed as u64)
     }
 
-    /// How long something takes in the simulation's time that takes so long by the node's own.
+    /// How long something takes in the simulation's time that takes so long by the node's own. A wait never shrinks to nothing: a
+    /// timer would then fire again and again before its deadline.
     pub(crate) fn stretch(&self, local: Duration) -> Duration {
         let nanos = local.as_nanos() * u128::from(RIGHT_SPEED) / u128::from(self.speed);
-        Duration::from_nanos(nanos as u64)
+        Duration::from_nanos((nanos as u64).max(u64::from(!local.is_zero())))
     }
 
     /// The node's time of day.
@@ -143,6 +144,7 @@ mod tests {
         piece.drift(Instant(0), 2_000_000);
         assert_eq!(piece.local(Instant(10)), Instant(25));
         assert_eq!(piece.stretch(second), second / 2);
+        assert_eq!(piece.stretch(Duration::from_nanos(1)), Duration::from_nanos(1));
         piece.jump(Instant(10), second);
         assert_eq!(piece.local(Instant(10)), Instant(1_000_000_025));
         piece.mend(Instant(20));

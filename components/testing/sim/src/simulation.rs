@@ -219,6 +219,8 @@ pub(crate) struct Simulation {
     /// A scene's choice of the raft messages that arrive. It may lower their commit index, as a late leader does (D17).
     pub(crate) sieve: Option<Sieve>,
     pub(crate) steps: u64,
+    /// How many of them were at the present moment.
+    steps_now: u64,
     /// Messages that the stores' regions have sent, and ticks that they have wanted or got.
     pub(crate) stirs: u64,
     /// How often all faults were healed.
@@ -252,6 +254,9 @@ impl Wires for Wishes {
 
 /// Calls from here on are the simulation's own probes, and not the clients'.
 pub(crate) const FIRST_PROBE: u64 = 1 << 60;
+
+/// More events at one moment are a loop, which would keep a run from ending.
+const MOST_STEPS_AT_ONCE: u64 = 1_000_000;
 
 const TICKS: crate::trace::Kind = crate::trace::Kind { name: "tick", numbers: "" };
 
@@ -328,6 +333,7 @@ impl Simulation {
             unheard: None,
             sieve: None,
             steps: 0,
+            steps_now: 0,
             stirs: 0,
             heals: 0,
             met: BTreeSet::new(),
@@ -373,6 +379,10 @@ impl Simulation {
         let Some((at, what)) = self.schedule.next() else {
             return Err("nothing is left to happen: the simulation stands still".to_owned());
         };
+        self.steps_now = if at == self.now { self.steps_now + 1 } else { 1 };
+        if self.steps_now > MOST_STEPS_AT_ONCE {
+            return Err(format!("{MOST_STEPS_AT_ONCE} events happened at one moment: the time stands still"));
+        }
         self.now = at;
         self.recorder.set_now(at);
         self.steps += 1;
