@@ -13,12 +13,14 @@ pub struct CpuTime {
     pub total: Duration,
     /// Its living threads, by the part of their name before the first digit: `raft`, `apply`, `rocksdb:low` …
     pub groups: BTreeMap<String, Duration>,
+    /// How often the living threads of other processes have got a core.
+    pub wake_ups: u64,
 }
 
 impl CpuTime {
     /// What this process used up to now.
     pub fn now() -> Self {
-        Self { total: process_time(), groups: thread_times(Path::new("/proc/self/task")) }
+        Self { total: process_time(), groups: thread_times(Path::new("/proc/self/task")).0, wake_ups: 0 }
     }
 
     /// What other processes, named for what they are, and this one used up to now. Of the others, threads that have
@@ -26,7 +28,9 @@ impl CpuTime {
     pub fn with_others<'a>(others: impl Iterator<Item = (&'a str, u32)>) -> Self {
         let mut sum = Self::now();
         for (name, id) in others {
-            for (group, time) in thread_times(&Path::new("/proc").join(id.to_string()).join("task")) {
+            let (groups, wake_ups) = thread_times(&Path::new("/proc").join(id.to_string()).join("task"));
+            sum.wake_ups += wake_ups;
+            for (group, time) in groups {
                 sum.total += time;
                 *sum.groups.entry(format!("{name}/{group}")).or_default() += time;
             }
@@ -43,7 +47,8 @@ impl Sub for CpuTime {
         let since =
             |group: &str, now: Duration| now.saturating_sub(earlier.groups.get(group).copied().unwrap_or_default());
         let groups = self.groups.into_iter().map(|(group, now)| (group.clone(), since(&group, now))).collect();
-        Self { total: self.total.saturating_sub(earlier.total), groups }
+        let wake_ups = self.wake_ups.saturating_sub(earlier.wake_ups);
+        Self { total: self.total.saturating_sub(earlier.total), groups, wake_ups }
     }
 }
 
@@ -69,17 +74,18 @@ fn duration(time: libc::timeval) -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_usec.unsigned_abs() as u32 * 1000)
 }
 
-fn thread_times(tasks: &Path) -> BTreeMap<String, Duration> {
-    let mut groups = BTreeMap::new();
-    let Ok(tasks) = fs::read_dir(tasks) else { return groups };
-    for task in tasks.flatten() {
+/// The CPU time of each group of threads, and the wake-ups of all.
+fn thread_times(tasks: &Path) -> (BTreeMap<String, Duration>, u64) {
+    let (mut groups, mut wake_ups) = (BTreeMap::new(), 0);
+    for task in fs::read_dir(tasks).into_iter().flatten().flatten() {
         let read = |name: &str| fs::read_to_string(task.path().join(name));
         // A thread may end while it is looked at.
         let (Ok(name), Ok(scheduled)) = (read("comm"), read("schedstat")) else { continue };
-        let nanos = scheduled.split(' ').next().and_then(|field| field.parse().ok()).unwrap_or(0);
-        *groups.entry(group_of(&name)).or_default() += Duration::from_nanos(nanos);
+        let field = |at| scheduled.split_whitespace().nth(at).and_then(|field| field.parse().ok()).unwrap_or(0);
+        *groups.entry(group_of(&name)).or_default() += Duration::from_nanos(field(0));
+        wake_ups += field(2);
     }
-    groups
+    (groups, wake_ups)
 }
 
 fn group_of(name: &str) -> String {

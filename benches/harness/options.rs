@@ -30,6 +30,8 @@ pub struct Options {
     pub size: Option<u64>,
     /// Whether `sustained` has one store instead of three.
     pub single: bool,
+    /// Whether callgrind runs this process, for `instructions`.
+    pub counted: bool,
     /// Only name the targets.
     pub list: bool,
     wanted: Vec<String>,
@@ -59,6 +61,7 @@ impl Options {
             stores: (stores != 0).then_some(stores),
             size: None,
             single: false,
+            counted: false,
             list: false,
             wanted: Vec::new(),
         };
@@ -68,6 +71,7 @@ impl Options {
                 "--bench" => {}
                 "--large" => options.large = true,
                 "--single" => options.single = true,
+                "--counted" => options.counted = true,
                 "--list" => options.list = true,
                 flag if flag.starts_with("--size=") => {
                     let size = flag["--size=".len()..].parse().ok().filter(|size| *size >= 2);

@@ -60,6 +60,26 @@ impl Sample {
         self.cpu.total.as_secs_f64() * 1e6 / self.writes as f64
     }
 
+    /// The same of the stores' processes alone.
+    pub fn stores_cpu(&self) -> f64 {
+        self.cpu_of(|group| group.starts_with("store/"))
+    }
+
+    /// The same without their flushes and compactions.
+    pub fn serving_cpu(&self) -> f64 {
+        self.cpu_of(|group| group.starts_with("store/") && !group.contains("rocksdb"))
+    }
+
+    fn cpu_of(&self, counts: impl Fn(&str) -> bool) -> f64 {
+        let groups = self.cpu.groups.iter().filter(|(group, _)| counts(group));
+        groups.map(|(_, time)| time.as_secs_f64()).sum::<f64>() * 1e6 / self.writes as f64
+    }
+
+    /// How often a thread of another process has got a core, for each write.
+    pub fn wake_ups(&self) -> f64 {
+        self.cpu.wake_ups as f64 / self.writes as f64
+    }
+
     /// Fsyncs for each thousand writes, for each store.
     pub fn syncs_per_thousand(&self) -> f64 {
         self.engines.syncs as f64 * 1e3 / self.writes as f64 / REPLICAS as f64

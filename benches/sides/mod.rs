@@ -9,6 +9,7 @@ pub mod links;
 pub mod probed;
 pub mod raw;
 pub mod service;
+pub mod stepped;
 
 use std::sync::mpsc::Sender;
 

@@ -77,9 +77,22 @@ impl Service {
         settings: &[(&'static str, &str)],
         runtime: &Runtime,
     ) -> Result<Self, String> {
+        Self::transactional_of(Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, regions, settings, runtime)
+    }
+
+    /// The same with another build.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn transactional_of(
+        program: &Path,
+        directory: &Path,
+        regions: usize,
+        settings: &[(&'static str, &str)],
+        runtime: &Runtime,
+    ) -> Result<Self, String> {
         let settings = settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        let mut service =
-            Self::launch(REPLICAS, Path::new(env!("CARGO_BIN_EXE_raftyard")), directory, regions, Some(settings))?;
+        let mut service = Self::launch(REPLICAS, program, directory, regions, Some(settings))?;
         service.await_transactions(runtime)?;
         Ok(service)
     }

@@ -1,11 +1,10 @@
 //! NET: messages between two stores, by frames and, as older releases do, by gRPC: what they cost, and how many pass over a far
-//! network. And what a write over the protocol costs beside another build of `raftyard`, named by `RAFTYARD_BENCH_BEFORE`.
+//! network.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::protocol;
 use crate::harness::cpu::CpuTime;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
@@ -52,7 +51,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         report.add("", format!("MiB/s by frames, round trip of {round_trip} ms"), frames, Goal::None);
         report.add("", format!("MiB/s by gRPC, round trip of {round_trip} ms"), grpc, Goal::None);
     }
-    protocol::against_another_build(options, report)
+    Ok(())
 }
 
 /// Microseconds of CPU of both stores for a message, of rounds as a store has them.

@@ -4,7 +4,9 @@ mod backups;
 mod bytes_written;
 mod embedded;
 mod garbage;
+mod hot_paths;
 mod idle;
+mod instructions;
 mod latency;
 mod links;
 mod placement;
@@ -48,15 +50,13 @@ pub const ALL: &[Target] = &[
     Target { id: "R6", what: "throughput with more active regions", measure: regions::throughput },
     Target { id: "R7", what: "what idle regions cost", measure: idle::measure },
     Target { id: "R8", what: "writes over the network protocol against etcd", measure: protocol::measure },
-    Target {
-        id: "NET",
-        what: "messages between stores, near and far; writes beside another build",
-        measure: links::measure,
-    },
+    Target { id: "NET", what: "messages between stores, near and far", measure: links::measure },
     Target { id: "R10", what: "linearizable reads against raw; reads over the protocol", measure: reads::measure },
     Target { id: "R11", what: "how long a region's writes go unanswered", measure: unavailability::measure },
     Target { id: "R12", what: "restart to serving", measure: restart::measure },
     Target { id: "SUSTAINED", what: "writes to stores with gigabytes", measure: sustained::measure },
+    Target { id: "HOT", what: "CPU of scans, puts and transactions beside another build", measure: hot_paths::measure },
+    Target { id: "INSTRUCTIONS", what: "instructions of a write, by callgrind", measure: instructions::measure },
     Target { id: "STORM", what: "a store dies with thousands of sleeping leaders", measure: storm::measure },
     Target { id: "SNAP", what: "snapshots against a plain copy of their files", measure: snapshots::measure },
     Target { id: "BACKUP", what: "backup and restore against a plain copy and batch puts", measure: backups::measure },

@@ -63,29 +63,8 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-/// Measures the same writes beside another build, if one is named: what each costs, thread by thread.
-pub fn against_another_build(options: &Options, report: &mut Report) -> Result<(), String> {
-    let Some(before) = std::env::var_os("RAFTYARD_BENCH_BEFORE") else {
-        println!(" RAFTYARD_BENCH_BEFORE names no other build of raftyard: no comparison");
-        return Ok(());
-    };
-    let load = Load { writers: 64, regions: REGIONS, value_bytes: VALUE_BYTES, rate: None };
-    let this = Path::new(env!("CARGO_BIN_EXE_raftyard"));
-    let mut contenders = [("after", this), ("before", Path::new(&before))]
-        .map(|(name, program)| Contender::new(name, move || build(program, load, options)));
-    let samples = take_turns(options, &mut contenders)?;
-    let cpu = Spread::of_ratio(&samples[0], &samples[1], Sample::cpu_per_write);
-    report.add("", "CPU of a write over the protocol ÷ before", cpu, Goal::None);
-    let rate = Spread::of_ratio(&samples[0], &samples[1], Sample::rate);
-    report.add("", "writes/s over the protocol ÷ before", rate, Goal::None);
-    Ok(())
-}
-
 fn service(load: Load, options: &Options) -> Result<Sample, String> {
-    build(Path::new(env!("CARGO_BIN_EXE_raftyard")), load, options)
-}
-
-fn build(program: &Path, load: Load, options: &Options) -> Result<Sample, String> {
+    let program = Path::new(env!("CARGO_BIN_EXE_raftyard"));
     let (directory, runtime) = (directory(options)?, clients::runtime()?);
     let service = Service::start(program, directory.path(), load.regions, &runtime)?;
     let client = service.connect(CONNECTIONS, &runtime)?;

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::{RawClient, ScanOptions};
+use client::RawClient;
 use futures::future::join_all;
 use tokio::runtime::Runtime;
-use types::KeyRange;
 use types::seed::Rng;
 
+use super::hot_paths::Scanner;
 use super::turns::directory;
 use crate::harness::clients::{self, Client};
 use crate::harness::cpu::CpuTime;
@@ -24,7 +24,7 @@ use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
-use crate::harness::sample::{REPLICAS, Sample};
+use crate::harness::sample::REPLICAS;
 use crate::sides::children::Process;
 use crate::sides::key;
 use crate::sides::service::Service;
@@ -37,7 +37,6 @@ const BATCH_KEYS: u64 = 256;
 const BATCH_TRIES: usize = 10;
 const WRITERS: usize = 256;
 const SCANNERS: usize = 64;
-const SCAN_KEYS: usize = 50;
 /// The puts last as long as so many usual turns: two minutes by default.
 const PUT_TURNS: u32 = 40;
 /// How often the rate is printed.
@@ -133,15 +132,8 @@ fn turn(program: &Path, keys: u64, value_bytes: usize, options: &Options) -> Res
         plain("s that a store's writes were held up", stalls / replicas as f64),
         plain("disk space ÷ user bytes", space / user_bytes),
         plain("most memory of a store, MiB", memory.fold(0.0, f64::max) / 1024.0),
-        plain("µs of the stores' CPU for a scan of 50 keys", serving_micros(&scans)),
+        plain("µs of the stores' CPU for a scan of 50 keys", scans.serving_cpu()),
     ])
-}
-
-/// The stores' CPU for a request, without compactions that are still at work.
-fn serving_micros(sample: &Sample) -> f64 {
-    let groups =
-        sample.cpu.groups.iter().filter(|(group, _)| group.starts_with("store/") && !group.contains("rocksdb"));
-    groups.map(|(_, time)| time.as_secs_f64()).sum::<f64>() * 1e6 / sample.writes as f64
 }
 
 /// The bytes that the threads with a name have written.
@@ -213,14 +205,5 @@ impl Writer {
 impl Client for Writer {
     async fn request(&self, key: Bytes, value: Bytes) -> bool {
         self.client.put(key, value).await.inspect(|()| _ = self.written.fetch_add(1, Ordering::Relaxed)).is_ok()
-    }
-}
-
-#[derive(Clone)]
-struct Scanner(RawClient);
-
-impl Client for Scanner {
-    async fn request(&self, key: Bytes, _: Bytes) -> bool {
-        self.0.scan(KeyRange::new(key, ""), SCAN_KEYS, ScanOptions::default()).await.is_ok()
     }
 }
