@@ -4,7 +4,7 @@
 //! not the kernel, the network or the threads. The bench starts itself under callgrind, with `--counted`. The profiles stay in the
 //! bench's directory, for `callgrind_annotate`.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use super::turns::directory;
 use crate::harness::load::{Keys, Load};
@@ -47,9 +47,10 @@ fn count(part: &str, options: &Options) -> Result<f64, String> {
     callgrind.args(["--quiet", "--tool=callgrind", "--collect-atstart=no", "--toggle-collect=*counted_writes*"]);
     callgrind.arg(format!("--callgrind-out-file={}", profile.display()));
     callgrind.arg(std::env::current_exe().map_err(in_words)?).args([part, "--counted"]);
-    let output = callgrind.stderr(Stdio::inherit()).output().map_err(in_words)?;
+    let output = callgrind.output().map_err(in_words)?;
     if !output.status.success() {
-        return Err(format!("callgrind has ended ({}): {}", output.status, String::from_utf8_lossy(&output.stdout)));
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        return Err(format!("callgrind has ended ({}): {said}", output.status));
     }
     println!("  {}", profile.display());
     let text = std::fs::read_to_string(&profile).map_err(in_words)?;

@@ -122,7 +122,7 @@ fn protocol(options: &Options, report: &mut Report) -> Result<(), String> {
             "",
             "this CPU ÷ before",
             Spread::of_ratio(&samples[0], before, Sample::stores_cpu),
-            Goal::AtMost(1.0),
+            Goal::AtMost(0.5),
         ),
         None => report.skipped("", "this CPU ÷ before", "no RAFTYARD_BENCH_BEFORE"),
     }

@@ -39,6 +39,8 @@ const WRITERS: usize = 256;
 const SCANNERS: usize = 64;
 /// The puts last as long as so many usual turns: two minutes by default.
 const PUT_TURNS: u32 = 40;
+/// The scans last as long as so many usual turns. The caches get twice that time to fill.
+const SCAN_TURNS: u32 = 3;
 /// How often the rate is printed.
 const STEP: Duration = Duration::from_secs(10);
 /// Values are pieces of so many random bytes. Two of a block hardly ever overlap.
@@ -109,7 +111,8 @@ fn turn(program: &Path, keys: u64, value_bytes: usize, options: &Options) -> Res
     let [flushes, compactions] = ["rocksdb:high", "rocksdb:low"].map(|group| written_by(stores, group));
     let cpu = CpuTime::with_others(stores.iter().map(Process::for_what));
     let cpu_per_gb = |group: &str| cpu.groups.get(group).map_or(0.0, Duration::as_secs_f64) * 1e9 / user_bytes;
-    let scans = clients::run(&runtime, &[Scanner(client)], stores, Load { writers: SCANNERS, ..load }, options)?;
+    (long.measured, long.warm_up) = (options.measured * SCAN_TURNS, options.measured * 2 * SCAN_TURNS);
+    let scans = clients::run(&runtime, &[Scanner(client)], stores, Load { writers: SCANNERS, ..load }, &long)?;
     println!("    scans: {scans}");
     let memory = stores.iter().filter_map(|store| number_in(&process_directory(store).join("status"), "VmHWM:"));
 

@@ -58,6 +58,25 @@ enum Kind {
     Here = 4,
     /// The last frame: a gRPC status code (4 bytes) and the reason as text. Code 0 when all is well.
     End = 5,
+    /// [Packed](crate::packed) messages of regions. Only to a store that understands them.
+    Packed = 6,
+}
+
+/// What a connection's frames hold for its reader.
+pub(crate) trait Content: Sized {
+    /// From a protobuf message.
+    fn of_message(content: Bytes) -> Result<Self, Status>;
+
+    /// From packed messages of regions.
+    fn of_packed(_: Bytes) -> Result<Self, Status> {
+        Err(Status::invalid_argument("this connection takes no messages of regions"))
+    }
+}
+
+impl<M: Message + Default> Content for M {
+    fn of_message(content: Bytes) -> Result<Self, Status> {
+        M::decode(content).map_err(|error| Status::invalid_argument(error.to_string()))
+    }
 }
 
 /// What a connection is for.
@@ -82,7 +101,9 @@ impl Purpose {
 
 impl Kind {
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::Purpose, Self::Message, Self::Probe, Self::Here, Self::End].into_iter().find(|kind| *kind as u8 == byte)
+        [Self::Purpose, Self::Message, Self::Probe, Self::Here, Self::End, Self::Packed]
+            .into_iter()
+            .find(|kind| *kind as u8 == byte)
     }
 }
 
@@ -210,7 +231,7 @@ impl Frames {
     ///
     /// # Errors
     /// When the other side ends the connection with a reason, or the connection breaks, or what comes makes no sense.
-    pub(crate) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
+    pub(crate) async fn next<M: Content>(&mut self) -> Result<Option<M>, Status> {
         loop {
             match self.turn(true).await? {
                 Turn::Came(message) => return Ok(Some(message)),
@@ -224,14 +245,12 @@ impl Frames {
     ///
     /// # Errors
     /// As [`next`](Self::next).
-    pub(crate) async fn turn<M: Message + Default>(&mut self, wanted: bool) -> Result<Turn<M>, Status> {
+    pub(crate) async fn turn<M: Content>(&mut self, wanted: bool) -> Result<Turn<M>, Status> {
         loop {
             while wanted && let Some((kind, mut content)) = self.take()? {
                 match kind {
-                    Kind::Message => {
-                        let message = M::decode(content);
-                        return message.map(Turn::Came).map_err(|error| Status::invalid_argument(error.to_string()));
-                    }
+                    Kind::Message => return M::of_message(content).map(Turn::Came),
+                    Kind::Packed => return M::of_packed(content).map(Turn::Came),
                     // A side that probes and does not listen gets no memory for the answers.
                     Kind::Probe if self.waiting_bytes() > MAX_FIRST_BYTES => {}
                     Kind::Probe => self.put(Kind::Here, |_| {}),
@@ -383,6 +402,11 @@ impl Outgoing {
     /// Adds a message that is written by hand.
     pub(crate) fn put_message(&mut self, write: impl FnOnce(&mut BytesMut)) {
         self.put(Kind::Message, write);
+    }
+
+    /// Adds a frame of packed messages.
+    pub(crate) fn put_packed(&mut self, write: impl FnOnce(&mut BytesMut)) {
+        self.put(Kind::Packed, write);
     }
 
     fn put(&mut self, kind: Kind, write: impl FnOnce(&mut BytesMut)) {

@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use lease::Signal;
 use proto::transport::store_transport_server::StoreTransport;
 use proto::transport::{Batch, Frame, Welcome, frame};
+use region::RegionMessage;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::StoreId;
 
 use crate::collaborators::InstanceError;
-use crate::frames::Frames;
+use crate::frames::{Content, Frames};
 use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
 use crate::session::{Session, Sessions};
 use crate::shared::Shared;
-use crate::{signals, wire};
+use crate::wire::MessageError;
+use crate::{packed, signals, wire};
 
 /// Takes the streams of other stores; cheap to clone.
 #[derive(Clone)]
@@ -56,7 +59,7 @@ impl Inbound {
 
     /// Serves an urgent connection to its end.
     pub(crate) async fn serve_urgent(&self, mut frames: Frames, from: StoreId, remote: &str) {
-        let take = |batch: Batch| {
+        let take = |batch: Incoming| {
             if self.stream_delivers(from, &batch) {
                 return take_batch(&self.shared, from, batch);
             }
@@ -73,9 +76,9 @@ impl Inbound {
     }
 
     /// Whether a store's stream works, so that an urgent batch may show the store as alive (P9).
-    fn stream_delivers(&self, from: StoreId, urgent: &Batch) -> bool {
+    fn stream_delivers(&self, from: StoreId, urgent: &Incoming) -> bool {
         let Some(progress) = self.sessions.progress(from) else { return false };
-        if urgent.beat.is_some() && progress.note_heartbeat() {
+        if matches!(urgent, Incoming::Batch(Batch { beat: Some(_), .. })) && progress.note_heartbeat() {
             slog::warn!(self.shared.logger, "a store's liveness heartbeats arrive, but its stream does not: check firewalls and the MTU";
                 "from_store" => from.0);
         }
@@ -105,22 +108,38 @@ impl StoreTransport for Inbound {
     }
 }
 
+/// A batch of messages, in one of its two forms.
+enum Incoming {
+    Batch(Batch),
+    Packed(Bytes),
+}
+
+impl Content for Incoming {
+    fn of_message(content: Bytes) -> Result<Self, Status> {
+        Batch::of_message(content).map(Self::Batch)
+    }
+
+    fn of_packed(records: Bytes) -> Result<Self, Status> {
+        Ok(Self::Packed(records))
+    }
+}
+
 /// Where batches come from, behind a Hello.
 trait Batches {
     /// The next one. Loses nothing when it is cancelled.
-    fn next_batch(&mut self) -> impl Future<Output = Result<Option<Batch>, Status>> + Send;
+    fn next_batch(&mut self) -> impl Future<Output = Result<Option<Incoming>, Status>> + Send;
 }
 
 impl Batches for Frames {
-    async fn next_batch(&mut self) -> Result<Option<Batch>, Status> {
+    async fn next_batch(&mut self) -> Result<Option<Incoming>, Status> {
         self.next().await
     }
 }
 
 impl Batches for Streaming<Frame> {
-    async fn next_batch(&mut self) -> Result<Option<Batch>, Status> {
+    async fn next_batch(&mut self) -> Result<Option<Incoming>, Status> {
         match self.message().await? {
-            Some(Frame { kind: Some(frame::Kind::Batch(batch)) }) => Ok(Some(batch)),
+            Some(Frame { kind: Some(frame::Kind::Batch(batch)) }) => Ok(Some(Incoming::Batch(batch))),
             Some(_) => Err(Status::invalid_argument("after the Hello come only batches")),
             None => Ok(None),
         }
@@ -164,7 +183,7 @@ impl From<End> for Status {
 async fn take_batches(
     incoming: &mut impl Batches,
     mut session: Session,
-    take: impl Fn(Batch) -> Result<(), Status>,
+    take: impl Fn(Incoming) -> Result<(), Status>,
 ) -> Result<(), End> {
     loop {
         let next = tokio::select! {
@@ -176,7 +195,7 @@ async fn take_batches(
     }
 }
 
-fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) -> Result<(), Status> {
+fn take_batch(shared: &Shared, from: StoreId, batch: Incoming) -> Result<(), Status> {
     if shared.collaborators.receiver.is_banned(from) {
         return Err(Refused::from(InstanceError::Banned(from)).into());
     }
@@ -184,24 +203,32 @@ fn take_batch(shared: &Shared, from: StoreId, mut batch: Batch) -> Result<(), St
         shared.metrics.count_refused("blocked");
         return Ok(());
     }
-    for signal in signals::take(&mut batch) {
-        match signal {
-            Some(kind) => shared.collaborators.receiver.signal(Signal { from, to: shared.identity.store, kind }),
-            None => shared.metrics.count_refused("malformed"),
-        }
-    }
-    for message in batch.messages {
-        match wire::decode(message, from, shared.identity.store) {
-            Ok(message) => {
-                shared.metrics.count_received(&message);
-                shared.collaborators.receiver.receive(message);
+    let (to, take) = (shared.identity.store, |message| take_message(shared, from, message));
+    match batch {
+        Incoming::Batch(mut batch) => {
+            for signal in signals::take(&mut batch) {
+                match signal {
+                    Some(kind) => shared.collaborators.receiver.signal(Signal { from, to, kind }),
+                    None => shared.metrics.count_refused("malformed"),
+                }
             }
-            Err(error) => {
-                shared.metrics.count_refused(error.label());
-                // Only counted: a sender of many such messages must not fill the log.
-                slog::debug!(shared.logger, "message dropped"; "from_store" => from.0, "cause" => %error);
-            }
+            batch.messages.into_iter().map(|message| wire::decode(message, from, to)).for_each(take);
         }
+        Incoming::Packed(records) => packed::decode(records, from, to).for_each(take),
     }
     Ok(())
+}
+
+fn take_message(shared: &Shared, from: StoreId, message: Result<RegionMessage, MessageError>) {
+    match message {
+        Ok(message) => {
+            shared.metrics.count_received(&message);
+            shared.collaborators.receiver.receive(message);
+        }
+        Err(error) => {
+            shared.metrics.count_refused(error.label());
+            // Only counted: a sender of many such messages must not fill the log.
+            slog::debug!(shared.logger, "message dropped"; "from_store" => from.0, "cause" => %error);
+        }
+    }
 }

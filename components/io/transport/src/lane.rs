@@ -13,7 +13,7 @@ use crate::dial::DialError;
 use crate::frames::{Frames, Outgoing, Outlet};
 use crate::queue::SendQueue;
 use crate::shared::Shared;
-use crate::wire;
+use crate::{packed, wire};
 
 /// Bytes of a round that leave on the thread of the round.
 const SHORT_BYTES: usize = 64 << 10;
@@ -71,17 +71,23 @@ impl Lane {
         sent.as_deref().map(|messages| self.count(messages)).is_some()
     }
 
-    /// Writes one frame with the waiting signals and these messages. False when there is nothing to write.
+    /// Writes the waiting signals and these messages. False when there is nothing to write.
     fn put_frame(&self, out: &mut Outgoing, messages: &[RegionMessage]) -> bool {
         // A liveness heartbeat may have been queued before the store told its features.
         let signals = self.queue.take_signals().filter(|_| self.shared.may_take_liveness(self.store));
         if signals.is_none() && messages.is_empty() {
             return false;
         }
-        out.put_message(|content| {
-            signals.iter().for_each(|signals| signals.encode_raw(content));
-            wire::encode_batch(messages, content);
-        });
+        let packs = !messages.is_empty() && self.shared.takes_packed(self.store);
+        if signals.is_some() || !packs {
+            out.put_message(|content| {
+                signals.iter().for_each(|signals| signals.encode_raw(content));
+                wire::encode_batch(if packs { &[] } else { messages }, content);
+            });
+        }
+        if packs {
+            out.put_packed(|content| packed::encode(messages, content));
+        }
         true
     }
 

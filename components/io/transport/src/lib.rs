@@ -37,7 +37,7 @@
 //! This crate must never block a poller or decide what a region does, and reads only the type and the size
 //! of a raft message.
 //!
-//! Reading order: [`config`], [`collaborators`], `wire`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
+//! Reading order: [`config`], [`collaborators`], `wire`, `packed`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
 //! `handshake`, `inbound` and `progress` (the receiving half), [`transport`]; then `snapshots` and `calls`; last
 //! `local` and `members`.
 
@@ -55,6 +55,7 @@ mod lane;
 mod link;
 mod local;
 mod members;
+mod packed;
 mod progress;
 mod queue;
 mod session;

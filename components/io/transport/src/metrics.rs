@@ -2,7 +2,7 @@
 
 use observe::Registry;
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
-use region::RegionMessage;
+use region::{MessageType, RegionMessage};
 use types::StoreId;
 
 /// The part of the registry that these metrics are in.
@@ -43,12 +43,35 @@ fn type_label(message: &RegionMessage) -> &'static str {
     usize::try_from(message.raft.msg_type as i32).ok().and_then(|number| TYPES.get(number)).unwrap_or(&"other")
 }
 
+/// A counter for each type of message. The two types that each write has need no search by their label.
+#[derive(Clone)]
+struct ByType {
+    all: IntCounterVec,
+    appends: IntCounter,
+    acknowledgements: IntCounter,
+}
+
+impl ByType {
+    fn new(all: IntCounterVec) -> Self {
+        let of = |kind: MessageType| all.with_label_values(&[TYPES[kind as usize]]);
+        Self { appends: of(MessageType::MsgAppend), acknowledgements: of(MessageType::MsgAppendResponse), all }
+    }
+
+    fn count(&self, message: &RegionMessage) {
+        match (&message.note, message.raft.msg_type) {
+            (None, MessageType::MsgAppend) => self.appends.inc(),
+            (None, MessageType::MsgAppendResponse) => self.acknowledgements.inc(),
+            _ => self.all.with_label_values(&[type_label(message)]).inc(),
+        }
+    }
+}
+
 /// Counters, gauges and histograms of one transport.
 #[derive(Clone)]
 pub struct TransportMetrics {
-    sent: IntCounterVec,
+    sent: ByType,
     dropped: IntCounterVec,
-    received: IntCounterVec,
+    received: ByType,
     refused: IntCounterVec,
     /// Streams that this store sends on.
     pub(crate) outgoing_streams: IntGauge,
@@ -71,13 +94,17 @@ impl TransportMetrics {
     pub fn new(registry: &Registry, store: StoreId) -> Self {
         let scope = registry.scope(PART, &labels(store));
         Self {
-            sent: scope.counter_family("transport_sent_messages_total", "Raft messages sent.", &["type"]),
+            sent: ByType::new(scope.counter_family("transport_sent_messages_total", "Raft messages sent.", &["type"])),
             dropped: scope.counter_family(
                 "transport_dropped_messages_total",
                 "Raft messages that were not sent, and why.",
                 &["type", "reason"],
             ),
-            received: scope.counter_family("transport_received_messages_total", "Raft messages received.", &["type"]),
+            received: ByType::new(scope.counter_family(
+                "transport_received_messages_total",
+                "Raft messages received.",
+                &["type"],
+            )),
             refused: scope.counter_family(
                 "transport_refused_total",
                 "Messages and streams of other stores that were not taken, and why.",
@@ -109,7 +136,7 @@ impl TransportMetrics {
     }
 
     pub(crate) fn count_sent(&self, message: &RegionMessage) {
-        self.sent.with_label_values(&[type_label(message)]).inc();
+        self.sent.count(message);
     }
 
     pub(crate) fn count_dropped(&self, message: &RegionMessage, reason: &str) {
@@ -117,7 +144,7 @@ impl TransportMetrics {
     }
 
     pub(crate) fn count_received(&self, message: &RegionMessage) {
-        self.received.with_label_values(&[type_label(message)]).inc();
+        self.received.count(message);
     }
 
     pub(crate) fn count_refused(&self, reason: &str) {
@@ -126,7 +153,7 @@ impl TransportMetrics {
 
     /// Raft messages sent, of all types.
     pub fn sent_messages(&self) -> u64 {
-        TYPES.iter().map(|label| self.sent.with_label_values(&[label]).get()).sum()
+        TYPES.iter().map(|label| self.sent.all.with_label_values(&[label]).get()).sum()
     }
 
     /// Raft messages dropped for a reason: `queue_full`, `unreachable`, `blocked`, `too_large` or `no_link`.

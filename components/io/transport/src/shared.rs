@@ -83,8 +83,8 @@ impl Shared {
 
     /// What this store says that it understands beyond the first release.
     pub(crate) fn own_features(&self) -> u64 {
-        wire::MERGES
-            | if self.config.protocols == Protocols::Grpc { 0 } else { wire::FRAMES | wire::LIVENESS | wire::URGENT }
+        let with_frames = wire::FRAMES | wire::LIVENESS | wire::URGENT | wire::PACKED;
+        wire::MERGES | if self.config.protocols == Protocols::Grpc { 0 } else { with_frames }
     }
 
     /// The kind in this store's Hello and Welcome.
@@ -137,6 +137,11 @@ impl Shared {
     /// Whether a store takes an urgent connection, as far as this process has heard of it.
     pub(crate) fn takes_urgent(&self, store: StoreId) -> bool {
         self.features.read().get(&store).is_some_and(|features| features & wire::URGENT != 0)
+    }
+
+    /// Whether a store takes packed frames, as far as this process has heard of it.
+    pub(crate) fn takes_packed(&self, store: StoreId) -> bool {
+        self.features.read().get(&store).is_some_and(|features| features & wire::PACKED != 0)
     }
 
     /// Has an instance checked (D14) on a thread that may block.

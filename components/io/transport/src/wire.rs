@@ -19,6 +19,8 @@ pub(crate) const FRAMES: u64 = 2;
 pub(crate) const LIVENESS: u64 = 4;
 /// A store with this bit takes an [urgent connection](crate::frames::Purpose::Urgent) beside a stream.
 pub(crate) const URGENT: u64 = 8;
+/// A store with this bit takes frames of [packed](crate::packed) messages.
+pub(crate) const PACKED: u64 = 16;
 
 /// What a message needs beside its entries' data, at most: ids, terms, indexes, roles and their tags.
 const OVERHEAD_BYTES: usize = 208;
@@ -49,6 +51,9 @@ pub(crate) enum MessageError {
     /// The raft part cannot be read.
     #[error("region message holds {0} bytes that are no raft message")]
     Raft(usize),
+    /// The rest of a packed frame cannot be read.
+    #[error("a packed frame ends with {0} bytes that are no record")]
+    Packed(usize),
     /// It names another sender than the stream's.
     #[error("region message claims to come from store {claimed} on a stream of store {stream}")]
     Sender {
@@ -66,7 +71,12 @@ impl MessageError {
     /// The reason as a metric's label.
     pub(crate) const fn label(&self) -> &'static str {
         match self {
-            Self::Missing(_) | Self::Role(_) | Self::RangeChanges(_) | Self::Frozen(_) | Self::Raft(_) => "malformed",
+            Self::Missing(_)
+            | Self::Role(_)
+            | Self::RangeChanges(_)
+            | Self::Frozen(_)
+            | Self::Raft(_)
+            | Self::Packed(_) => "malformed",
             Self::Sender { .. } | Self::Destination(_) => "misaddressed",
         }
     }

@@ -85,7 +85,7 @@ async fn a_good_hello_is_answered_and_messages_are_taken() {
     let (kind, content) = raw.hear().await.expect("it is welcome");
     let welcome = Welcome::decode(&content[..]).expect("it is a Welcome");
     assert_eq!((kind, welcome.store_id, welcome.instance), (MESSAGE, 2, crate::common::instance(2)));
-    assert_eq!(welcome.features, 15, "merges, frames, liveness heartbeats and urgent connections");
+    assert_eq!(welcome.features, 31, "merges, frames, liveness heartbeats, urgent connections and packed frames");
     raw.say(&[frame(PROBE, &[])]).await;
     assert_eq!(raw.hear().await, Some((HERE, Vec::new())));
     raw.say(&[batch(vec![travelling(1, 2, 8)])]).await;

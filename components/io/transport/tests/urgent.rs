@@ -121,6 +121,19 @@ async fn beats_use_the_stream_while_the_urgent_connection_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_store_that_understands_packed_frames_gets_them() {
+    const PACKED: u8 = 6;
+    let (node, listener) = sender().await;
+    for (features, kind) in [(OLD_FEATURES | 16, PACKED), (OLD_FEATURES, MESSAGE)] {
+        send(&node, MessageType::MsgAppend, 0);
+        let mut stream = welcome(&listener, FOR_MESSAGES, features).await;
+        assert_eq!(stream.hear().await.unwrap().0, kind);
+        drop(stream);
+        eventually("the loss is reported", || kind == MESSAGE || !node.inbox.unreachable.lock().is_empty()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_earlier_release_gets_everything_on_the_stream() {
     let (node, listener) = sender().await;
     for sent in 0..2 {

@@ -30,7 +30,7 @@ pub struct Hello {
     #[prost(uint32, tag = "5")]
     pub version: u32,
     /// What the sender understands beyond the first release, by bits. 1: merges of regions. 2: frames. 4: liveness
-    /// heartbeats. 8: urgent connections.
+    /// heartbeats. 8: urgent connections. 16: packed frames.
     #[prost(uint64, tag = "6")]
     pub features: u64,
     /// The kind of the sender's cluster, as far as it knows; empty for raw. Stores of two kinds are refused (T21).

@@ -64,7 +64,7 @@ impl Cursor {
                 Ok(keys.len() == 0)
             }
             Self::Scan { scanner, max_bytes, found, .. } => scanner.advance(region, slice, |key, value| {
-                found.add(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))?;
+                found.copy(key, value)?;
                 Ok(if found.bytes() < *max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             }),
             Self::Checksum { scanner, sum, .. } => scanner.advance(region, slice, |key, value| {
@@ -83,7 +83,9 @@ impl Cursor {
             }
             Self::Scan { scanner, span, found, .. } => {
                 // The scan has read nothing after its last pair.
-                let range = if found.is_empty() { span } else { enclosing(found.keys()) };
+                let mut range = if found.is_empty() { span } else { enclosing(found.keys()) };
+                // A sample of the load may keep the range, and must not keep the answer's buffer with it.
+                range.start = Bytes::copy_from_slice(&range.start);
                 let stats = found.stats(range);
                 (Found::Pairs { pairs: found.into_inner(), exhausted: scanner.saw_all() }, stats)
             }

@@ -58,7 +58,7 @@ impl Reads {
         match query {
             Query::Get { .. } => self.may_read_here(1),
             Query::MultiGet { keys, .. } => self.may_read_here(keys.len()),
-            // The responder of a snapshot may read for as long as it likes.
+            // One seek may pass every key of a deleted range. The responder of a snapshot may read for as long as it likes.
             Query::Scan(_) | Query::Checksum { .. } | Query::Export(_) | Query::Snapshot => false,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use types::{KeyRange, RequestError};
 
 use super::cursor::ReadStats;
@@ -21,6 +21,9 @@ const SMALL_BYTES: usize = 64 << 10;
 
 /// The budget is taken in steps of so many bytes.
 const STEP_BYTES: usize = 1 << 20;
+
+/// Pairs share buffers of so many bytes at most. A pair above an eighth of it has its own memory, so that little stays unused.
+const BUFFER_BYTES: usize = 16 << 10;
 
 /// The memory budget of an answer.
 #[derive(Clone, Debug)]
@@ -104,11 +107,13 @@ impl AnswerRoom {
 pub(super) struct Pairs {
     pairs: Vec<Pair>,
     room: AnswerRoom,
+    /// The unused rest of the newest buffer.
+    buffer: BytesMut,
 }
 
 impl Pairs {
     pub(super) fn within(budget: AnswerBudget) -> Self {
-        Self { pairs: Vec::new(), room: AnswerRoom::within(budget) }
+        Self { pairs: Vec::new(), room: AnswerRoom::within(budget), buffer: BytesMut::new() }
     }
 
     /// # Errors
@@ -117,6 +122,26 @@ impl Pairs {
         self.room.take(key.len() + value.len())?;
         self.pairs.push((key, value));
         Ok(())
+    }
+
+    /// Adds a copy of a pair. Only a server's answers share buffers: a program may keep one key, and would keep its buffer with it.
+    ///
+    /// # Errors
+    /// Those of [`AnswerRoom::take`].
+    pub(super) fn copy(&mut self, key: &[u8], value: &[u8]) -> Result<(), RequestError> {
+        let bytes = key.len() + value.len();
+        if bytes > BUFFER_BYTES / 8 || !matches!(self.room.budget, AnswerBudget::Shared(_)) {
+            return self.add(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        }
+        if self.buffer.capacity() < bytes {
+            // Buffers grow with the answer, so that a small answer takes little memory.
+            self.buffer = BytesMut::with_capacity((4 * (self.bytes() + bytes)).min(BUFFER_BYTES));
+        }
+        let [key, value] = [key, value].map(|part| {
+            self.buffer.extend_from_slice(part);
+            self.buffer.split().freeze()
+        });
+        self.add(key, value)
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -166,6 +191,20 @@ mod tests {
         found.add("".into(), half.clone()).unwrap();
         found.add("".into(), half).unwrap();
         assert!(matches!(found.add("".into(), "c".into()), Err(RequestError::Invalid { .. })));
+    }
+
+    #[test]
+    fn only_the_small_pairs_of_a_server_share_their_memory() {
+        let shared = AnswerBudget::Shared(Arc::new(Bounded(Mutex::new(usize::MAX))));
+        for (budget, shares) in [(shared, true), (AnswerBudget::Own, false)] {
+            let expected: Vec<Pair> =
+                (0..3000).map(|bytes| (vec![1; bytes % 7].into(), vec![bytes as u8; bytes].into())).collect();
+            let mut found = Pairs::within(budget);
+            expected.iter().for_each(|(key, value)| found.copy(key, value).unwrap());
+            let found = found.into_inner();
+            assert_eq!((found[100].1.is_unique(), found[2999].1.is_unique()), (!shares, true));
+            assert_eq!(found, expected);
+        }
     }
 
     #[test]

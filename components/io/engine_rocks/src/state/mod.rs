@@ -1,9 +1,10 @@
 //! The state engine: one RocksDB with four column families, no write-ahead log, atomic flush (D2).
 //!
-//! Reading order: [`options`], this file, [`shape`], [`pace`], [`batch`], [`files`], then [`snapshot`] and [`iterator`],
+//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], then [`snapshot`] and [`iterator`],
 //! [`sst`] and [`reader`].
 
 mod batch;
+mod compression;
 mod files;
 mod iterator;
 pub(crate) mod options;
@@ -27,6 +28,7 @@ use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions
 use slog::Logger;
 use types::{KeyRange, Round};
 
+use self::compression::Compressions;
 use self::files::FileList;
 use self::iterator::{RocksIterator, read_options};
 pub use self::options::Keys;
@@ -58,6 +60,7 @@ pub struct RocksStateEngine {
     flushing: Mutex<()>,
     config: StateEngineConfig,
     shapes: Mutex<Shapes>,
+    compressions: Mutex<Compressions>,
     pace: Pace,
     logger: Logger,
 }
@@ -98,6 +101,7 @@ impl RocksStateEngine {
             flushing: Mutex::default(),
             config: config.clone(),
             shapes: Mutex::default(),
+            compressions: Mutex::default(),
             pace: Pace::default(),
             logger,
         };
@@ -227,6 +231,9 @@ impl StateEngine for RocksStateEngine {
 
     fn adapt(&self) {
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
+        let written =
+            [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|bytes| self.options.get_ticker_count(bytes));
+        self.compressions.lock().adapt(&self.db, written.iter().sum(), &self.config, &self.logger);
     }
 
     fn compaction_bytes(&self) -> u64 {

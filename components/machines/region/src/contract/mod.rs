@@ -11,6 +11,7 @@ mod message;
 mod read_lease;
 mod request;
 mod restored;
+mod short;
 mod status;
 
 use engine::{EngineError, Entry};

@@ -140,7 +140,9 @@ impl Persists {
             None => self.newest,
         };
         let mut released = Vec::new();
-        for held in std::mem::take(&mut self.held) {
+        // In place, so that the queue keeps its memory for the next write.
+        for _ in 0..self.held.len() {
+            let Some(held) = self.held.pop_front() else { break };
             if held.until <= complete {
                 released.push(held.message);
             } else {
