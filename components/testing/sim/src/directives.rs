@@ -231,7 +231,9 @@ impl Simulation {
             self.directives.acknowledge(directive, &outcome);
         }
         let Some(directive) = self.directives.open().cloned() else {
-            let difference = self.ask_coordinator(Kept::of).and_then(|kept| self.directives.difference(&kept));
+            // A store may lead again before its coordinator has noticed the end of the earlier term.
+            let kept = self.ask_coordinator(|view| self.is_newest_term(view.term()).then(|| Kept::of(view))).flatten();
+            let difference = kept.and_then(|kept| self.directives.difference(&kept));
             return difference
                 .map_or(Ok(()), |difference| Err(format!("directives: the coordinator has {difference}")));
         };

@@ -127,6 +127,18 @@ fn a_repeated_recovery_finds_a_member_without_regions() {
     assert!(passes(146, Profile::Disaster).successors > 0);
 }
 
+/// Runs of a soak in which a checker once judged too early.
+#[test]
+fn checkers_wait_for_joiners_and_for_the_newest_coordinator() {
+    for (seed, profile, api, coordinator, steps) in [
+        (1_798_402_763, Profile::Static, Api::Raw, WayIn::Init, 50_000),
+        (1_798_402_748, Profile::Calm, Api::Txn, WayIn::MoveIn, 50_000),
+    ] {
+        let settings = Settings { api, coordinator, steps, ..Settings::new(seed, profile) };
+        assert_eq!(run(&settings).err().map(|failure| failure.what), None, "seed {seed}");
+    }
+}
+
 /// The end of each run has about twenty commits, so the others were made during the faults.
 #[test]
 fn transactions_in_every_profile() {

@@ -100,6 +100,11 @@ impl Simulation {
         self.hosting.leader.map_or(self.home(), |(_, store)| store.0 as usize - 1)
     }
 
+    /// Whether the system region has had no leader after this term.
+    pub(crate) fn is_newest_term(&self, term: Term) -> bool {
+        self.hosting.leader.is_none_or(|(newest, _)| term >= newest)
+    }
+
     /// The newest coordinator, if its process runs.
     pub(crate) fn coordinator(&self) -> Option<Coordinator> {
         self.nodes[self.coordinator_node()].running()?.coordinator()

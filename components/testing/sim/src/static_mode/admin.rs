@@ -90,7 +90,11 @@ impl Simulation {
     /// The change of members that has not ended yet, in words.
     pub(crate) fn open_replacement(&self) -> Option<String> {
         let cluster = self.static_cluster.as_ref()?;
-        let Some(Replacement { from, to, .. }) = &cluster.replacement else { return cluster.growth.as_ref()?.open() };
+        let Some(Replacement { from, to, .. }) = &cluster.replacement else {
+            // The administrator may restart a machine until it has joined.
+            let joins = cluster.members.difference(&cluster.begun).next();
+            return cluster.growth.as_ref()?.open().or_else(|| Some(format!("store {} has not joined", joins?)));
+        };
         Some(format!("store {from} is not replaced by store {to}"))
     }
 
