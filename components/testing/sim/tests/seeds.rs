@@ -127,14 +127,20 @@ fn a_repeated_recovery_finds_a_member_without_regions() {
     assert!(passes(146, Profile::Disaster).successors > 0);
 }
 
-/// Runs of a soak in which a checker once judged too early.
+/// Rare runs that are right, and that a checker could take for wrong.
 #[test]
-fn checkers_wait_for_joiners_and_for_the_newest_coordinator() {
-    for (seed, profile, api, coordinator, steps) in [
-        (1_798_402_763, Profile::Static, Api::Raw, WayIn::Init, 50_000),
-        (1_798_402_748, Profile::Calm, Api::Txn, WayIn::MoveIn, 50_000),
+fn checkers_allow_rare_orders() {
+    for (seed, profile, api, coordinator) in [
+        // A machine is still joining at the end.
+        (1_798_402_763, Profile::Static, Api::Raw, WayIn::Init),
+        // Two coordinators lead in different terms.
+        (1_798_402_748, Profile::Calm, Api::Txn, WayIn::MoveIn),
+        // A store crashes after it has ingested a snapshot over a merge's source.
+        (1_798_404_912, Profile::Calm, Api::Raw, WayIn::MoveIn),
+        // A lost store comes back, wins all keys, and is lost again.
+        (1_798_404_880, Profile::Disaster, Api::Txn, WayIn::Init),
     ] {
-        let settings = Settings { api, coordinator, steps, ..Settings::new(seed, profile) };
+        let settings = Settings { api, coordinator, steps: 50_000, ..Settings::new(seed, profile) };
         assert_eq!(run(&settings).err().map(|failure| failure.what), None, "seed {seed}");
     }
 }

@@ -99,9 +99,11 @@ impl Checker for Replayed {
                     self.snapshots.insert((store, marker.region()), (marker.index, marker.term));
                 }
                 let regions = ledger.store(store).into_iter().flat_map(|account| account.state.regions().keys());
-                // What a marker stands for is done again.
+                // The restart repeats a marker's snapshot, which also ends the regions that it absorbs.
                 let is_marked = |region: &&RegionId| {
-                    ledger.store(store).is_some_and(|account| account.log.durable().markers.contains_key(*region))
+                    content.markers.iter().any(|marker| {
+                        marker.region() == **region || marker.absorbed.iter().any(|(source, _)| source == *region)
+                    })
                 };
                 regions.filter(|region| !is_marked(region)).try_for_each(|region| self.check(store, *region, ledger))
             }

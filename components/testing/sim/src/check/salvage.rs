@@ -33,7 +33,7 @@ struct Holding {
 pub struct Salvage {
     /// What the survivors had when they reported under a cordon, by store and cordon.
     reported: BTreeMap<(StoreId, u64), Vec<Holding>>,
-    /// The newest cordon at the last loss of a store. Its plan may clear keys that the lost store has won.
+    /// The newest cordon at the last loss of a store, or with its report. Its plan may clear keys that the lost store has won.
     outdated: u64,
     has_successors: bool,
 }
@@ -154,8 +154,13 @@ impl Checker for Salvage {
     fn observe(&mut self, observation: &Observation, ledger: &Ledger) -> Result<(), Violation> {
         let store = observation.store;
         match &observation.event {
+            // A lost store has come back, and a driver that began before its loss takes it for a survivor.
+            Event::Recovery(RecoveryEvent::Reported { cordon }) if ledger.is_given_up(store) => {
+                self.outdated = self.outdated.max(*cordon);
+                self.reported.retain(|(_, cordon), _| *cordon > self.outdated);
+            }
             Event::Recovery(RecoveryEvent::Reported { cordon }) if *cordon > self.outdated => {
-                let Some(account) = ledger.store(store).filter(|_| !ledger.is_given_up(store)) else { return Ok(()) };
+                let Some(account) = ledger.store(store) else { return Ok(()) };
                 let mut now = self.holdings(store, account, ledger);
                 // The other replicas may still move away.
                 now.retain(|holding| account.state.cordons().cover_range(&holding.range, holding.version));
