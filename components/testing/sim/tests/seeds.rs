@@ -127,6 +127,14 @@ fn a_repeated_recovery_finds_a_member_without_regions() {
     assert!(passes(146, Profile::Disaster).successors > 0);
 }
 
+/// A read of the log fails while a member opens. That is no fault of its configuration.
+#[test]
+fn a_member_that_opens_reports_a_failed_disk_as_such() {
+    let settings =
+        Settings { coordinator: WayIn::Init, steps: 50_000, ..Settings::new(1_798_416_850, Profile::Static) };
+    assert_eq!(run(&settings).err().map(|failure| failure.what), None);
+}
+
 /// Rare runs that are right, and that a checker could take for wrong.
 #[test]
 fn checkers_allow_rare_orders() {

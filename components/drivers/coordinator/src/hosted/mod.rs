@@ -76,13 +76,23 @@ impl Hosted {
     /// # Errors
     /// Impossible settings, an error of the log engine, or a roster that cannot be read.
     pub fn new(around: Surroundings, engines: &Engines, intent: Option<StoreIdent>) -> Result<Self, HostedError> {
+        Self::of_records(around, store::bootstrapped(engines)?, store::stored_roster(engines)?.as_deref(), intent)
+    }
+
+    /// The same for a caller that has read the records, and so keeps the disk's own errors.
+    pub(crate) fn of_records(
+        around: Surroundings,
+        ident: Option<StoreIdent>,
+        roster: Option<&[u8]>,
+        intent: Option<StoreIdent>,
+    ) -> Result<Self, HostedError> {
         around.config.validate()?;
         let joining = intent.map_or(Stage::Empty, |intent| Stage::Joining(intent.cluster));
-        let stage = store::bootstrapped(engines)?.map_or(joining, Stage::Member);
+        let stage = ident.map_or(joining, Stage::Member);
         let mut known = Knowledge::new(stage, around.address.clone(), around.status_address.clone());
         // A founder that crashed before its ident was durable has founded nothing.
-        if let Some(stored) = known.ident().and(store::stored_roster(engines)?) {
-            known.merge(&Roster::decode(&stored)?);
+        if let Some(stored) = known.ident().and(roster) {
+            known.merge(&Roster::decode(stored)?);
         }
         let shared = Arc::new(Shared::new(around, known));
         shared.executor().spawn(tasks::run(Arc::clone(&shared)));

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::StoreIdent;
+use engine::{EngineError, StoreIdent};
 use node::agent::{self, AgentConfig, Inbox};
 use node::members::{AskResponder, MemberConfig, Network, Sealed};
 use node::{Coordinated, Environment, Error, StaticNode};
@@ -25,7 +25,7 @@ use super::link::Link;
 use super::mailbox::Mailbox;
 use super::wire::MemberWire;
 use crate::config::{Admission, CoordinatorConfig, MAX_REPLICAS};
-use crate::hosted::{self, Destination, Hosted, Jobs};
+use crate::hosted::{self, Destination, Hosted, HostedError, Jobs};
 
 /// What a member needs for a cluster that places its regions itself.
 #[derive(Clone)]
@@ -153,7 +153,11 @@ fn prepare(
         admission: Admission::Members,
         commands: Some(Arc::new(Orders { wire: Arc::clone(&wire), mailbox: Arc::clone(&mailbox) })),
     };
-    let hosted = Hosted::new(around, engines, None).map_err(|error| Error::Config(error.to_string()))?;
+    let (own, roster) = (store::bootstrapped(engines)?, store::stored_roster(engines)?);
+    let hosted = Hosted::of_records(around, own, roster.as_deref(), None).map_err(|error| match error {
+        HostedError::Roster { cause } => Error::Engine(EngineError::Corruption { engine: "log", cause }),
+        error => Error::Config(error.to_string()),
+    })?;
     // A founder too: it may have been away since before the coordinator began, and no leader knows its address.
     hosted.search();
 
