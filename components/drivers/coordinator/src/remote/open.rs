@@ -153,8 +153,8 @@ fn prepare(
         admission: Admission::Members,
         commands: Some(Arc::new(Orders { wire: Arc::clone(&wire), mailbox: Arc::clone(&mailbox) })),
     };
-    let (own, roster) = (store::bootstrapped(engines)?, store::stored_roster(engines)?);
-    let hosted = Hosted::of_records(around, own, roster.as_deref(), None).map_err(|error| match error {
+    let roster = store::stored_roster(engines)?;
+    let hosted = Hosted::of_records(around, Some(ident), roster.as_deref(), None).map_err(|error| match error {
         HostedError::Roster { cause } => Error::Engine(EngineError::Corruption { engine: "log", cause }),
         error => Error::Config(error.to_string()),
     })?;

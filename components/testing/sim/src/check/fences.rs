@@ -88,13 +88,15 @@ fn check_ingested<'a>(
     ensure(NAME, stray.is_none(), || format!("store {store} ingests key {stray:?} beside every marked snapshot"))
 }
 
+/// Whether a marker's snapshot takes the place of a region's state: of its own region, or of one that it absorbs.
+pub(super) fn replaces(marker: &SnapshotMarker, region: RegionId) -> bool {
+    marker.region() == region || marker.absorbed.iter().any(|(absorbed, _)| *absorbed == region)
+}
+
 impl Fences {
     fn on_batch(&mut self, store: StoreId, batch: &LogBatch, account: &StoreLedger) -> Result<(), Violation> {
         // What becomes of the records of regions that end with a snapshot is in the snapshot's marker, too.
-        let marks = |op: &LogOp, region| {
-            matches!(op, LogOp::PutMarker(marker)
-                if marker.region() == region || marker.absorbed.iter().any(|(absorbed, _)| *absorbed == region))
-        };
+        let marks = |op: &LogOp, region| matches!(op, LogOp::PutMarker(marker) if replaces(marker, region));
         for op in &batch.ops {
             match op {
                 LogOp::Remove { region, .. } if !batch.ops.iter().any(|other| marks(other, *region)) => {

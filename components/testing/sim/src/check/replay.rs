@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use engine::{LogBatch, LogOp};
 use types::{LogIndex, RegionId, StoreId, Term};
 
+use crate::check::fences::replaces;
 use crate::check::{Checker, Violation, ensure};
 use crate::ledger::{Ledger, RegionTruth, StateAccount};
 use crate::observation::{Event, Observation};
@@ -100,11 +101,7 @@ impl Checker for Replayed {
                 }
                 let regions = ledger.store(store).into_iter().flat_map(|account| account.state.regions().keys());
                 // The restart repeats a marker's snapshot, which also ends the regions that it absorbs.
-                let is_marked = |region: &&RegionId| {
-                    content.markers.iter().any(|marker| {
-                        marker.region() == **region || marker.absorbed.iter().any(|(source, _)| source == *region)
-                    })
-                };
+                let is_marked = |region: &&RegionId| content.markers.iter().any(|marker| replaces(marker, **region));
                 regions.filter(|region| !is_marked(region)).try_for_each(|region| self.check(store, *region, ledger))
             }
             Event::LogWritten { batch, .. } => {
