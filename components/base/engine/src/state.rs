@@ -331,6 +331,12 @@ pub trait StateEngine: StateRead + 'static {
         0
     }
 
+    /// About how many bytes the compactions right after a start may write, beyond those of small memtables (D18).
+    /// It follows the amount of data and not the load, because a file of this size is kept.
+    fn start_compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// About how many bytes the keys of a range take in all user column families, memtables included.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 

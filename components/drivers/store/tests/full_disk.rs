@@ -164,6 +164,22 @@ fn a_leader_whose_disk_is_full_hands_over() {
 }
 
 #[test]
+fn the_reserve_grows_for_the_compactions_after_a_start() {
+    let mut cluster = cluster(1, &[0]);
+    let (disk, more) = (cluster.nodes[0].disk.clone(), CAPACITY / 4);
+    let usual = disk.reserved();
+    disk.set_start_compaction_bytes(more);
+    fill(&mut cluster);
+    assert_eq!(disk.reserved(), usual + more);
+    let available = disk.space().unwrap().available;
+    assert!(available > 2 * usual, "the running store has {available} bytes left");
+    disk.set_start_compaction_bytes(0);
+    pass(&mut cluster, 1);
+    assert_eq!(disk.reserved(), usual);
+    all_run(&cluster);
+}
+
+#[test]
 fn the_room_that_compactions_need_is_not_given_to_data() {
     let mut cluster = cluster(1, &[0]);
     let backlog = CAPACITY / 2;

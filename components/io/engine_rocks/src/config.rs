@@ -103,6 +103,9 @@ pub(crate) const MEMTABLES_PER_COMPACTION: u64 = 12;
 /// at a time, too.
 const MEMTABLE_SHARES: (u64, u64) = (512, 1024);
 
+/// Compactions at a time for which the reserve has space.
+const USUAL_COMPACTIONS: u32 = 3;
+
 /// One flush and one compaction.
 const JOBS_ON_SMALL_DISK: u32 = 2;
 
@@ -145,6 +148,12 @@ impl LogEngineConfig {
 }
 
 impl StateEngineConfig {
+    /// What the compactions of more than the usual jobs may write (D18).
+    pub(crate) fn further_compaction_bytes(&self) -> u64 {
+        let compactions = self.background_jobs - self.background_jobs / 4;
+        u64::from(compactions.saturating_sub(USUAL_COMPACTIONS)) * MEMTABLES_PER_COMPACTION * self.memtable_bytes
+    }
+
     /// The same for a disk of this size, if that is a small one: with smaller memtables, and fewer jobs.
     #[must_use]
     pub fn for_disk(&self, bytes: u64) -> Self {

@@ -74,6 +74,7 @@ pub(super) struct Shared {
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
     pub(super) compaction_bytes: AtomicU64,
+    pub(super) start_compaction_bytes: AtomicU64,
 }
 
 impl Default for MemDisk {
@@ -95,6 +96,7 @@ impl MemDisk {
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
             compaction_bytes: AtomicU64::new(0),
+            start_compaction_bytes: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -184,6 +186,11 @@ impl MemDisk {
     /// Has the state engine say that its compactions may write so many bytes.
     pub fn set_compaction_bytes(&self, bytes: u64) {
         self.shared.compaction_bytes.store(bytes, Ordering::Release);
+    }
+
+    /// The same for the compactions right after a start.
+    pub fn set_start_compaction_bytes(&self, bytes: u64) {
+        self.shared.start_compaction_bytes.store(bytes, Ordering::Release);
     }
 
     /// Bytes that are taken, about: logs, flushed data and files.

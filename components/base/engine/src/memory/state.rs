@@ -151,6 +151,10 @@ impl StateEngine for MemStateEngine {
         self.process.shared.compaction_bytes.load(Ordering::Acquire)
     }
 
+    fn start_compaction_bytes(&self) -> u64 {
+        self.process.shared.start_compaction_bytes.load(Ordering::Acquire)
+    }
+
     /// Exact.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(ColumnFamily::Default.into());

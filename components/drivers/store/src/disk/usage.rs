@@ -117,8 +117,11 @@ impl DiskWatch {
         };
         // A compaction that has begun cannot be held back, so new data must leave its space free.
         let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
-        let (kept_back, reserved) = (reserve.with_backlog(capacity, backlog), engines.disk.reserved());
-        let free = available.saturating_add(reserved);
+        let (real, reserved) = (reserve.real(capacity), engines.disk.reserved());
+        let for_start = if real == 0 { 0 } else { engines.state.start_compaction_bytes() };
+        let kept_back = reserve.with_backlog(capacity, backlog);
+        // A running store cannot use the bytes for its next start, so they count like data.
+        let free = available.saturating_add(reserved).saturating_sub(for_start);
         let usage = self.found().next(free, kept_back);
         let for_data = free.saturating_sub(kept_back);
         let is_full = usage != DiskUsage::Ample;
@@ -128,9 +131,9 @@ impl DiskWatch {
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
         self.enter(usage, last.status, backlog);
-        let wanted = reserve.real(capacity);
-        // The size of some disks changes a little all the time.
-        let is_as_wanted = (wanted / 2..=wanted * 2 + 4096).contains(&reserved);
+        let wanted = real + for_start;
+        // The amount of data changes a little all the time, and so does the size of some disks.
+        let is_as_wanted = (for_start + real / 2..=wanted + real + 4096).contains(&reserved);
         if !is_as_wanted && (usage == DiskUsage::Ample || reserved > wanted) && !last.has_no_reserve {
             let made = engines.disk.reserve(wanted);
             if made.is_err() || engines.disk.reserved() < wanted / 2 {

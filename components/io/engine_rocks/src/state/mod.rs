@@ -40,7 +40,7 @@ use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{EngineGauges, compaction_bytes, level0_files};
+use crate::gauges::{EngineGauges, compaction_bytes, level_bytes, level0_files};
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::{format, in_use};
 
@@ -237,7 +237,13 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn compaction_bytes(&self) -> u64 {
-        self.families().iter().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes)).sum()
+        let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
+        let data = self.families().map(|family| level_bytes(&self.db, family, ..));
+        backlog.iter().sum::<u64>() + self.config.further_compaction_bytes().min(data.iter().sum())
+    }
+
+    fn start_compaction_bytes(&self) -> u64 {
+        shape::start_compaction_bytes(&self.db, &self.config)
     }
 
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {

@@ -323,6 +323,16 @@ mod tests {
         assert_eq!(engine.compaction_bytes(), 10 * MIB, "a small database has one level below level 0");
         engine.compact(&KeyRange::all());
         assert_eq!(engine.compaction_bytes(), 0, "now an empty level lies between");
+
+        drop(engine);
+        for (memtable_bytes, kept) in [(MIB / 8, 3 * 12 * MIB / 8), (MIB, 10 * MIB)] {
+            let backlog = |background_jobs| {
+                let config = StateEngineConfig { memtable_bytes, background_jobs, ..StateEngineConfig::default() };
+                let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+                engine.compaction_bytes()
+            };
+            assert_eq!(backlog(8) - backlog(4), kept, "three more compactions, but not more than the data");
+        }
     }
 
     /// A queue that was consumed: a scan for its next entry passes over all deletions that are still there.

@@ -64,6 +64,18 @@ impl Shapes {
     }
 }
 
+/// What level 0 and the level below may hold in large families at rest, beyond that of small ones. A start on a full disk compacts
+/// both at once.
+pub(super) fn start_compaction_bytes(db: &DB, config: &StateEngineConfig) -> u64 {
+    if config.max_memtable_bytes <= config.memtable_bytes {
+        return 0;
+    }
+    let small = 2 * COMPACTION_TRIGGER as u64 * config.memtable_bytes;
+    let large = 2 * LARGE_TRIGGER as u64 * config.max_memtable_bytes;
+    // By the data and not by the shape: a full disk changes the shape, and would then no longer be full.
+    Family::ALL.into_iter().map(|of| level_bytes(db, family(db, of), ..).min(large).saturating_sub(small)).sum()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -90,7 +102,12 @@ mod tests {
 
     /// Writes so many small memtables of scattered keys. Compactions keep up.
     fn fill(engine: &RocksStateEngine, memtables: u64) {
-        for seed in 0..memtables * 16 {
+        fill_from(engine, 0, memtables);
+    }
+
+    /// The same with the keys behind those of so many memtables.
+    fn fill_from(engine: &RocksStateEngine, first: u64, memtables: u64) {
+        for seed in first * 16..(first + memtables) * 16 {
             batch(engine, |batch| {
                 batch.put(ColumnFamily::Default, noise(seed, 8), noise(seed, MEMTABLE as usize / 16))
             });
@@ -132,6 +149,26 @@ mod tests {
         engine.compact(&KeyRange::all());
         engine.adapt();
         assert_eq!(shapes(), [Small; 4]);
+    }
+
+    #[test]
+    fn a_start_has_space_for_the_first_levels_of_a_large_family() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), 4 * MEMTABLE);
+        assert_eq!(engine.start_compaction_bytes(), 0);
+        let mut most = 0;
+        for first in (0..80).step_by(8) {
+            fill_from(&engine, first, 8);
+            let backlog = engine.compaction_bytes();
+            // The usual reserve holds 16 small memtables.
+            assert!(backlog <= 16 * MEMTABLE + engine.start_compaction_bytes(), "{backlog}");
+            most = most.max(backlog);
+        }
+        assert!(most > 16 * MEMTABLE, "{most}");
+        engine.set_low_on_space(true);
+        assert_eq!(engine.start_compaction_bytes(), (64 - 8) * MEMTABLE);
+        drop(engine);
+        assert_eq!(open(directory.path(), 0).start_compaction_bytes(), 0);
     }
 
     #[test]
