@@ -6,6 +6,7 @@
 use engine_rocks::config::MEMTABLES;
 use transport::TransportConfig;
 use types::ColumnFamily;
+use types::limits::MAX_APPEND_BYTES;
 
 use super::{Config, Machine};
 use crate::kv::KvConfig;
@@ -40,7 +41,8 @@ impl Config {
         }
         let Self { server, raftstore, log_engine: log, state_engine: state, .. } = self;
         choose!("server.grpc-threads", server.grpc_threads, (cores / 2).clamp(2, 16));
-        choose!("server.max-message-bytes", server.max_message_bytes, share(8, 1024 * MIB));
+        let entry = raftstore.max_entry_bytes.min(MAX_APPEND_BYTES as u64);
+        choose!("server.max-message-bytes", server.max_message_bytes, share(8, 1024 * MIB).max(2 * entry));
         choose!("server.max-answer-bytes", server.max_answer_bytes, share(16, 256 * MIB));
         choose!("raftstore.apply-pollers", raftstore.apply_pollers, (cores / 4).clamp(1, 4));
         choose!("raftstore.read-threads", raftstore.read_threads, (cores / 2).clamp(2, 16));
@@ -49,7 +51,7 @@ impl Config {
         choose!("log-engine.block-cache-bytes", log.block_cache_bytes, share(128, 16 * MIB));
         choose!("state-engine.memtable-bytes", state.memtable_bytes, share(64, 16 * MIB));
         choose!("state-engine.block-cache-bytes", state.block_cache_bytes, share(4, 1 << 44));
-        // More compactions at a time would not fit the disk's reserve (D18).
+        // Each further compaction adds to the disk's reserve (D18).
         choose!("state-engine.background-jobs", state.background_jobs, (cores / 2).clamp(4, 8));
         // A written size of memtables is meant to hold.
         if !is_written("log-engine.memtable-bytes") {
@@ -184,9 +186,24 @@ mod tests {
     }
 
     #[test]
+    fn a_message_has_room_for_a_written_size_of_entries() {
+        assert_eq!(fitted("raftstore.max-entry-bytes = '31MB'", 2, 256).config.server.max_message_bytes, 62 << 20);
+    }
+
+    /// Releases ignored this key, whatever its value.
+    #[test]
+    fn a_budget_of_tikv_that_does_not_fit_is_ignored() {
+        for value in ["'64GB'", "'80%'", "'auto'", "''", "-1", "true"] {
+            let loaded = fitted(&format!("memory-usage-limit = {value}"), 2, 1024);
+            assert_eq!(loaded.config, fitted("", 2, 1024).config, "{value}");
+            assert!(loaded.warnings().concat().ends_with("no effect here: memory-usage-limit"), "{value}");
+        }
+    }
+
+    #[test]
     fn a_budget_that_cannot_hold_is_a_warning() {
         for (file, part) in [
-            ("memory-usage-limit = '2GB'", "may use only 1024 MiB"),
+            ("server.memory-usage-limit = '2GB'", "may use only 1024 MiB"),
             ("memory-usage-limit = 5", "at least 128 MiB"),
             ("storage.block-cache.capacity = '1GB'", "is 768 MiB, but caches"),
         ] {

@@ -29,6 +29,11 @@ pub struct Loaded {
 impl Loaded {
     /// Fits the settings of a store that are not written to a machine.
     pub fn fit(&mut self, machine: Machine) {
+        let (budget, (tikvs, ours)) = (&mut self.config.server.memory_usage_limit, tikv::BUDGET);
+        if self.names.get(ours) == Some(&Name::Tikv) && *budget > machine.memory_bytes {
+            *budget = 0;
+            self.ignored.insert(tikvs);
+        }
         self.chosen = self.config.fit(machine, |key| self.names.contains_key(key));
         self.machine = Some(machine);
     }

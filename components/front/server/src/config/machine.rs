@@ -1,7 +1,7 @@
 //! The cores and the memory that this process may use.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The memory of a system that does not tell.
 const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
@@ -47,7 +47,7 @@ fn group_limit(mount: &str, groups: &str, read: &dyn Fn(&Path) -> String) -> Opt
     let (place, kind) = mount.split_once(" - ")?;
     let (controller, files): (_, &[_]) = match kind.split(' ').next()? {
         "cgroup2" => ("", &["memory.max", "memory.high"]),
-        "cgroup" => ("memory", &["memory.limit_in_bytes"]),
+        "cgroup" => ("memory", &["memory.limit_in_bytes", "memory.stat"]),
         _ => return None,
     };
     let group = groups.lines().find_map(|line| {
@@ -55,11 +55,14 @@ fn group_limit(mount: &str, groups: &str, read: &dyn Fn(&Path) -> String) -> Opt
         controllers.split(',').any(|name| name == controller).then_some(Path::new(group))
     })?;
     // A container may have only its own part of the tree mounted.
-    let mut fields = place.split(' ');
-    let (root, directory) = (fields.nth(3)?, Path::new(fields.next()?));
+    let mut fields = place.split(' ').map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
+    let (root, directory) = (fields.nth(3)?, PathBuf::from(fields.next()?));
     let groups = group.strip_prefix(root).ok()?.ancestors();
-    let paths = groups.flat_map(|group| files.iter().map(move |file| directory.join(group).join(file)));
-    paths.filter_map(|path| read(&path).trim().parse().ok()).min()
+    let paths =
+        groups.map(|group| directory.join(group)).flat_map(|group| files.iter().map(move |file| group.join(file)));
+    // This line of the statistics also knows the groups above the mounted part.
+    let limit = |line: &str| line.trim_start_matches("hierarchical_memory_limit ").parse().ok();
+    paths.filter_map(|path| read(&path).lines().find_map(limit)).min()
 }
 
 #[cfg(test)]
@@ -90,5 +93,9 @@ mod tests {
         let found = ["512\n", "9223372036854771712\n"]
             .map(|limit| memory(groups, mounts, &[("/cg/memory.limit_in_bytes", limit)]));
         assert_eq!(found, [Some(512), Some(8192)]);
+        let statistics = ("/cg/memory.stat", "cache 4\nhierarchical_memory_limit 256\nhierarchical_memsw_limit 9\n");
+        assert_eq!(memory(groups, mounts, &[statistics]), Some(256), "the limit of a pod");
+        let (groups, mounts) = (r"4:memory:/a\x2db c", r"2 1 0:2 /a\134x2db\040c /cg ro - cgroup cgroup rw,memory");
+        assert_eq!(memory(groups, mounts, &[statistics]), Some(256), "a name with escapes");
     }
 }

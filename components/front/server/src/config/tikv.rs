@@ -19,6 +19,9 @@ pub(super) enum Meaning {
     Refused,
 }
 
+/// TiKV's key for the budget of memory, and ours. Releases ignored the first, so no value of it may keep a server from running.
+pub(super) const BUDGET: (&str, &str) = ("memory-usage-limit", "server.memory-usage-limit");
+
 /// Keys with another name here.
 const RENAMED: &[(&str, &str)] = &[
     ("coprocessor.batch-split-limit", "raftstore.batch-split-limit"),
@@ -30,7 +33,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("log-format", "log.format"),
     ("log-level", "log.level"),
     ("log.file.filename", "log.file"),
-    ("memory-usage-limit", "server.memory-usage-limit"),
+    BUDGET,
     ("pd.endpoints", "server.pd-endpoints"),
     ("raftdb.max-background-jobs", "log-engine.background-jobs"),
     ("raftstore.apply-pool-size", "raftstore.apply-pollers"),
@@ -296,6 +299,9 @@ const IGNORED_KEYS: &[&str] = &[
 pub(super) fn meaning(key: &str, value: &Value) -> Option<Meaning> {
     if key == AUTOMATIC.0 && asks_for(value, AUTOMATIC.1) {
         return Some(Meaning::Fulfilled);
+    }
+    if key == BUDGET.0 && super::value::convert(BUDGET.1, &Value::Integer(0), value.clone()).is_err() {
+        return Some(Meaning::Ignored(BUDGET.0));
     }
     if let Some((_, ours)) = RENAMED.iter().find(|(renamed, _)| *renamed == key) {
         return Some(Meaning::Same(ours));
