@@ -25,6 +25,7 @@ use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
 use crate::harness::sample::REPLICAS;
+use crate::harness::wait::pause;
 use crate::sides::children::Process;
 use crate::sides::key;
 use crate::sides::service::Service;
@@ -43,6 +44,8 @@ const PUT_TURNS: u32 = 40;
 const SCAN_TURNS: u32 = 3;
 /// How often the rate is printed.
 const STEP: Duration = Duration::from_secs(10);
+/// Most steps until the compactions have ended.
+const COMPACTION_STEPS: u32 = 60;
 /// Values are pieces of so many random bytes. Two of a block hardly ever overlap.
 const NOISE_BYTES: usize = 16 << 20;
 
@@ -112,8 +115,14 @@ fn turn(program: &Path, keys: u64, value_bytes: usize, options: &Options) -> Res
     let cpu = CpuTime::with_others(stores.iter().map(Process::for_what));
     let cpu_per_gb = |group: &str| cpu.groups.get(group).map_or(0.0, Duration::as_secs_f64) * 1e9 / user_bytes;
     (long.measured, long.warm_up) = (options.measured * SCAN_TURNS, options.measured * 2 * SCAN_TURNS);
-    let scans = clients::run(&runtime, &[Scanner(client)], stores, Load { writers: SCANNERS, ..load }, &long)?;
-    println!("    scans: {scans}");
+    let scanners = [Scanner(client)];
+    let scan = || {
+        clients::run(&runtime, &scanners, stores, Load { writers: SCANNERS, ..load }, &long)
+            .inspect(|scans| println!("    scans: {scans}"))
+    };
+    let early_scans = scan()?;
+    wait_for_compactions(stores)?;
+    let scans = scan()?;
     let memory = stores.iter().filter_map(|store| number_in(&process_directory(store).join("status"), "VmHWM:"));
 
     let plain = |what, figure| (what, figure, Goal::None, Goal::None);
@@ -135,8 +144,21 @@ fn turn(program: &Path, keys: u64, value_bytes: usize, options: &Options) -> Res
         plain("s that a store's writes were held up", stalls / replicas as f64),
         plain("disk space ÷ user bytes", space / user_bytes),
         plain("most memory of a store, MiB", memory.fold(0.0, f64::max) / 1024.0),
-        plain("µs of the stores' CPU for a scan of 50 keys", scans.serving_cpu()),
+        plain("µs of the stores' CPU for a scan of 50 keys", early_scans.serving_cpu()),
+        plain("the same when compactions have ended", scans.serving_cpu()),
     ])
+}
+
+/// Each compaction replaces files, so the caches fill only after the last one.
+fn wait_for_compactions(stores: &[Process]) -> Result<(), &'static str> {
+    for _ in 0..COMPACTION_STEPS {
+        let before = written_by(stores, "rocksdb:")?;
+        pause(STEP);
+        if written_by(stores, "rocksdb:")? == before {
+            return Ok(());
+        }
+    }
+    Err("the compactions do not end")
 }
 
 /// The bytes that the threads with a name have written.
