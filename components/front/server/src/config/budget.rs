@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(fitted("raftstore.max-entry-bytes = '31MB'", 2, 256).config.server.max_message_bytes, 62 << 20);
     }
 
-    /// Releases ignored this key, whatever its value.
+    /// Releases ignored every value of this key.
     #[test]
     fn a_budget_of_tikv_that_does_not_fit_is_ignored() {
         for value in ["'64GB'", "'80%'", "'auto'", "''", "-1", "true"] {
