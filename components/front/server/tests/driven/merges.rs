@@ -18,13 +18,16 @@ fn a_region_ends_in_its_neighbour_and_the_neighbour_reports_its_keys() {
     ['a', 'x'].into_iter().for_each(|letter| cluster.fill(letter, 20));
     let neighbour = cluster.pd.region(target).region;
     let merge = RegionHeartbeatResponse { merge: Some(pdpb::Merge { target: neighbour }), ..Default::default() };
+    let frozen = (epoch(&before).0 + 1, epoch(&before).1 + 1);
     let merged = cluster.pd.order_until("the merge", source, &merge, |state| {
         let target = state.regions.get(&target)?;
-        // Until the neighbour has the keys, the source is as it was to the coordinator.
-        assert!(state.regions.get(&source).is_none_or(|source| epoch(source) == epoch(&before)));
+        // A freeze causes no report. But the source may report for another reason meanwhile: a member has caught up.
+        if let Some(reported) = state.regions.get(&source).map(epoch) {
+            assert!([epoch(&before), frozen].contains(&reported), "{reported:?} after {:?}", epoch(&before));
+        }
         (range(target.region.as_ref().unwrap()).to_string() == "[, )").then(|| target.clone())
     });
-    assert!(epoch(&merged).1 > epoch(&before).1 + 1, "above the versions of both");
+    assert!(epoch(&merged).1 > frozen.1, "above the versions of both");
     ['a', 'x'].into_iter().for_each(|letter| cluster.fill(letter, 20));
     cluster.wait_orders("carried_out", 2);
 }
