@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use client::ClientError;
 use types::KeyRange;
@@ -18,6 +19,9 @@ use crate::support::{Cluster, ClusterShape, http, run};
 
 const DISK_BYTES: u64 = 128 << 20;
 const VALUE_BYTES: usize = 64 << 10;
+
+/// A disk is also full while its compactions are behind. They have caught up when the refusal has lasted for so long.
+const LASTING_REFUSAL: Duration = Duration::from_secs(3);
 
 /// Lets the calling thread, and what it starts from now on, mount what no other process sees.
 fn enter_namespace() -> io::Result<()> {
@@ -71,24 +75,29 @@ async fn fill_and_make_room(stores: usize, root: &Path) {
     let mut cluster = Cluster::start_placed(shape, place).await;
     let client = cluster.raw_client().await;
 
-    let mut written = 0;
-    let refused = loop {
-        match client.put(key(written), value(written)).await {
-            Ok(()) => written += 1,
-            Err(error) => break error,
+    let (mut written, mut last_write) = (0, Instant::now());
+    until("writes stay refused, and a store says that its disk is full", async || {
+        let refused = loop {
+            match client.put(key(written), value(written)).await {
+                Ok(()) => (written, last_write) = (written + 1, Instant::now()),
+                Err(error) => break error,
+            }
+        };
+        assert!(matches!(refused, ClientError::DiskFull { .. }), "after {written} values: {refused}");
+        if last_write.elapsed() < LASTING_REFUSAL {
+            return Err(format!("value {written} was refused only for a moment"));
         }
-    };
-    println!("{stores} stores took {written} values of {VALUE_BYTES} bytes, then: {refused}");
-    assert!(matches!(refused, ClientError::DiskFull { .. }), "{refused}");
-    assert!(written * VALUE_BYTES as u64 > DISK_BYTES / 4, "the disks were not full after {written} values");
-    until("most stores say so", async || {
-        let mut full = 0;
+        // One full store is enough to refuse writes while another store waits for a snapshot.
         for store in &cluster.stores {
-            full += usize::from(says_full(store).await?);
+            if says_full(store).await? {
+                return Ok(());
+            }
         }
-        (full * 2 > stores).then_some(()).ok_or_else(|| format!("{full} of {stores} do"))
+        Err(refused.to_string())
     })
     .await;
+    println!("{stores} stores took {written} values of {VALUE_BYTES} bytes");
+    assert!(written * VALUE_BYTES as u64 > DISK_BYTES / 4, "the disks were not full after {written} values");
     assert_eq!(client.get(key(0)).await.unwrap().unwrap(), value(0));
 
     // Nothing is left, and every process ends without warning.

@@ -82,6 +82,12 @@ impl Reserve {
         }
     }
 
+    /// How many of the `free` bytes a member may fill with entries that it has missed. It must not [spend](DiskUsage::Spent) the
+    /// usual bytes, and must leave the whole backlog of compactions free beside them.
+    pub fn for_entries(&self, capacity: u64, free: u64, compaction_bytes: u64) -> u64 {
+        free.saturating_sub(spent_below(self.of(capacity))).saturating_sub(compaction_bytes)
+    }
+
     /// How many of the usual bytes are [real bytes](Disk::reserve): what the start of a store takes.
     pub fn real(&self, capacity: u64) -> u64 {
         self.of(capacity) / 4
@@ -100,6 +106,11 @@ pub enum DiskUsage {
     Spent,
 }
 
+/// The free bytes below which a disk is [spent](DiskUsage::Spent).
+const fn spent_below(kept_back: u64) -> u64 {
+    kept_back / 8 * 3
+}
+
 impl DiskUsage {
     /// What it is when so many bytes are free, those that are reserved included, and so many are to be kept back. A disk is
     /// full until there is a quarter more than that: a compaction may take as much, and gives it back.
@@ -111,7 +122,7 @@ impl DiskUsage {
         };
         if free >= enough {
             Self::Ample
-        } else if free >= kept_back / 8 * 3 {
+        } else if free >= spent_below(kept_back) {
             Self::Full
         } else {
             Self::Spent
@@ -152,6 +163,13 @@ mod tests {
         let kept_back = |backlog| Reserve::default().with_backlog(4_000, backlog);
         assert_eq!([0, 100, 101, 760, u64::MAX].map(kept_back), [400, 400, 401, 1_060, u64::MAX]);
         assert_eq!(Reserve::NONE.with_backlog(4_000, 760), 0);
+    }
+
+    #[test]
+    fn missed_entries_leave_the_whole_backlog_free() {
+        let for_entries = |free, backlog| Reserve::default().for_entries(4_000, free, backlog);
+        assert_eq!([1_000, 400, 150, 0].map(|free| for_entries(free, 0)), [850, 250, 0, 0]);
+        assert_eq!([1_060, 910].map(|free| for_entries(free, 760)), [150, 0]);
     }
 
     #[test]

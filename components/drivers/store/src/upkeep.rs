@@ -48,7 +48,7 @@ impl Upkeep {
     pub(crate) fn run(&mut self) -> Result<(), StoreError> {
         let now = self.env.clock.now();
         self.count_queues();
-        self.disk.refresh();
+        self.disk.begin_pass();
         let is_short = self.disk.status().is_full;
         self.env.engines.log.set_low_on_space(is_short);
         self.env.engines.state.set_low_on_space(is_short);

@@ -23,7 +23,11 @@ fn config() -> StoreConfig {
 
 /// Three stores whose region the first of them leads, and the disks of some are small.
 fn cluster(stores: u64, small: &[usize]) -> Cluster {
-    let mut cluster = Cluster::with_config(stores, 1, config());
+    cluster_with(config(), stores, small)
+}
+
+fn cluster_with(config: StoreConfig, stores: u64, small: &[usize]) -> Cluster {
+    let mut cluster = Cluster::with_config(stores, 1, config);
     for at in small {
         cluster.nodes[*at].disk.set_capacity(CAPACITY);
     }
@@ -131,6 +135,84 @@ fn a_full_follower_holds_nobody_up_and_comes_back() {
     cluster.nodes[2].disk.set_capacity(1 << 30);
     pass(&mut cluster, 30);
     assert!(cluster.content(2) == cluster.content(0), "the store stays behind although it has free space");
+}
+
+#[test]
+fn a_follower_takes_only_what_fits_of_the_entries_that_it_has_missed() {
+    for (was_full, backlog) in [(true, 0), (true, CAPACITY / 2), (false, 0)] {
+        let mut cluster = cluster(3, &[2]);
+        let disk = cluster.nodes[2].disk.clone();
+        disk.set_compaction_bytes(backlog);
+        // Either the leader withholds the entries, or they are lost.
+        if !was_full {
+            cluster.isolate(2);
+        }
+        (0..400).for_each(|number| assert_eq!(put(&mut cluster, number), Ok(CommandOutput::Written)));
+        assert_eq!(cluster.handle(2).disk().is_full, was_full);
+        let before = cluster.content(2).len();
+        if was_full {
+            // The members with free space are no majority now, so the leader withholds nothing.
+            let second = &cluster.nodes[1].disk;
+            second.set_capacity(second.used_bytes() + CAPACITY / 8);
+        }
+        cluster.heal();
+        pass(&mut cluster, 3);
+        all_run(&cluster);
+        assert!((before + 1..400).contains(&cluster.content(2).len()), "{before}, {}", cluster.content(2).len());
+        let available = disk.space().unwrap().available;
+        assert!(available > backlog.max(CAPACITY / 16), "compactions have {available} bytes");
+
+        assert_eq!(delete_all(&mut cluster), Ok(CommandOutput::Written));
+        disk.set_compaction_bytes(0);
+        pass(&mut cluster, 60);
+        assert_eq!(put(&mut cluster, 0), Ok(CommandOutput::Written));
+        pass(&mut cluster, 60);
+        assert!(cluster.content(2) == cluster.content(0), "the store stays behind");
+        all_run(&cluster);
+    }
+}
+
+#[test]
+fn entries_that_a_follower_leaves_use_none_of_its_space() {
+    let mut config = config();
+    // Each heartbeat makes the leader send another append, and one append is more than the follower takes in a second.
+    (config.region.max_message_bytes, config.region.compact_entries) = (32 << 10, 100_000);
+    let mut cluster = cluster_with(config, 3, &[2]);
+    (0..500).for_each(|number| assert_eq!(put(&mut cluster, number), Ok(CommandOutput::Written)));
+    let second = &cluster.nodes[1].disk;
+    second.set_capacity(second.used_bytes() + CAPACITY / 8);
+    pass(&mut cluster, 2);
+    let before = cluster.content(2).len();
+    pass(&mut cluster, 2);
+    assert!(cluster.content(2).len() > before, "the follower stays at {before} values");
+    all_run(&cluster);
+}
+
+#[test]
+fn a_member_that_waits_for_a_snapshot_does_not_stand_in_for_a_full_one() {
+    let mut config = config();
+    config.region.max_log_bytes = 64 << 10;
+    let mut cluster = cluster_with(config, 3, &[]);
+    cluster.isolate(2);
+    (0..100).for_each(|number| assert_eq!(put(&mut cluster, number), Ok(CommandOutput::Written)));
+    pass(&mut cluster, 1);
+    // The leader has space for writes, and none for a snapshot.
+    for (at, free) in [(0, 300 << 10), (1, 100 << 10)] {
+        let disk = &cluster.nodes[at].disk;
+        disk.set_capacity(disk.used_bytes() + free);
+    }
+    cluster.heal();
+    pass(&mut cluster, 3);
+    let error = put(&mut cluster, 100).unwrap_err();
+    assert!(matches!(&error, RequestError::DiskFull { stores, .. } if stores[..] == [StoreId(2)]), "{error}");
+    assert!(cluster.content(2).is_empty());
+
+    assert_eq!(delete_all(&mut cluster), Ok(CommandOutput::Written));
+    pass(&mut cluster, 30);
+    assert_eq!(put(&mut cluster, 0), Ok(CommandOutput::Written));
+    pass(&mut cluster, 1);
+    assert!(cluster.content(2) == cluster.content(0), "the store stays behind");
+    all_run(&cluster);
 }
 
 #[test]

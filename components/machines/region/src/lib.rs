@@ -30,7 +30,7 @@
 //! |---|---|---|---|
 //! | `contract` | the types that the driver sees | | |
 //! | `core` | identity, descriptor, raft's node and its storage | `Core` | |
-//! | `health` | which members answer, lag, or have a full disk | | `Health` |
+//! | `health` | which members answer, lag, or have a full disk | `EntrySpace` | `Health` |
 //! | `log` | writes and applies in progress; compaction, snapshots | `Log` | `LeaderLog` |
 //! | `election` | timeouts, restraint after a start, leader transfers | `Election` | `PreTransfer` |
 //! | `range` | splits, merges, the range guard | `Range` | `LeaderRange` |

@@ -173,7 +173,7 @@ fn a_newcomer_is_not_given_up_while_it_is_sent_a_snapshot() {
 
     cluster.member(1).building.clear();
     cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(4), built: None })]);
-    cluster.pass(1, 10);
+    cluster.pass(1, 20);
     assert!(cluster.region_of(1).peer(PeerId(4)).is_none());
     let answers = cluster.answers.lock().unwrap();
     let Some((_, Answer::Error(error))) = answers.last() else { panic!("{answers:?}") };
@@ -209,7 +209,10 @@ fn one_that_could_not_be_built_or_sent_is_asked_for_again() {
     let BuildSnapshot { generation, .. } = order(&cluster, 1).unwrap();
     cluster.member(1).building.clear();
     cluster.round(1, vec![Input::Completed(generation, Completion::SnapshotBuilt { to: PeerId(3), built: None })]);
-    cluster.pass(1, 2);
+    // The cause, such as a lack of space, seldom ends at once.
+    cluster.pass(1, 8);
+    assert!(order(&cluster, 1).is_none());
+    cluster.pass(1, 4);
     assert!(order(&cluster, 1).is_some());
 
     cluster.build(1);

@@ -25,6 +25,7 @@
 //!   everything that it causes.
 //! - `keep M->N` and `deliver kept`: copies what is on its way from M to N now, and delivers the copies later.
 //! - `full M`, `spent M` and `ample M`: M's disk is full; the most of what was kept back is gone too; it has free space again.
+//! - `space M BYTES`: M's store has space for so many bytes of each append, or for `all`.
 //! - `unreachable M N`: M's transport says that it cannot reach N.
 //! - `drop M->N`: loses what is on its way from M to N now. `cut M` and `heal M`: M can neither send nor receive.
 //! - `hold persist M`, `persist M [TIMES]`, `release persist M`: M's disk works on demand only. The same with `apply`,
@@ -237,6 +238,10 @@ impl Script {
             }
             ["full", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Full))]),
             ["spent", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Spent))]),
+            ["space", id, bytes] => {
+                let bytes = (bytes != "all").then(|| number(bytes));
+                cluster.round(number(id), vec![Input::Store(StoreInput::EntrySpace { bytes })]);
+            }
             ["ample", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Ample))]),
             ["crash", id] => cluster.crash(number(id), 0),
             ["restart", id] => cluster.start(number(id), true),

@@ -17,6 +17,10 @@ use crate::liveness::Liveness;
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
+/// Between two passes of upkeep, entries take at most one in so many bytes of their space. Their copies in both engines count as
+/// backlog too, and the state engine may get its copies a pass later.
+const SHARE_OF_ENTRY_SPACE: u64 = 4 * BYTES_PER_BYTE_LOGGED;
+
 /// A store's disk at the last check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskStatus {
@@ -47,23 +51,34 @@ pub(crate) struct DiskWatch {
     allowance: AtomicU64,
     /// About how much it still takes in data.
     free: AtomicU64,
+    /// Bytes of entries that may still come from leaders before the next pass of upkeep.
+    for_entries: AtomicU64,
     last: Mutex<Last>,
 }
 
 #[derive(Default)]
 struct Last {
     status: DiskStatus,
+    /// Bytes of entries for which the disk had space.
+    for_entries: u64,
     /// Whether the disk could not hold a reserve although it had free space: it is not asked again.
     has_no_reserve: bool,
 }
 
 const USAGES: [DiskUsage; 3] = [DiskUsage::Ample, DiskUsage::Full, DiskUsage::Spent];
 
+/// Takes so many bytes from an amount, or all that is left. Returns the amount before.
+fn spend(amount: &AtomicU64, bytes: u64) -> u64 {
+    let before = amount.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| Some(left.saturating_sub(bytes)));
+    before.unwrap_or_else(|left| left)
+}
+
 impl DiskWatch {
     pub(crate) fn new(env: &Arc<Env>, liveness: &Arc<Liveness>) -> Self {
         let (found, allowance) = (AtomicU8::new(DiskUsage::Ample as u8), AtomicU64::new(0));
-        let free = AtomicU64::new(u64::MAX);
-        Self { env: Arc::clone(env), liveness: Arc::clone(liveness), found, allowance, free, last: Mutex::default() }
+        let (free, for_entries) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
+        let (env, liveness) = (Arc::clone(env), Arc::clone(liveness));
+        Self { env, liveness, found, allowance, free, for_entries, last: Mutex::default() }
     }
 
     fn found(&self) -> DiskUsage {
@@ -87,15 +102,31 @@ impl DiskWatch {
 
     /// Counts bytes that were written to the log, and checks the disk when the allowance is used up.
     pub(crate) fn wrote(&self, bytes: u64) {
-        let spend = |left: u64| Some(left.saturating_sub(bytes));
-        let before = self.allowance.fetch_update(Ordering::AcqRel, Ordering::Acquire, spend);
-        if before.unwrap_or_else(|left| left) <= bytes {
+        if spend(&self.allowance, bytes) <= bytes {
             self.refresh();
         }
     }
 
+    /// Bytes of entries that may still come from leaders.
+    pub(crate) fn for_entries(&self) -> u64 {
+        self.for_entries.load(Ordering::Acquire)
+    }
+
+    /// Counts bytes of entries that a follower has taken.
+    pub(crate) fn took_entries(&self, bytes: u64) {
+        spend(&self.for_entries, bytes);
+    }
+
+    /// Checks the disk, and renews the space for entries. A check after a write must not renew it: the state engine has not got
+    /// those entries yet.
+    pub(crate) fn begin_pass(&self) {
+        self.refresh();
+        let last = self.last.lock();
+        self.for_entries.store(last.for_entries, Ordering::Release);
+    }
+
     /// Checks the disk, and wakes all regions if they may now write more or less than before.
-    pub(crate) fn refresh(&self) {
+    fn refresh(&self) {
         let before = self.usage();
         self.measure();
         if self.usage() != before {
@@ -110,7 +141,7 @@ impl DiskWatch {
         // One thread at a time. Another thread skips the check and uses this thread's result.
         let Some(mut last) = self.last.try_lock() else { return };
         let Some(DiskSpace { capacity, available }) = engines.disk.space() else {
-            last.status = DiskStatus::default();
+            (last.status, last.for_entries) = (DiskStatus::default(), u64::MAX);
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
             return self.enter(DiskUsage::Ample, last.status, 0);
@@ -126,6 +157,11 @@ impl DiskWatch {
         let for_data = free.saturating_sub(kept_back);
         let is_full = usage != DiskUsage::Ample;
         last.status = DiskStatus { capacity, available: if is_full { 0 } else { for_data }, is_full };
+        last.for_entries = match self.env.config.refuses_growth && kept_back > 0 {
+            true => reserve.for_entries(capacity, free, backlog) / SHARE_OF_ENTRY_SPACE,
+            false => u64::MAX,
+        };
+        self.for_entries.fetch_min(last.for_entries, Ordering::AcqRel);
         // A full disk is checked as often as it takes to see that it gets fuller.
         let allowance = if usage == DiskUsage::Ample { for_data / 2 } else { reserve.of(capacity) / 16 };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);

@@ -41,7 +41,7 @@ impl Store {
         let shared = Shared::new(env, Claims::new(claims).knowing(ends), next_snapshot)?;
         let env = &shared.env;
         // Before any region takes a write (D18).
-        shared.disk.refresh();
+        shared.disk.begin_pass();
         delete_truncated(&*env.engines.log, &peers)?;
         fail_point!("open-logs-deleted");
         for restored in peers {

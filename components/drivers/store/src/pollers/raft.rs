@@ -113,7 +113,7 @@ impl RaftPoller {
             }
             RaftMessage::Charged(input, charge) => {
                 actor.add_charge(charge);
-                self.take(actor, input)?;
+                self.take_from_mailbox(actor, input)?;
             }
             RaftMessage::Input(input) => {
                 // Each start and each cordon is followed by an inspection.
@@ -121,7 +121,7 @@ impl RaftPoller {
                     Input::Completed(_, Completion::Applied { changes, .. }) => !changes.is_empty(),
                     other => matches!(other, Input::Inspect(_)),
                 };
-                self.take(actor, input)?;
+                self.take_from_mailbox(actor, input)?;
                 // Before the next input: a peer that has absorbed cordoned keys must not serve them (U4).
                 let is_outdated =
                     |region: &Region| self.lifecycle.cordons().cover(region.descriptor()) != region.is_cordoned();
@@ -164,6 +164,26 @@ impl RaftPoller {
 
     fn take(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
         Ok(actor.step(input, self.regions.table(), &mut self.effects)?)
+    }
+
+    /// Gives a region an input that may be an append. All regions share the disk's space for entries, and one round may bring
+    /// more (D18).
+    fn take_from_mailbox(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
+        let message = match &input {
+            Input::Message(message) if !message.raft.entries.is_empty() => message,
+            _ => return self.take(actor, input),
+        };
+        let needed: u64 = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let bytes = Some(self.disk.for_entries()).filter(|space| *space < needed);
+        if actor.running().is_some_and(|region| region.entry_space() != bytes) {
+            self.take(actor, Input::Store(StoreInput::EntrySpace { bytes }))?;
+        }
+        let unstable = |actor: &RaftActor| actor.running().map_or(0, Region::unstable_bytes);
+        let before = unstable(actor);
+        self.take(actor, input)?;
+        // After the step: refused and repeated entries must leave the space to those that the log takes.
+        self.disk.took_entries(unstable(actor).saturating_sub(before));
+        Ok(())
     }
 
     /// Ends a region's step. A resting peer goes on as soon as both engines have completed the writes of its last machine (D10).

@@ -45,7 +45,7 @@ drop_reasons! {
     UnaskedVote = "unasked_vote",
     /// It brings a snapshot that is not one for this peer, or contradicts itself.
     BadSnapshot = "bad_snapshot",
-    /// Its entries are committed without this peer, whose store has hardly any free space left.
+    /// The region has committed without this peer, whose store has no space for the entries.
     DiskFull = "disk_full",
     /// The peer takes no part in elections now (D8, P5), or must not skip its unapplied entries (D10).
     Restrained = "restrained",

@@ -68,6 +68,11 @@ pub enum StoreInput {
         /// A large number if the free space is unknown.
         bytes: u64,
     },
+    /// The space on the store's disk for the entries of the next append (D18). A machine begins without a limit.
+    EntrySpace {
+        /// `None` if all of them fit.
+        bytes: Option<u64>,
+    },
     /// The approximate size of the region's data.
     Measured {
         /// The size on disk.

@@ -2,7 +2,7 @@
 //!
 //! A store keeps a part of its disk free for itself ([`engine::disk`]). When all other space is used, its disk counts
 //! as *full*, and every message of its peers says so. The leader then asks one question: do the members with free
-//! space, without the others, make a majority?
+//! space, without the others, make a majority? A member that waits for a snapshot does not count: the snapshot may not fit on a disk.
 //!
 //! - **Yes.** Writes continue. Members with a full disk get no entries that make the data grow, because they must keep
 //!   their reserve for the case that they are needed. So they stop at the first such entry, and catch up when they have
@@ -13,16 +13,18 @@
 //!   A layer's writes that end begun work pass too, and so do its steps towards a delete while the needed members have more than
 //!   half of their reserve (T8).
 //!
-//! Meanwhile the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was held back for
+//! While a disk is full, the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was held back for
 //! long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys may have been
 //! deleted after the entries that it did not get, and then the snapshot frees its disk.
+//!
+//! A follower also protects its own disk: see `entry_space.rs`.
 
 use engine::{DiskUsage, Entry, EntryType};
 use prost::Message as _;
 use proto::log::{Command, EntryBatch, command, operation};
 use raft::eraftpb::{Message, MessageType};
 use types::reserved::is_reserved;
-use types::{ColumnFamily, Growth, LogIndex, PeerId, PeerRole, RequestError, StoreId, planted};
+use types::{ColumnFamily, Growth, PeerId, PeerRole, RequestError, StoreId, planted};
 
 use super::Health;
 use crate::contract::is_quorum;
@@ -64,20 +66,13 @@ fn is_growth(entry: &Entry) -> bool {
 }
 
 /// Cuts an append off at the first entry that makes the data grow and is `withheld`. False if no entry is left.
-fn withhold_growth(message: &mut Message, withheld: impl Fn(&Entry) -> bool) -> bool {
+pub(super) fn withhold_growth(message: &mut Message, mut withheld: impl FnMut(&Entry) -> bool) -> bool {
     if message.get_msg_type() != MessageType::MsgAppend {
         return true;
     }
     let Some(first) = message.entries.iter().position(|entry| withheld(entry) && is_growth(entry)) else { return true };
     message.mut_entries().truncate(first);
     first > 0
-}
-
-/// Removes from a leader's append the committed entries for which this store has no space: a leader that ignores disks
-/// sends them all the same. Uncommitted entries may depend on this member, and stay. False if nothing is left.
-pub(crate) fn spare_own_disk(core: &Core, message: &mut Message) -> bool {
-    let committed = LogIndex(message.commit);
-    core.disk_usage() != DiskUsage::Spent || withhold_growth(message, |entry| LogIndex(entry.index) <= committed)
 }
 
 impl Health {
@@ -96,6 +91,7 @@ impl Health {
     pub(crate) fn tick_disks(&mut self, core: &Core) {
         self.full_disks.retain(|member, _| core.is_member(*member));
         self.snapshot_pause = self.snapshot_pause.saturating_sub(1);
+        self.failed_build_pause = self.failed_build_pause.saturating_sub(1);
         self.full_disks.values_mut().for_each(|full| full.ticks = full.ticks.saturating_add(1));
     }
 
@@ -108,10 +104,14 @@ impl Health {
         if member == core.peer().id { core.is_disk_full() } else { self.full_disks.contains_key(&member) }
     }
 
-    /// Whether the healthy members with free space are a quorum.
+    fn has_space(&self, core: &Core, member: PeerId) -> bool {
+        !self.has_full_disk(core, member) && self.is_healthy(core, member)
+    }
+
+    /// Whether the healthy members with free space can commit entries without the others.
     fn has_quorum_with_space(&self, core: &Core) -> bool {
         is_quorum(&core.descriptor().peers, |_, peer| {
-            !self.has_full_disk(core, peer.id) && self.is_healthy(core, peer.id)
+            self.has_space(core, peer.id) && !core.waits_for_snapshot(peer.id)
         })
     }
 
@@ -122,9 +122,10 @@ impl Health {
             && (self.has_quorum_with_space(core) || !self.full_disks.iter().any(is_spent))
     }
 
-    /// Whether the leader's disk is full, and the members with free space could do without the leader.
+    /// Whether the leader's disk is full, and the members with free space could do without the leader. Members that wait
+    /// for a snapshot count here, because a leader with free space can build it.
     pub(crate) fn should_make_way(&self, core: &Core) -> bool {
-        core.is_disk_full() && self.has_quorum_with_space(core)
+        core.is_disk_full() && is_quorum(&core.descriptor().peers, |_, peer| self.has_space(core, peer.id))
     }
 
     /// The voter with free space that should lead next.
@@ -142,11 +143,10 @@ impl Health {
             Growth::Frees if self.has_reserve(core) || planted!("frees-when-spent") => return Ok(()),
             _ => {}
         }
-        let has_quorum = self.has_quorum_with_space(core);
-        if has_quorum && !core.is_disk_full() {
+        if self.has_quorum_with_space(core) && !core.is_disk_full() {
             return Ok(());
         }
-        if has_quorum && self.successor_with_space(core).is_some() {
+        if self.should_make_way(core) && self.successor_with_space(core).is_some() {
             // The successor leads soon. Until then no member can take the command.
             return Err(core.try_elsewhere());
         }
@@ -167,9 +167,17 @@ impl Health {
         is_long && self.has_quorum_with_space(core)
     }
 
+    /// A snapshot could not be built, most often for lack of space. Raft asks again with each append.
+    pub(crate) fn note_failed_build(&mut self, core: &Core) {
+        self.failed_build_pause = core.config().election_ticks;
+    }
+
     /// `None` if no snapshot may be built for a member now. Otherwise whether the snapshot must be tiny, because a store
     /// with a full disk takes no other. A full disk on either side may make a snapshot fail, so a pause follows each attempt.
     pub(crate) fn admit_snapshot(&mut self, core: &Core, member: PeerId) -> Option<bool> {
+        if self.failed_build_pause > 0 {
+            return None;
+        }
         let (pause, is_own_full) = (core.config().newcomer_ticks, core.is_disk_full());
         let Some(full) = self.full_disks.get_mut(&member) else {
             let may_build = !is_own_full || self.snapshot_pause == 0;

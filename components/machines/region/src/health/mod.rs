@@ -3,13 +3,14 @@
 //! All of it comes from one leadership. So a new leader counts no member as healthy before that member has answered.
 
 mod disks;
+mod entry_space;
 
 use std::collections::BTreeMap;
 
 use types::{LogIndex, Peer, PeerId, PeerRole};
 
 use self::disks::FullDisk;
-pub(crate) use self::disks::spare_own_disk;
+pub(crate) use self::entry_space::EntrySpace;
 use crate::core::Core;
 
 /// How far the members were behind at the last measurement.
@@ -35,6 +36,8 @@ pub(crate) struct Health {
     full_disks: BTreeMap<PeerId, FullDisk>,
     /// Ticks until the next snapshot may be built, while this store's disk is full.
     snapshot_pause: u32,
+    /// Ticks until the next snapshot may be built, after a build has failed.
+    failed_build_pause: u32,
 }
 
 impl Health {

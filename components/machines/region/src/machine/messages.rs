@@ -6,7 +6,6 @@ use types::{LogIndex, Peer, RangeChanges, planted};
 
 use super::Region;
 use crate::contract::{DropReason, Effect, Note, RegionError, RegionMessage, SnapshotEffect, is_snapshot};
-use crate::health::spare_own_disk;
 use crate::log::install;
 
 impl Region {
@@ -49,7 +48,7 @@ impl Region {
             self.election.defer_transfer(&self.core, message);
             return Ok(());
         }
-        if !spare_own_disk(&self.core, &mut message.raft) {
+        if !self.entry_space.admit(&self.core, &mut message.raft) {
             self.core.drop_message(&message, DropReason::DiskFull);
             return Ok(());
         }

@@ -30,7 +30,7 @@ use crate::consistency::Consistency;
 use crate::contract::{Effect, RegionConfig, RegionError, Restored};
 use crate::core::Core;
 use crate::election::{Election, PreTransfer};
-use crate::health::Health;
+use crate::health::{EntrySpace, Health};
 use crate::lease::{LeaderLease, Lease};
 use crate::log::{LeaderLog, Log};
 use crate::members::{LeaderMembers, Members};
@@ -51,6 +51,7 @@ pub struct Region {
     lease: Lease,
     requests: Requests,
     sleep: Sleep,
+    entry_space: EntrySpace,
     leader: Option<Box<Leader>>,
 }
 
@@ -111,6 +112,7 @@ impl Region {
             lease: Lease::new(&core),
             requests: Requests::default(),
             sleep: Sleep::default(),
+            entry_space: EntrySpace::default(),
             leader: None,
             core,
         })

@@ -62,6 +62,11 @@ impl Region {
         !self.core.raft().raft_log.unstable_entries().is_empty()
     }
 
+    /// About how many bytes those entries have.
+    pub fn unstable_bytes(&self) -> u64 {
+        self.core.raft().raft_log.unstable.entries_size as u64
+    }
+
     /// Messages that were dropped since the start, by reason.
     pub fn dropped_messages(&self) -> &Dropped {
         self.core.dropped()
@@ -80,6 +85,11 @@ impl Region {
     /// The level of the store's disk usage, as the store told it last.
     pub fn disk_usage(&self) -> DiskUsage {
         self.core.disk_usage()
+    }
+
+    /// The space for the entries of the next append, as the store told it last.
+    pub fn entry_space(&self) -> Option<u64> {
+        self.entry_space.bytes
     }
 
     /// The approximate free space for data on the store's disk, as the store told it last.

@@ -115,6 +115,9 @@ impl Region {
             Completion::LogRead { term, low, entries } => self.core.on_log_read(term, low, entries)?,
             Completion::SnapshotBuilt { to, built } => {
                 if let Some(leader) = &mut self.leader {
+                    if built.is_none() {
+                        leader.health.note_failed_build(&self.core);
+                    }
                     leader.log.on_snapshot_built(&mut self.core, to, built, effects);
                 }
             }
@@ -132,6 +135,7 @@ impl Region {
         match input {
             StoreInput::DiskUsage(usage) => self.core.set_disk_usage(usage),
             StoreInput::FreeDisk { bytes } => self.log.note_free_bytes(bytes),
+            StoreInput::EntrySpace { bytes } => self.entry_space.bytes = bytes,
             StoreInput::Measured { bytes } => self.log.note_data_bytes(bytes),
             StoreInput::Unreachable { peer } => {
                 self.core.node_mut().report_unreachable(peer.0);
