@@ -12,12 +12,20 @@ use crate::core::Core;
 #[derive(Debug, Default)]
 pub(crate) struct EntrySpace {
     /// `None` if all of them fit.
-    pub(crate) bytes: Option<u64>,
+    bytes: Option<u64>,
     /// Whether an append did not fit since the leader's last heartbeat.
     is_paused: bool,
 }
 
 impl EntrySpace {
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.bytes
+    }
+
+    pub(crate) fn set_bytes(&mut self, bytes: Option<u64>) {
+        self.bytes = bytes;
+    }
+
     /// Removes from a leader's append the entries that do not fit, if the region has committed without this member. Otherwise the
     /// entries may depend on this member, and stay. False if the message must be dropped.
     pub(crate) fn admit(&mut self, core: &Core, message: &mut Message) -> bool {

@@ -89,7 +89,7 @@ impl Region {
 
     /// The space for the entries of the next append, as the store told it last.
     pub fn entry_space(&self) -> Option<u64> {
-        self.entry_space.bytes
+        self.entry_space.bytes()
     }
 
     /// The approximate free space for data on the store's disk, as the store told it last.
