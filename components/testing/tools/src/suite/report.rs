@@ -11,6 +11,9 @@ use super::job::{Counts, Outcome};
 /// How many of the slowest tests are named.
 const SLOWEST: usize = 10;
 
+/// How many lines of a failed test's first panic the summary repeats: a long log is often read only at its end.
+const PANIC_LINES: usize = 4;
+
 /// The outcomes so far. It prints as the summary of the run.
 pub(super) struct Report {
     show_output: bool,
@@ -76,6 +79,10 @@ impl fmt::Display for Report {
                 Err(why) => {
                     failed += 1;
                     writeln!(out, "FAILED: {name} {why}")?;
+                    let panic = output.lines().skip_while(|line| !line.contains("panicked at"));
+                    for line in panic.take(PANIC_LINES) {
+                        writeln!(out, "| {line}")?;
+                    }
                 }
             }
         }
@@ -97,7 +104,8 @@ mod tests {
         let mut report = Report::new(false);
         for number in 0..12 {
             let verdict = if number == 1 { Err("crashed".to_owned()) } else { Ok(Counts { passed: 1, ignored: 0 }) };
-            let output = if number == 0 { "skipped: no Go\n" } else { "some output\n" }.to_owned();
+            let output =
+                if number == 0 { "skipped: no Go\n" } else { "some output\npanicked at\nthe cause\n" }.to_owned();
             let (name, elapsed) = (format!("t{number}"), Duration::from_secs(number));
             let lines = report.add(Outcome { name, lane: Lane::Threads, verdict, output, elapsed, cpu: elapsed });
             assert_eq!(lines.contains("some output"), number == 1);
@@ -106,7 +114,8 @@ mod tests {
         let slowest: Vec<&str> =
             summary.lines().filter_map(|line| line.strip_prefix("  ")?.split(':').next()).collect();
         assert_eq!(slowest, ["t11", "t10", "t9", "t8", "t7", "t6", "t5", "t4", "t3", "t2"]);
-        for line in ["t0: skipped: no Go", "FAILED: t1 crashed", "test result: FAILED. 11 passed; 1 failed"] {
+        let failure = "FAILED: t1 crashed\n| panicked at\n| the cause\n";
+        for line in ["t0: skipped: no Go", failure, "test result: FAILED. 11 passed; 1 failed"] {
             assert!(summary.contains(line), "{summary}");
         }
     }
