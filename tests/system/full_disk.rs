@@ -110,7 +110,8 @@ async fn fill_and_make_room(stores: usize, root: &Path) {
     client.delete(key(0)).await.unwrap();
     client.batch_delete([key(1), key(2)]).await.unwrap();
     client.delete_range(KeyRange::new("", "")).await.unwrap();
-    until("writes are taken again", async || client.put(key(0), value(0)).await.map_err(|error| error.to_string()))
+    // A small value: a full member that has missed the deletes takes a snapshot only of a nearly empty region.
+    until("writes are taken again", async || client.put(key(0), "small").await.map_err(|error| error.to_string()))
         .await;
     until("no disk is full", async || {
         for store in &cluster.stores {
@@ -121,6 +122,7 @@ async fn fill_and_make_room(stores: usize, root: &Path) {
         Ok(())
     })
     .await;
+    client.put(key(0), value(0)).await.unwrap();
     for store in &mut cluster.stores {
         assert!(store.ended().is_none(), "{} has ended", store.name);
     }

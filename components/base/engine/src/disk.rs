@@ -73,12 +73,17 @@ impl Reserve {
         u64::try_from(share).unwrap_or(u64::MAX).min(self.max_bytes)
     }
 
-    /// The same while compactions wait that may write so many bytes. A quarter of the usual bytes is meant for them, and a
-    /// larger backlog is kept back in addition.
+    /// How many of these usual bytes are meant for compactions.
+    pub fn for_compactions(&self, capacity: u64) -> u64 {
+        self.of(capacity) / 4
+    }
+
+    /// The bytes that are kept back while compactions wait that may write so many bytes. A backlog beyond
+    /// [their share](Self::for_compactions) is kept back in addition.
     pub fn with_backlog(&self, capacity: u64, compaction_bytes: u64) -> u64 {
         match self.of(capacity) {
             0 => 0,
-            usual => usual.saturating_add(compaction_bytes.saturating_sub(usual / 4)),
+            usual => usual.saturating_add(compaction_bytes.saturating_sub(self.for_compactions(capacity))),
         }
     }
 

@@ -156,20 +156,44 @@ fn a_follower_takes_only_what_fits_of_the_entries_that_it_has_missed() {
             second.set_capacity(second.used_bytes() + CAPACITY / 8);
         }
         cluster.heal();
+        run_upkeep(&mut cluster);
+        for _ in 0..100 {
+            cluster.begin_tick();
+            cluster.pass(1);
+            // An engine in memory does not bound its memtable.
+            cluster.handle(2).engines().state.flush().unwrap();
+        }
         pass(&mut cluster, 3);
         all_run(&cluster);
         assert!((before + 1..400).contains(&cluster.content(2).len()), "{before}, {}", cluster.content(2).len());
         let available = disk.space().unwrap().available;
-        assert!(available > backlog.max(CAPACITY / 16), "compactions have {available} bytes");
+        assert!(available > backlog + CAPACITY / 64, "compactions and flushes have {available} bytes");
 
         assert_eq!(delete_all(&mut cluster), Ok(CommandOutput::Written));
-        disk.set_compaction_bytes(0);
         pass(&mut cluster, 60);
+        disk.set_compaction_bytes(0);
         assert_eq!(put(&mut cluster, 0), Ok(CommandOutput::Written));
         pass(&mut cluster, 60);
-        assert!(cluster.content(2) == cluster.content(0), "the store stays behind");
         all_run(&cluster);
+        assert!(cluster.content(2) == cluster.content(0), "the store stays behind");
     }
+}
+
+#[test]
+fn a_follower_with_free_space_takes_entries_as_fast_as_it_writes_them() {
+    let mut cluster = cluster(3, &[2]);
+    // No upkeep runs meanwhile, and the follower is always some entries behind.
+    for round in 0..20 {
+        cluster.stalled.insert(2);
+        for number in 0..3 {
+            cluster.put(0, &format!("key{round:02}{number}"), &"v".repeat(4 << 10));
+            cluster.settle();
+        }
+        cluster.stalled.clear();
+        cluster.settle();
+    }
+    assert!(!cluster.handle(2).disk().is_full);
+    assert!(cluster.content(2).len() > 55, "{} values", cluster.content(2).len());
 }
 
 #[test]
@@ -185,6 +209,23 @@ fn entries_that_a_follower_leaves_use_none_of_its_space() {
     let before = cluster.content(2).len();
     pass(&mut cluster, 2);
     assert!(cluster.content(2).len() > before, "the follower stays at {before} values");
+    all_run(&cluster);
+}
+
+#[test]
+fn a_snapshot_needs_space_for_its_compaction_too() {
+    let mut config = config();
+    config.region.max_log_bytes = 64 << 10;
+    let mut cluster = cluster_with(config, 3, &[2]);
+    cluster.isolate(2);
+    (0..130).for_each(|number| assert_eq!(put(&mut cluster, number), Ok(CommandOutput::Written)));
+    cluster.heal();
+    pass(&mut cluster, 3);
+    assert!(cluster.handle(2).disk().available > 140 * (4 << 10), "the files alone would fit");
+    assert!(cluster.content(2).is_empty());
+    cluster.nodes[2].disk.set_capacity(2 * CAPACITY);
+    pass(&mut cluster, 3);
+    assert!(cluster.content(2) == cluster.content(0), "the store stays behind");
     all_run(&cluster);
 }
 

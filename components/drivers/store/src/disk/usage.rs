@@ -17,8 +17,8 @@ use crate::liveness::Liveness;
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
-/// Between two passes of upkeep, entries take at most one in so many bytes of their space. Their copies in both engines count as
-/// backlog too, and the state engine may get its copies a pass later.
+/// Entries take at most one in so many bytes of their space at a time. Their copies in both engines count as backlog too, and the
+/// state engine gets its copies later.
 const SHARE_OF_ENTRY_SPACE: u64 = 4 * BYTES_PER_BYTE_LOGGED;
 
 /// A store's disk at the last check.
@@ -51,7 +51,7 @@ pub(crate) struct DiskWatch {
     allowance: AtomicU64,
     /// About how much it still takes in data.
     free: AtomicU64,
-    /// Bytes of entries that may still come from leaders before the next pass of upkeep.
+    /// Bytes of entries that may still come from leaders before this space is renewed.
     for_entries: AtomicU64,
     last: Mutex<Last>,
 }
@@ -117,8 +117,8 @@ impl DiskWatch {
         spend(&self.for_entries, bytes);
     }
 
-    /// Checks the disk, and renews the space for entries. A check after a write must not renew it: the state engine has not got
-    /// those entries yet.
+    /// Checks the disk, and renews the space for entries. On a full disk a check after a write does not renew it: the state engine
+    /// has not got those entries yet.
     pub(crate) fn begin_pass(&self) {
         self.refresh();
         let last = self.last.lock();
@@ -161,9 +161,15 @@ impl DiskWatch {
             true => reserve.for_entries(capacity, free, backlog) / SHARE_OF_ENTRY_SPACE,
             false => u64::MAX,
         };
-        self.for_entries.fetch_min(last.for_entries, Ordering::AcqRel);
-        // A full disk is checked as often as it takes to see that it gets fuller.
-        let allowance = if usage == DiskUsage::Ample { for_data / 2 } else { reserve.of(capacity) / 16 };
+        let allowance = if is_full {
+            self.for_entries.fetch_min(last.for_entries, Ordering::AcqRel);
+            // A full disk is checked as often as it takes to see that it gets fuller.
+            reserve.of(capacity) / 16
+        } else {
+            // The next check comes before this space is used up, so that it does not slow a follower that keeps up.
+            self.for_entries.store(last.for_entries, Ordering::Release);
+            (for_data / 2).min(last.for_entries)
+        };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
         self.enter(usage, last.status, backlog);
@@ -201,15 +207,20 @@ impl DiskWatch {
         }
     }
 
-    /// How many bytes of snapshots may come in beside those that are on their way.
-    pub(crate) fn for_snapshots(&self, transfers: &[TransferStatus]) -> u64 {
+    /// How many bytes a snapshot may have beside those that are on their way.
+    pub(crate) fn for_snapshot(&self, transfers: &[TransferStatus], replaces_data: bool) -> u64 {
         let status = self.status();
         if status.capacity == 0 {
             return u64::MAX;
         }
         let incoming = transfers.iter().filter(|transfer| transfer.direction == Direction::Incoming);
         let coming: u64 = incoming.map(|transfer| transfer.bytes_total.saturating_sub(transfer.bytes_done)).sum();
-        status.available.saturating_sub(coming)
+        let left = status.available.saturating_sub(coming);
+        if !replaces_data {
+            return left;
+        }
+        // A compaction rewrites a snapshot that lies over old data, and frees nothing before its end.
+        left.min(left.saturating_add(self.env.config.reserve.for_compactions(status.capacity)) / 2)
     }
 
     /// Whether a file of so many bytes may be written for a while: what moves a region away from a full disk may take half of

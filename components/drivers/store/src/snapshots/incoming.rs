@@ -32,8 +32,9 @@ impl Snapshots {
         from_store: StoreId,
         announced: Announced,
         manifest: Bytes,
+        replaces_data: bool,
     ) -> Result<Reception, Refusal> {
-        let free_bytes = self.disk.for_snapshots(&self.transfers.list());
+        let free_bytes = self.disk.for_snapshot(&self.transfers.list(), replaces_data);
         let offer = Offer { announced, from_store, manifest, free_bytes };
         self.incoming.receptions.offer(&offer, self.env.clock.now()).map_err(|error| error.refusal())
     }
