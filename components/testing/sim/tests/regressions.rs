@@ -128,6 +128,14 @@ fn a_region_that_comes_back_is_swept() {
     passes(Settings { api: Api::Txn, steps: 50_000, regions: 20, ..Settings::new(1_798_307_559, Profile::Network) });
 }
 
+/// A read of the newest version repeated its request and asked to pass a lock, and the lock's primary was committed meanwhile.
+/// The checker `versions` took the second request for a new read.
+#[test]
+fn a_read_that_passes_a_lock_while_its_primary_commits() {
+    let settings = Settings::new(1_798_449_411, Profile::Everything);
+    passes(Settings { api: Api::Txn, coordinator: WayIn::Init, steps: 50_000, regions: 20, ..settings });
+}
+
 /// A paused coordinator ticked after its successor. The checker `swings` judged its old moves again, by newer reports.
 #[test]
 fn a_deposed_coordinator_that_ticks_once_more() {

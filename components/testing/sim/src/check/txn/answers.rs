@@ -179,8 +179,13 @@ impl Read<'_> {
             (value, _) => value.is_none() && found.is_none(),
         };
         // A read of the newest versions may or may not show what was committed during the call.
-        let is_optional =
-            |write: &Write<'_>| !self.at.is_finite() && history.fates[&write.start_ts].since > self.called;
+        let is_late = |write: &Write<'_>| history.fates[&write.start_ts].since > self.called;
+        // A reader that passes a lock began its read earlier, when the lock's transaction was not committed.
+        let is_passed = |write: &Write<'_>| {
+            self.context.is_some_and(|context| context.resolved_locks.contains(&write.start_ts.get()))
+                && history.version(key, write.start_ts).is_none_or(|(_, version)| version.since > self.called)
+        };
+        let is_optional = |write: &Write<'_>| !self.at.is_finite() && (is_late(write) || is_passed(write));
         let required = history.writes(key, self.at).find(|write| !is_optional(write));
         let mut newer = history.writes(key, self.at).take_while(is_optional);
         require(fits(required) || newer.any(|write| fits(Some(write))), || {

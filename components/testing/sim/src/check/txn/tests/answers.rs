@@ -75,6 +75,17 @@ fn a_read_of_the_newest_version_shows_what_was_committed_before_the_call() {
 }
 
 #[test]
+fn a_read_of_the_newest_version_may_pass_a_lock_and_no_version() {
+    let context = kvrpcpb::Context { resolved_locks: vec![20], ..kvrpcpb::Context::default() };
+    let passing = || GetRequest { context: Some(context.clone()), ..get(u64::MAX) };
+    let mut script = one_version();
+    script.lock("a", 20).and(script.lock("b", 20)).and(script.commit("b", 20, 25)).fine();
+    script.serve(passing(), got(Some(10))).fine();
+    script.commit("a", 20, 25).fine();
+    script.serve(passing(), got(Some(10))).violates("versions", "committed at 25");
+}
+
+#[test]
 fn a_scan_of_locks_misses_none() {
     let scan = |max_version| ScanLockRequest { max_version, ..ScanLockRequest::default() };
     let none = || Answer::ScanLock(ScanLockResponse::default());
