@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-/// A size in bytes. A unit is a power of 1024, as in TiKV: `KB` and `KiB` are the same. A number alone is in bytes.
+/// A size in bytes. A unit is a power of 1024, as in TiKV: `KB`, `KiB` and Kubernetes' `Ki` are the same. A number alone is in bytes.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = Number::split(text.trim())?;
     let power = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => 0,
-        "k" | "kb" | "kib" => 1,
-        "m" | "mb" | "mib" => 2,
-        "g" | "gb" | "gib" => 3,
-        "t" | "tb" | "tib" => 4,
-        "p" | "pb" | "pib" => 5,
+        "k" | "kb" | "ki" | "kib" => 1,
+        "m" | "mb" | "mi" | "mib" => 2,
+        "g" | "gb" | "gi" | "gib" => 3,
+        "t" | "tb" | "ti" | "tib" => 4,
+        "p" | "pb" | "pi" | "pib" => 5,
         _ => return None,
     };
     number.times(1 << (10 * power))
@@ -101,6 +101,7 @@ mod tests {
             ("1.5gb", 3 << 29),
             ("64.0", 64),
             ("1.1KB", 1126),
+            ("4Gi", 4 << 30),
             ("2TiB", 2 << 40),
             ("7B", 7),
         ] {

@@ -1,6 +1,8 @@
 //! From a file and the environment to a configuration, with the place of each setting.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 use toml::de::DeTable;
@@ -9,6 +11,9 @@ use toml::{Table, Value};
 use super::derived::{self, Name};
 use super::tikv::Meaning;
 use super::{Chosen, Config, ConfigError, ENVIRONMENT_PREFIX, Machine, Origin, defaults, known, text, tikv, value};
+
+/// The largest configuration file. TiKV's template, with all its comments, has a tenth of that.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A configuration as a file and the environment give it. Flags may still change it.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +27,8 @@ pub struct Loaded {
     /// The settings that follow from this machine.
     pub chosen: Chosen,
     read: Config,
+    /// The lines of the file that are not TOML, as they were understood.
+    mended: Vec<(Origin, String)>,
     places: BTreeMap<String, Origin>,
     names: BTreeMap<String, Name>,
 }
@@ -42,6 +49,8 @@ impl Loaded {
     pub fn warnings(&self) -> Vec<String> {
         let Config { server, raftstore, security, .. } = &self.config;
         let mut warnings = Vec::from_iter(self.machine.and_then(|machine| self.config.memory_warning(machine)));
+        warnings
+            .extend(self.mended.iter().map(|(place, line)| format!("{place} is not TOML, and was read as: {line}")));
         if !self.ignored.is_empty() {
             let names: Vec<&str> = self.ignored.iter().copied().collect();
             warnings.push(format!("these keys of a TiKV configuration have no effect here: {}", names.join(", ")));
@@ -91,11 +100,18 @@ struct Setting {
     place: Origin,
 }
 
+/// The contents of a file.
+#[derive(Default)]
+struct Contents {
+    settings: Vec<Setting>,
+    mended: Vec<(Origin, String)>,
+}
+
 pub(super) fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, ConfigError> {
-    let mut settings = file.map_or_else(|| Ok(Vec::new()), read_file)?;
+    let Contents { mut settings, mended } = file.map(read_file).transpose()?.unwrap_or_default();
     let variables = environment.into_iter().filter_map(|(name, text)| {
         let key = name.strip_prefix(ENVIRONMENT_PREFIX)?.replace("__", ".");
         Some(Setting { key: normal(&key), value: Value::String(text), place: Origin::Variable(name) })
@@ -126,7 +142,7 @@ pub(super) fn load(
     let Loading { table, places, names, ignored, .. } = loading;
     let mut config: Config = table.try_into().expect("each setting was checked by itself");
     derived::complete(&mut config.raftstore, |key| names.get(&format!("raftstore.{key}")).copied());
-    Ok(Loaded { read: config.clone(), config, ignored, places, names, ..Loaded::default() })
+    Ok(Loaded { read: config.clone(), config, ignored, mended, places, names, ..Loaded::default() })
 }
 
 /// Keys may be written in capitals, and with underscores for dashes.
@@ -134,27 +150,37 @@ fn normal(key: &str) -> String {
     key.to_lowercase().replace('_', "-")
 }
 
-fn read_file(path: &Path) -> Result<Vec<Setting>, ConfigError> {
-    let bytes = std::fs::read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-    let mut toml = text::decode(&bytes);
-    if DeTable::parse(&toml).is_err() {
-        toml = text::mend(&toml);
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let problem = format!("it is larger than {} MiB: name a file of settings", MAX_FILE_BYTES >> 20);
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, problem));
     }
-    let line_of = |at: usize| toml[..at].matches('\n').count();
+    Ok(bytes)
+}
+
+fn read_file(path: &Path) -> Result<Contents, ConfigError> {
+    let bytes = read_bytes(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+    let written = text::decode(&bytes);
+    let toml = if DeTable::parse(&written).is_ok() { written.clone() } else { text::mend(&written) };
+    let line_ends: Vec<usize> = toml.match_indices('\n').map(|(at, _)| at).collect();
+    let line_of = |at: usize| line_ends.partition_point(|end| *end < at);
+    let origin = |line| Origin::Line { path: path.to_owned(), line };
     let refused = |error: &toml::de::Error, problem: &str| {
         let line = line_of(error.span().map_or(0, |span| span.start));
         let shown = toml.lines().nth(line).unwrap_or_default().trim().to_owned();
         let problem = if shown.contains(text::UNREADABLE) { NOT_UTF8.to_owned() } else { problem.to_owned() };
         let error = Box::new(ConfigError::Syntax { problem, line: shown });
-        ConfigError::At { place: Origin::Line { path: path.to_owned(), line: line + 1 }, error }
+        ConfigError::At { place: origin(line + 1), error }
     };
     let spans = DeTable::parse(&toml).map_err(|error| refused(&error, error.message()))?;
     // The first pass leaves numbers as they are written. This one reads them.
     let table = toml.parse::<Table>().map_err(|error| refused(&error, "a number is too large"))?;
     let mut settings = Vec::new();
-    let place = |at| Origin::Line { path: path.to_owned(), line: line_of(at) + 1 };
-    flatten("", spans.get_ref(), &table, &place, &mut settings);
-    Ok(settings)
+    flatten("", spans.get_ref(), &table, &|at| origin(line_of(at) + 1), &mut settings);
+    let mended = text::changed_lines(&written, &toml).into_iter().map(|(line, read)| (origin(line), read.to_owned()));
+    Ok(Contents { settings, mended: mended.collect() })
 }
 
 const NOT_UTF8: &str = "has characters that are not UTF-8: save the file as UTF-8";
@@ -480,6 +506,50 @@ log-writer-thread = true
             let refused = load(file, &[]).unwrap_err();
             assert!(refused.contains(part), "{part}: {refused}");
         }
+    }
+
+    #[test]
+    fn a_slip_beside_a_value_does_not_become_a_part_of_it() {
+        for line in [
+            "data-dir = /srv/ry ; the big disk",
+            "data-dir = /srv/ry;",
+            "data-dir = /srv/ry // the big disk",
+            "data-dir = /srv/ry, // the big disk",
+            "data-dir = /srv/ry -- the big disk",
+            "data-dir = /srv/ry /* the big disk */",
+            "data-dir = /srv/ry (the big disk)",
+            "data-dir = /srv/ry\"",
+            "data-dir = /srv/ry”",
+            "data-dir = “/srv/ry # the big disk",
+            "data-dir = `/srv/ry`",
+            "data-dir = /srv/ry,",
+            "data-dir == /srv/ry",
+            "data-dir := /srv/ry",
+            "data-dir => /srv/ry",
+            "labels = { zone = a ; east }",
+            "pd-endpoints = [a:1\", \"b:2\"]",
+        ] {
+            let refused = load(format!("[server]\n{line}\n").as_bytes(), &[]).unwrap_err();
+            assert!(refused.contains("raftyard.toml:2: "), "{line}: {refused}");
+        }
+    }
+
+    #[test]
+    fn each_line_that_is_not_toml_gets_a_warning() {
+        let loaded = valid("[server]\raddr = 'a:1'\rdata-dir = /srv/big disk\rpd-endpoints: a:1, [::1]:2\r");
+        let warnings = loaded.warnings();
+        let warnings: Vec<&str> = warnings.iter().map(|text| text.split_once("raftyard.toml:").unwrap().1).collect();
+        let expected = [
+            "3 is not TOML, and was read as: data-dir = \"/srv/big disk\"",
+            "4 is not TOML, and was read as: pd-endpoints= \"a:1, [::1]:2\"",
+        ];
+        assert_eq!(warnings, expected);
+    }
+
+    #[test]
+    fn an_endless_file_is_refused() {
+        let refused = super::load(Some(Path::new("/dev/zero")), []).unwrap_err().to_string();
+        assert!(refused.contains("larger than 1 MiB"), "{refused}");
     }
 
     #[test]

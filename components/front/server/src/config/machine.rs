@@ -20,7 +20,7 @@ impl Machine {
     pub fn of_process() -> Self {
         // The standard library knows affinities and the quotas of control groups.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let memory = memory_bytes(&|path| fs::read_to_string(path).unwrap_or_default());
+        let memory = memory_bytes(&read_text);
         Self { cores, memory_bytes: memory.unwrap_or(ASSUMED_MEMORY_BYTES) }
     }
 
@@ -30,6 +30,11 @@ impl Machine {
         let stores = stores.max(1);
         Self { cores: self.cores.div_ceil(stores), memory_bytes: self.memory_bytes / stores as u64 }
     }
+}
+
+/// A file of the kernel; empty if it does not exist. Names of mount points and groups may be in any encoding.
+fn read_text(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 /// The least of the machine's memory and the limits of the process's control group and of all groups above it.
@@ -85,6 +90,14 @@ mod tests {
         assert_eq!(found, [512, 100, 8192, 8192].map(Some));
         assert_eq!(memory("0::/", mounts, &[("/cg/memory.max", "512")]), Some(512), "in a namespace");
         assert_eq!(memory_bytes(&|_| String::new()), None);
+    }
+
+    #[test]
+    fn a_mount_point_in_latin_1_hides_no_limit() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let mounts = b"1 0 8:1 / /gr\xFCn rw - ext4 /dev/a rw\n2 1 0:2 / /cg rw - cgroup2 cgroup2 rw";
+        fs::write(&file, mounts).expect("a temporary file");
+        assert_eq!(memory("0::/", &read_text(file.path()), &[("/cg/memory.max", "512")]), Some(512));
     }
 
     #[test]

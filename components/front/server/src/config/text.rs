@@ -34,7 +34,7 @@ enum Next {
 /// Makes TOML of what people write instead: line ends of all systems, spaces that do not break, curly quotes, `key: value`, and values without
 /// quotes. Lines keep their numbers. For texts that are not TOML: those that are must be taken as they are.
 pub(super) fn mend(text: &str) -> String {
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = with_line_feeds(text);
     let mut mended = String::with_capacity(text.len());
     let (mut rest, mut next, mut open) = (text.as_str(), Next::Key, Vec::new());
     while let Some(first) = rest.chars().next() {
@@ -59,9 +59,10 @@ pub(super) fn mend(text: &str) -> String {
             (quote, _) if is_curly(quote) => {
                 let inside = &rest[taken..];
                 let length = inside.find(|c| is_curly(c) || c == '"' || c == '\n').unwrap_or(inside.len());
-                let closing = inside[length..].chars().next().filter(|c| *c != '\n').map_or(0, char::len_utf8);
-                taken += length + closing;
-                mended.push_str(&quoted(&inside[..length]));
+                let closing = inside[length..].chars().next().filter(|c| *c != '\n');
+                taken += length + closing.map_or(0, char::len_utf8);
+                // Without its closing quote, a string would take a comment along. So it stays an error.
+                mended.push_str(&if closing.is_some() { quoted(&inside[..length]) } else { rest[..taken].to_owned() });
                 next = if next == Next::Key { next } else { Next::End };
             }
             ('=' | ':', Next::Key) => {
@@ -92,7 +93,8 @@ pub(super) fn mend(text: &str) -> String {
                 taken = rest.find(ends).unwrap_or(rest.len());
                 let found = &rest[..taken];
                 // A path may have a # inside. Only behind a space does # surely begin a comment, so anything else stays an error.
-                let is_clear = found.ends_with(char::is_whitespace) || !rest[taken..].starts_with('#');
+                let has_clear_end = found.ends_with(char::is_whitespace) || !rest[taken..].starts_with('#');
+                let is_clear = has_clear_end && !is_slip(found.trim_end());
                 mended.push_str(&if is_clear { value(found.trim_end()) } else { found.to_owned() });
                 next = Next::End;
             }
@@ -126,6 +128,27 @@ fn string_length(text: &str) -> usize {
 
 fn is_curly(character: char) -> bool {
     matches!(character, '\u{2018}'..='\u{201F}' | '«' | '»')
+}
+
+/// Whether a value without quotes holds more than the value: a stray quote or sign, or the comment of another language.
+fn is_slip(text: &str) -> bool {
+    let has_stray_sign = text.contains(|c| matches!(c, '"' | '\'' | '`' | ';') || is_curly(c));
+    // `64 MiB` and `a:1, [::1]:2` have several words too.
+    let mut later_words = text.split(',').flat_map(|item| item.split_whitespace().skip(1));
+    let has_comment = later_words.any(|word| !word.starts_with(char::is_alphanumeric)) || text.contains(", //");
+    has_stray_sign || has_comment || text.starts_with(['=', '>']) || text.ends_with(',')
+}
+
+/// The lines that [`mend`] has changed in more than their spaces: their numbers from 1, and their new text.
+pub(super) fn changed_lines<'a>(text: &str, mended: &'a str) -> Vec<(usize, &'a str)> {
+    let signs = |line: &str| line.replace(|c: char| c.is_whitespace() || c == '\u{FEFF}', "");
+    let text = with_line_feeds(text);
+    let lines = (1..).zip(text.lines().zip(mended.lines()));
+    lines.filter(|(_, (old, new))| signs(old) != signs(new)).map(|(number, (_, new))| (number, new.trim())).collect()
+}
+
+fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// A value without quotes: as it is, if that is TOML.
