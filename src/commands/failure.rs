@@ -64,6 +64,9 @@ impl From<ConfigError> for Failure {
 impl From<NodeError> for Failure {
     fn from(error: NodeError) -> Self {
         match error {
+            NodeError::Config(ConfigError::Read { ref source, .. }) if may_pass(source) => {
+                Self::failed(&error, error.code())
+            }
             NodeError::Config(_) => Self::configuration(&error, error.code()),
             _ => Self::failed(&error, error.code()),
         }
@@ -72,8 +75,23 @@ impl From<NodeError> for Failure {
 
 impl From<LogError> for Failure {
     fn from(error: LogError) -> Self {
-        Self::configuration(error, ErrorCode("RY-CLI-001"))
+        let code = ErrorCode("RY-CLI-001");
+        match &error {
+            LogError::Open { source, .. } if may_pass(source) => Self::failed(error, code),
+            _ => Self::configuration(error, code),
+        }
     }
+}
+
+/// Whether a file may open later with the same settings, as on a full disk. systemd never restarts after [`STATUS_USAGE`].
+fn may_pass(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{
+        FileTooLarge, InvalidFilename, InvalidInput, IsADirectory, NotADirectory, NotFound, PermissionDenied,
+    };
+    !matches!(
+        error.kind(),
+        NotFound | PermissionDenied | IsADirectory | NotADirectory | InvalidFilename | InvalidInput | FileTooLarge
+    )
 }
 
 impl From<std::io::Error> for Failure {
@@ -91,6 +109,25 @@ fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_wrong_path_ends_the_restarts() {
+        use std::io::ErrorKind::{NotFound, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+        for (kind, status) in
+            [(StorageFull, 1), (QuotaExceeded, 1), (ReadOnlyFilesystem, 1), (NotFound, 2), (PermissionDenied, 2)]
+        {
+            assert_eq!(
+                Failure::from(LogError::Open { path: "log".into(), source: kind.into() }).status,
+                status,
+                "{kind}"
+            );
+            assert_eq!(
+                Failure::from(ConfigError::Read { path: "toml".into(), source: kind.into() }).status,
+                status,
+                "{kind}"
+            );
+        }
+    }
 
     #[test]
     fn a_failure_is_one_line_with_its_code() {
