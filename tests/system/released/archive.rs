@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-/// Unpacks an archive, such as `format-1/killed`, without the one folder that everything in it lies in.
+/// Unpacks an archive, such as `format-1/killed`, without the folders at its top.
 pub fn unpack(name: &str) -> TempDir {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name).with_extension("tar.zst");
     let mut files = ruzstd::decoding::StreamingDecoder::new(File::open(path).unwrap()).unwrap();

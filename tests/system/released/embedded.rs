@@ -140,3 +140,39 @@ fn members_go_on_after_merges_and_a_replacement() {
     stores.iter().for_each(|store| until("the split is applied", || starts(store) == ["", "l", "r"]));
     check(&stores, &expected);
 }
+
+#[test]
+fn transactions_go_on_with_their_versions() {
+    let data = unpack("format-2/transactions");
+    let open_all = || {
+        let network = Arc::new(LocalNetwork::new());
+        let config = |id: u64| Config::new(StoreId(id), data.path().join(id.to_string()), network.clone());
+        MEMBERS.map(|id| {
+            Store::open(config(id).members(MEMBERS.map(StoreId)).transactions().split_keys(["k/0500"])).unwrap()
+        })
+    };
+    let check = |stores: &[Store], expected: &Pairs| {
+        for store in stores {
+            let scan = || store.transact(|txn| async move { txn.scan(KeyRange::all(), usize::MAX).await }).wait();
+            assert!(Pairs::from_iter(until("a scan", scan)) == *expected, "a key is missing, or one has another value");
+        }
+    };
+    let pair =
+        |number: usize| (format!("k/{number:04}").into(), (2 * number).to_string().repeat(number % 200 + 1).into());
+    let mut expected: Pairs = (0..1000).filter(|number| number % 10 != 0).map(pair).collect();
+    expected.insert("last".into(), "word".into());
+    let stores = open_all();
+    check(&stores, &expected);
+
+    let change = async |txn: raftyard::Transaction| {
+        txn.get_for_update("k/0002").await?;
+        txn.put("k/0010", "again");
+        txn.delete("k/0999");
+        Ok(())
+    };
+    until("a commit", || stores[0].transact(change).wait());
+    expected.insert("k/0010".into(), "again".into());
+    expected.remove("k/0999".as_bytes());
+    drop(stores);
+    check(&open_all(), &expected);
+}

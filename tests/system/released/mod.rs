@@ -5,4 +5,5 @@
 
 mod archive;
 mod embedded;
+mod hosted;
 mod processes;
