@@ -91,8 +91,8 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
 	BALANCE_IN_FULL=1 $(SYSTEM_TESTS) balance:: $(ARGS)
 
-upgrade: FROM ?= e2c77ee
-upgrade: setup ## upgrade a cluster of the released version FROM=e2c77ee process by process, under load; builds that version first
+upgrade: FROM ?= 8a7b3ace
+upgrade: setup ## upgrade a cluster of the released version FROM=8a7b3ace process by process, under load; builds that version first
 	test -f target/released/$(FROM)/Cargo.toml || \
 	  { mkdir -p target/released/$(FROM); git archive $(FROM) | tar -x -C target/released/$(FROM); }
 	$(CARGO) build --locked --manifest-path target/released/$(FROM)/Cargo.toml --target-dir target/released/$(FROM)/target --bin raftyard

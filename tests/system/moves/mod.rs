@@ -7,7 +7,7 @@
 //! `CHAOS_SEED` gives the seed of who is killed when, `CHAOS_MINUTES` lets rounds of ever new seeds follow each other.
 //!
 //! Reading order: this file, [`placement`], [`killer`], then the tests: [`exchange`], [`growth`], [`shrinking`], [`wiped`],
-//! [`move_in`], and those that need a binary of another version: [`upgrade`].
+//! [`move_in`], and those that need a binary of another version: [`upgrade`], [`upgrade_hosted`].
 
 mod bulk;
 mod ending;
@@ -17,11 +17,13 @@ mod killer;
 mod move_in;
 mod shrinking;
 mod upgrade;
+mod upgrade_hosted;
 mod wiped;
 
 use std::time::{Duration, Instant};
 
-use crate::support::settings::{minutes, released, seed, short_or_long};
+use crate::client_go::program::Program;
+use crate::support::settings::{is_first_version, minutes, released, seed, short_or_long};
 use crate::support::{ClusterShape, run_within};
 
 /// Only a test that hangs takes longer.
@@ -70,7 +72,7 @@ fn the_coordinator_moves_into_the_stores() {
 
 #[test]
 fn a_released_version_is_upgraded_and_moves_its_coordinator_in() {
-    let Some(released) = released() else { return };
+    let Some(released) = released().filter(|program| is_first_version(program)) else { return };
     run_within(BOUND, move_in::under_load(Some(&released)));
 }
 
@@ -85,8 +87,21 @@ fn a_released_version_is_upgraded_process_by_process() {
 
 #[test]
 fn a_released_version_is_balanced_by_a_new_coordinator_and_gets_its_own_back() {
-    let Some(released) = released() else { return };
+    let Some(released) = released().filter(|program| is_first_version(program)) else { return };
     run_within(BOUND, upgrade::coordinator_and_back(&released));
+}
+
+#[test]
+fn a_released_version_that_hosts_its_coordinator_is_upgraded() {
+    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    run_within(BOUND, upgrade_hosted::raw(seed(), &released));
+}
+
+#[test]
+fn a_released_version_with_transactions_is_upgraded() {
+    let Some(released) = released().filter(|program| !is_first_version(program)) else { return };
+    let Some(client) = Program::build() else { return };
+    run_within(BOUND, upgrade_hosted::transactional(seed(), &released, &client));
 }
 
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.

@@ -10,6 +10,7 @@ use super::ending::{Clients, check_empty, check_logs, check_same, stop};
 use super::restless;
 use crate::support::placement::Placement;
 use crate::support::process::{Process, this_version};
+use crate::support::settings::is_first_version;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, bands};
 
@@ -39,8 +40,10 @@ pub async fn one_by_one(seed: u64, released: &Path) {
         placement.merge_and_cut(&mut rng, MERGES).await;
     }
 
-    let refusal = copy_out(&cluster).expect_err("the released stores do not know the request of a backup");
-    assert!(refusal.contains("upgrade"), "{refusal}");
+    let knows_backups = !is_first_version(released);
+    let first_backup = copy_out(&cluster);
+    assert_eq!(first_backup.is_ok(), knows_backups, "{first_backup:?}");
+    assert!(first_backup.err().is_none_or(|refusal| refusal.contains("upgrade")));
 
     let mut order: Vec<Option<usize>> = (0..cluster.stores.len()).map(Some).chain([None]).collect();
     for (step, cut) in CUTS.into_iter().enumerate() {
@@ -68,7 +71,7 @@ pub async fn one_by_one(seed: u64, released: &Path) {
             println!("no merge yet: {}", placement.refuses_merge().await);
         }
         if let Err(refusal) = copy_out(&cluster) {
-            assert!(!order.is_empty() && refusal.contains("upgrade"), "{refusal}");
+            assert!(!knows_backups && !order.is_empty() && refusal.contains("upgrade"), "{refusal}");
         }
         clients.progress().await;
     }

@@ -12,7 +12,7 @@ mod released;
 mod three_of_five;
 mod two_of_three;
 
-use crate::support::settings::released;
+use crate::support::settings::{is_first_version, released};
 use crate::support::{ClusterShape, run};
 
 #[test]
@@ -64,6 +64,6 @@ fn a_banned_disk_is_recovered_alone_and_backed_up() {
 
 #[test]
 fn a_released_version_stops_a_recovery_and_refuses_its_traces() {
-    let Some(program) = released() else { return };
+    let Some(program) = released().filter(|program| is_first_version(program)) else { return };
     run(released::is_upgraded_first(&program));
 }

@@ -1,7 +1,8 @@
 //! What `make chaos` sets through the environment. Without it, every run of a test has the same seed and one round.
 
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// The seed of a test's first round.
@@ -37,6 +38,12 @@ pub fn released() -> Option<PathBuf> {
         println!("skipped: RAFTYARD_RELEASED names no binary of a released version");
     }
     released.map(PathBuf::from)
+}
+
+/// Whether a released program is of version 0.1, which has no hosted coordinator, schedulers, transactions, backups or recovery.
+pub fn is_first_version(program: &Path) -> bool {
+    let version = Command::new(program).arg("--version").output().unwrap().stdout;
+    String::from_utf8_lossy(&version).contains(" 0.1.")
 }
 
 /// A number from the environment.

@@ -1,0 +1,68 @@
+//! Servers of a released version that host their coordinator are upgraded one by one, under a load. Each version leads the
+//! coordinator and the regions of a mixed cluster, and the first server goes back once.
+
+use std::path::Path;
+
+use types::seed::Rng;
+
+use super::ending::{Clients, check_logs};
+use super::restless;
+use super::upgrade::replace;
+use crate::client_go::program::Program;
+use crate::support::placement::Placement;
+use crate::support::process::this_version;
+use crate::support::{Cluster, ClusterShape, foreign};
+
+/// Leaderships that are handed over, and peers that are moved, at each step.
+const MOVES: usize = 4;
+
+pub async fn raw(seed: u64, released: &Path) {
+    let mut cluster = start(restless(), released).await;
+    let clients = Clients::start(&cluster).await;
+    clients.progress().await;
+    upgrade(&mut cluster, seed, released).await;
+    let page = clients.judge(&cluster).await;
+    assert_eq!(page.counts()[1], 0, "a client that repeats its writes sees no error");
+    check_logs(&cluster);
+}
+
+/// client-go runs a bank and lists, and judges their history. Old versions live for seconds, so both versions collect them.
+pub async fn transactional(seed: u64, released: &Path, client: &Program) {
+    let split_keys = ["account/08", "account/16", "list/", "list/06"].map(String::from).to_vec();
+    let shape = ClusterShape { split_keys, ..restless().transactional() }.setting("GC__LIFE_TIME", "3s");
+    let mut cluster = start(shape, released).await;
+    let load = client.command(&cluster.endpoints(), "disturbed");
+    foreign::under_load(load, upgrade(&mut cluster, seed, released)).await;
+    check_logs(&cluster);
+}
+
+async fn start(shape: ClusterShape, released: &Path) -> Cluster {
+    Cluster::start_placed(shape.hosted(), |process, _| process.of_version(released)).await
+}
+
+async fn upgrade(cluster: &mut Cluster, seed: u64, released: &Path) {
+    let mut rng = Rng::new(seed);
+    let placement = Placement::of(cluster).await;
+    let new = this_version();
+    for (step, (store, program)) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)].into_iter().enumerate()
+    {
+        replace(&mut cluster.stores[store], program).await;
+        if step == 2 {
+            // A server of this version joins the mixed cluster.
+            cluster.add_store().await;
+        }
+        let ids = placement.ids(&cluster.stores).await;
+        for leader in [2, 0] {
+            cluster.lead_coordinator(leader).await;
+            cluster.leaders_known().await;
+            placement.hand_over(&mut rng, MOVES).await;
+            if ids.len() > cluster.shape.stores {
+                placement.shuffle(&mut rng, &ids, MOVES).await;
+            }
+            cluster.healthy().await;
+        }
+        placement.merge_and_cut(&mut rng, 1).await;
+        cluster.ctl(&["backup", "create", tempfile::tempdir().unwrap().path().to_str().unwrap()]).unwrap();
+        println!("step {step}: store {store} runs {}, and the cluster is healthy", program.display());
+    }
+}
