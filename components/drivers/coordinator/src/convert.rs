@@ -126,6 +126,8 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> StoreStats {
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
         is_slow: stats.is_slow,
+        silent_stores: stats.silent_stores.iter().copied().map(Into::into).collect(),
+        since_restart_ms: stats.since_restart_ms,
         bytes_written: stats.bytes_written,
         keys_written: stats.keys_written,
         bytes_read: stats.bytes_read,

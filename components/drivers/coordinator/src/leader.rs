@@ -280,6 +280,7 @@ impl Leader {
             );
             self.outdated = Some(CoordinatorError::Failed { cause });
         }
+        self.placement.hear_neighbours(at.now, store, &stats.silent_stores);
         self.heard.insert(store, Heard { now: at.now, unix_ms: at.unix_ms, stats });
         self.follow_merges(at.now);
         let (ids, bound) = (&mut self.ids, self.meta.id_bound);
@@ -543,5 +544,6 @@ fn load(stats: &StoreStats) -> StoreLoad {
         is_busy: stats.is_busy,
         is_stopping: stats.is_stopping,
         is_slow: stats.is_slow,
+        since_restart: stats.since_restart_ms.map(Duration::from_millis),
     }
 }

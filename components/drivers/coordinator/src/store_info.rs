@@ -144,6 +144,10 @@ pub struct StoreStats {
     pub is_stopping: bool,
     /// Whether its writes wait too long (B7).
     pub is_slow: bool,
+    /// The stores that it does not hear (B10).
+    pub silent_stores: Vec<StoreId>,
+    /// The time since its restart; `None` after its first start.
+    pub since_restart_ms: Option<u64>,
     /// Bytes written.
     pub bytes_written: u64,
     /// Keys written.

@@ -244,6 +244,13 @@ impl Neighbours {
         silent.map(|neighbour| neighbour.silent_ticks)
     }
 
+    /// The stores whose presence is [`Presence::Silent`], ordered by id.
+    pub fn silent(&self) -> Vec<StoreId> {
+        let stores = self.stores.lock();
+        let silent = stores.iter().filter(|(_, neighbour)| self.presence_of(neighbour) == Presence::Silent);
+        silent.map(|(store, _)| *store).collect()
+    }
+
     /// The time since a store's last heartbeat, or less; `None` if this process knows of no heartbeat.
     pub fn since_heartbeat(&self, store: StoreId) -> Option<Duration> {
         let heard_at = self.stores.lock().get(&store)?.heard_at?;

@@ -58,7 +58,7 @@ pub use operator::members::Members;
 pub use operator::step::Step;
 pub use operator::{Ending, Operator, OperatorId, Origin, Priority, Scheduler};
 pub use plan::candidates::Unfit;
-pub use policy::{LabelConstraint, LabelOp, MAX_RULE_BYTES, MAX_RULES, Rule, RuleError, Rules, Slowness};
+pub use policy::{LabelConstraint, LabelOp, MAX_RULE_BYTES, MAX_RULES, RETURN_DELAY, Rule, RuleError, Rules, Slowness};
 pub use scheduler::{Reason, Refusal, SchedulerState, SchedulerStatus, Scores, TICK};
 pub use table::{
     Cluster, DownPeer, Few, Flow, Rates, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable, ReportError,

@@ -318,6 +318,7 @@ impl Placement {
         self.waiting.extend(self.cluster.regions_on(store));
         self.cluster.forget_store(store);
         self.controller.forget_store(store);
+        self.policy.absences.forget(store);
         self.balancers.iter_mut().for_each(|balancer| balancer.forget_store(store));
         self.told_to_leave.remove(&store);
     }
@@ -340,6 +341,16 @@ impl Placement {
         self.unplaced.set(region, None);
     }
 
+    /// The stores that a store does not hear (B10). The caller tells them before the [heartbeat](Self::store_heartbeat) that has them.
+    pub fn hear_neighbours(&mut self, now: Instant, witness: StoreId, silent: &[StoreId]) {
+        let is_neighbour = |store: &StoreId| *store != witness && self.cluster.store(*store).is_some();
+        let absences = &mut self.policy.absences;
+        absences.hear_neighbours(now, witness, silent.iter().copied().filter(is_neighbour).collect());
+        if !silent.is_empty() {
+            self.waiting.extend(self.controller.give_up_transfers(now, |store| absences.is_away(store)));
+        }
+    }
+
     /// A store's report. It also moves the time forward for all operators.
     pub fn store_heartbeat(
         &mut self,
@@ -358,6 +369,7 @@ impl Placement {
             }
             known.heard = now;
             known.load = Some(load);
+            self.policy.absences.hear(now, store, load.since_restart);
             self.policy.slow.heard(now, &self.cluster, store, load.is_slow);
             let must_hand_over = self.policy.store_bar(now, store).is_some() && self.cluster.counts(store).leaders > 0;
             if must_hand_over {

@@ -1,4 +1,4 @@
-//! The coordinator's tick, on which its schedulers run, and the store that joins to give them work (B1 to B9).
+//! The coordinator's tick, on which its schedulers run, and the store that joins to give them work (B1 to B10).
 
 use std::collections::BTreeSet;
 

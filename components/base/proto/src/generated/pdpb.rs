@@ -492,6 +492,12 @@ pub struct StoreStats {
     /// Not here, skipped when it comes: 31 dfs.
     #[prost(uint64, tag = "1003")]
     pub instance: u64,
+    /// The stores that share regions with this one, and do not answer it.
+    #[prost(uint64, repeated, tag = "1004")]
+    pub silent_stores: ::prost::alloc::vec::Vec<u64>,
+    /// The time since the store's restart. Absent after its first start.
+    #[prost(uint64, optional, tag = "1005")]
+    pub since_restart_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {

@@ -47,6 +47,11 @@ impl StoreHandle {
         }
     }
 
+    /// The stores that share regions with this one, and have been silent for an election timeout.
+    pub fn silent_neighbours(&self) -> Vec<StoreId> {
+        self.shared.liveness.neighbours().silent()
+    }
+
     /// How long the oldest unfinished round of a poller or of the log writer has lasted, in whole ticks. A round that lasts
     /// usually waits for the disk.
     pub fn hangs_for(&self) -> Duration {

@@ -33,6 +33,8 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     to.retain(|peer| context.leader_bar(region, peer.store_id) < Some(bar) && !context.is_full(peer.store_id));
     // A store that is quick again is still better than a store that is slow now.
     to.retain(|peer| bar != LeaderBar::Recovering || !context.policy.is_overloaded(context.now, peer.store_id));
+    // The present leader serves well, so the move can wait until clients use the other store again (B10).
+    to.retain(|peer| bar > LeaderBar::Recovering || !context.has_just_returned(peer.store_id));
     if to.is_empty() {
         return Verdict::Waits(Obstacle::NoSuccessor);
     }

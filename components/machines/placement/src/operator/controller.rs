@@ -337,31 +337,38 @@ impl Controller {
     /// Ends the operators that would still add a peer to a store, and gives their regions.
     pub(crate) fn give_up_target(&mut self, now: Instant, store: StoreId, why: &str) -> Vec<RegionId> {
         let adds = |step: &Step| matches!(step, Step::AddLearner { peer } if peer.store_id == store);
-        let affected = self.running.values().filter(|operator| operator.remaining().any(adds));
-        let affected: Vec<RegionId> = affected.map(|operator| operator.region).collect();
+        self.give_up(now, why, |operator| operator.remaining().any(adds))
+    }
+
+    /// Ends the balancers' operators that still copy a region which a store leads, and gives their regions.
+    pub(crate) fn give_up_copies_from(&mut self, now: Instant, cluster: &Cluster, store: StoreId) -> Vec<RegionId> {
+        self.give_up(now, "the leader has to leave its store first", |operator| {
+            matches!(operator.origin, Origin::Scheduler(_))
+                && matches!(operator.remaining().next(), Some(Step::AddLearner { .. }))
+                && cluster.region(operator.region).is_some_and(|region| region.leader.store_id == store)
+        })
+    }
+
+    /// Ends the schedulers' operators that wait to give a leadership to stores that are away, and gives their regions.
+    pub(crate) fn give_up_transfers(&mut self, now: Instant, is_away: impl Fn(StoreId) -> bool) -> Vec<RegionId> {
+        self.give_up(now, "the store that was to lead is away", |operator| {
+            matches!(operator.origin, Origin::Scheduler(_))
+                && matches!(operator.remaining().next(), Some(Step::TransferLeader { to }) if to.iter().all(|peer| is_away(peer.store_id)))
+        })
+    }
+
+    /// Ends the operators that merge regions, and gives those regions.
+    pub(crate) fn give_up_merges(&mut self, now: Instant, why: &str) -> Vec<RegionId> {
+        let affected: Vec<RegionId> = self.merging.values().copied().collect();
         for region in &affected {
             self.end(now, *region, Ending::Cancelled(why.to_owned()));
         }
         affected
     }
 
-    /// Ends the balancers' operators that still copy a region which a store leads, and gives their regions.
-    pub(crate) fn give_up_copies_from(&mut self, now: Instant, cluster: &Cluster, store: StoreId) -> Vec<RegionId> {
-        let copies = |operator: &&Operator| {
-            matches!(operator.origin, Origin::Scheduler(_))
-                && matches!(operator.remaining().next(), Some(Step::AddLearner { .. }))
-                && cluster.region(operator.region).is_some_and(|region| region.leader.store_id == store)
-        };
-        let affected: Vec<RegionId> = self.running.values().filter(copies).map(|operator| operator.region).collect();
-        for region in &affected {
-            self.end(now, *region, Ending::Cancelled("the leader has to leave its store first".to_owned()));
-        }
-        affected
-    }
-
-    /// Ends the operators that merge regions, and gives those regions.
-    pub(crate) fn give_up_merges(&mut self, now: Instant, why: &str) -> Vec<RegionId> {
-        let affected: Vec<RegionId> = self.merging.values().copied().collect();
+    fn give_up(&mut self, now: Instant, why: &str, is_affected: impl Fn(&Operator) -> bool) -> Vec<RegionId> {
+        let affected = self.running.values().filter(|operator| is_affected(operator));
+        let affected: Vec<RegionId> = affected.map(|operator| operator.region).collect();
         for region in &affected {
             self.end(now, *region, Ending::Cancelled(why.to_owned()));
         }

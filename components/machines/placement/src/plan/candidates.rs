@@ -125,7 +125,7 @@ impl<'a> Context<'a> {
         self.check_labels(region, store)?;
         self.check_target(store)?;
         // A new coordinator takes each store as connected for a while, and these repairs do not wait that long.
-        if store.load.is_none() && self.is_urgent(region) {
+        if store.load.is_none() && self.is_urgent(region) || self.policy.absences.is_away(store.id) {
             return Err(Unfit::Disconnected);
         }
         if store.load.is_some_and(|load| load.is_busy) {
@@ -258,24 +258,31 @@ impl<'a> Context<'a> {
         self.cluster.store(store).is_some_and(StoreState::is_full)
     }
 
+    /// Whether clients may still avoid a store (B10).
+    pub(crate) fn has_just_returned(&self, store: StoreId) -> bool {
+        self.policy.absences.delay_left(self.now, store).is_some()
+    }
+
     /// Whether a member can be counted on.
     pub(crate) fn is_healthy(&self, region: &RegionReport, peer: Peer) -> bool {
         let is_connected = self.cluster.store(peer.store_id).is_some_and(|store| store.is_connected(self.now));
         region.keeps_up(peer.id) && is_connected
     }
 
-    /// Voters among `peers` that may lead, best first: those on stores that lead least. A store that is full, or
-    /// should not lead, is there only if the others are no better.
+    /// Voters among `peers` that may lead, best first: those on stores that lead least. A store that is full, should
+    /// not lead, or has just returned, is there only if the others are no better.
     pub(crate) fn leader_candidates(&self, region: &RegionReport, peers: impl Iterator<Item = Peer>) -> Vec<Peer> {
         let may_lead = |peer: &Peer| {
             let store = self.cluster.store(peer.store_id);
             let stays = store.is_some_and(|store| {
                 !store.is_leaving && !store.load.is_some_and(|load| load.is_stopping || load.is_busy)
             });
-            stays && self.is_healthy(region, *peer)
+            stays && self.is_healthy(region, *peer) && !self.policy.absences.is_away(peer.store_id)
         };
         let mut candidates: Vec<Peer> = peers.filter(may_lead).collect();
-        let drawback = |peer: &Peer| (self.is_full(peer.store_id), self.leader_bar(region, peer.store_id));
+        let drawback = |&Peer { store_id, .. }: &Peer| {
+            (self.is_full(store_id), self.leader_bar(region, store_id), self.has_just_returned(store_id))
+        };
         let least = candidates.iter().map(drawback).min();
         candidates.retain(|peer| Some(drawback(peer)) == least);
         candidates.sort_by_key(|peer| (self.counts_ahead(peer.store_id).leaders, peer.store_id));

@@ -1,19 +1,22 @@
-//! The limits on where replicas and leaders may be: rules for key ranges, evictions, slow stores, and paused schedulers.
+//! The limits on where replicas and leaders may be: rules for key ranges, evictions, slow and absent stores, and paused schedulers.
 //!
 //! The coordinator keeps rules, evictions and pauses durable, and gives them to each new [`Placement`](crate::Placement). Slow
-//! stores are known from heartbeats alone.
+//! and absent stores are known from heartbeats alone.
 
+mod absence;
 mod label;
 mod rule;
 mod slow;
 
 use std::collections::BTreeSet;
 
+pub use absence::RETURN_DELAY;
 pub use label::{LabelConstraint, LabelOp};
 pub use rule::{MAX_RULE_BYTES, MAX_RULES, Rule, RuleError, Rules};
 pub use slow::Slowness;
 use types::{Instant, StoreId};
 
+use self::absence::Absences;
 pub(crate) use self::slow::SlowStores;
 use crate::operator::Scheduler;
 use crate::table::StoreState;
@@ -39,6 +42,7 @@ pub(crate) struct Policy {
     pub(crate) evicted: BTreeSet<StoreId>,
     pub(crate) paused: BTreeSet<Scheduler>,
     pub(crate) slow: SlowStores,
+    pub(crate) absences: Absences,
     /// Whether the cluster has a system region.
     pub(crate) is_hosted: bool,
     /// Whether the first regions still lack their voters. Clients have no routes meanwhile.

@@ -117,11 +117,14 @@ impl Judge<'_> {
             && (region.voters().all(|peer| context.is_healthy(region, peer)) || planted!("unhealthy-moves"))
     }
 
-    /// The reasons that depend on the target, but for the band and the limits (B2, B5, B7, B8).
+    /// The reasons that depend on the target, but for the band and the limits (B2, B5, B7, B8, B10).
     pub(super) fn check_target(&self, offer: &Offer<'_>, to: &Scored<'_>) -> Result<(), Reason> {
         let context = self.context;
         if context.policy.is_overloaded(context.now, to.id()) {
             return Err(Reason::Unfit(Unfit::Busy));
+        }
+        if context.policy.absences.is_away(to.id()) {
+            return Err(Reason::Unfit(Unfit::Disconnected));
         }
         match offer.kind {
             Kind::Leadership => {
@@ -139,6 +142,9 @@ impl Judge<'_> {
             }
         }
         if offer.takes_leadership() {
+            if let Some(left) = context.policy.absences.delay_left(context.now, to.id()) {
+                return Err(Reason::Returned { left });
+            }
             if to.store.is_full() && !planted!("leaders-to-full-store") {
                 return Err(Reason::Unfit(Unfit::LowOnSpace));
             }

@@ -108,6 +108,11 @@ pub enum Reason {
         /// The rest of its rest time.
         left: Duration,
     },
+    /// The target was away a short while ago, and gets no leaders yet (B10).
+    Returned {
+        /// For how long still.
+        left: Duration,
+    },
     /// The target is not fit.
     Unfit(Unfit),
     /// A limit that the checkers have too.
@@ -154,7 +159,7 @@ impl Reason {
             Self::NoStore | Self::Floor { .. } => (1, 0.0),
             Self::Band { from, to, threshold, .. } => (2, from - to - threshold),
             Self::Occupied => (3, 0.0),
-            Self::Rests { left } => (5, -left.as_secs_f64()),
+            Self::Rests { left } | Self::Returned { left } => (5, -left.as_secs_f64()),
             _ => (4, 0.0),
         }
     }
@@ -208,6 +213,9 @@ impl fmt::Display for Reason {
                 write!(f, "their loads are {from:.0} and {to:.0}, and the move would take {amount:.0} along")
             }
             Self::Rests { left } => write!(f, "it was moved lately, and rests for {} s more", left.as_secs() + 1),
+            Self::Returned { left } => {
+                write!(f, "the target has just returned, and clients may avoid it for {} s more", left.as_secs() + 1)
+            }
             Self::Unfit(unfit) => write!(f, "the target is not fit, because {}", unfit.why()),
             Self::Limit(obstacle) => f.write_str(obstacle.why()),
             Self::Copies { store, most } => write!(f, "store {store} takes part in {most} copies already"),

@@ -45,6 +45,8 @@ pub struct StoreLoad {
     pub is_stopping: bool,
     /// Whether its writes wait too long (B7).
     pub is_slow: bool,
+    /// The time since its restart; `None` after its first start (B10).
+    pub since_restart: Option<Duration>,
 }
 
 /// A store of the cluster that was not removed.

@@ -1,5 +1,6 @@
 //! The schedulers and rules, rule by rule, on a cluster that does as it is told.
 
+mod absence;
 mod balancers;
 mod burial;
 mod hot;

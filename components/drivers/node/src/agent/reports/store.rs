@@ -1,8 +1,8 @@
 //! The store's own heartbeat.
 //!
 //! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so the
-//! coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow, or ceases to be, a heartbeat
-//! with the last figures of the engines leaves at once (B7). Only one call is open at a time, so heartbeats keep their order.
+//! coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow or ceases to be (B7), or loses or
+//! regains a neighbour (B10), a heartbeat with the last figures of the engines leaves at once. Only one call is open at a time, so heartbeats keep their order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -52,6 +52,11 @@ pub(in crate::agent) struct StoreReports {
     slowness: Slowness,
     /// The flag of the last heartbeat that arrived.
     has_said_slow: bool,
+    /// The silent stores in that heartbeat.
+    has_said_silent: Vec<u64>,
+    started: Instant,
+    /// Whether an earlier process of this store has had an answer of the coordinator; `None` before the first read of the engines.
+    is_restart: Option<bool>,
     /// Whether a second was sampled since the last heartbeat. So news that does not arrive is repeated once in a second.
     may_send_news: bool,
     /// The store's state in the last answer.
@@ -118,6 +123,9 @@ impl StoreReports {
             slow: SlowScore::default(),
             slowness: Slowness::new(now),
             has_said_slow: false,
+            has_said_silent: Vec::new(),
+            started: now,
+            is_restart: None,
             may_send_news: false,
             state: None,
             has_left: false,
@@ -141,6 +149,12 @@ impl StoreReports {
         self.coordinator == CoordinatorKind::Ours && self.slowness.is_slow()
     }
 
+    /// Whether the coordinator should not wait for the next regular heartbeat.
+    fn has_news(&self, store: &StoreHandle) -> bool {
+        self.coordinator == CoordinatorKind::Ours
+            && (self.says_slow() != self.has_said_slow || silent_stores(store) != self.has_said_silent)
+    }
+
     /// Begins or sends a heartbeat, if one is due.
     pub(in crate::agent) fn advance(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
         self.sample(now, around);
@@ -150,9 +164,9 @@ impl StoreReports {
         let (store, metrics) = (&around.store, &around.store_metrics);
         if std::mem::take(&mut self.has_new_figures) {
             self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
-            self.send(around, out);
-        } else if self.may_send_news && self.says_slow() != self.has_said_slow {
-            self.send(around, out);
+            self.send(now, around, out);
+        } else if self.may_send_news && self.has_news(store) {
+            self.send(now, around, out);
         } else if self.is_idle() && self.timer.fire(now) {
             let store = store.clone();
             let done = around.inbox.responder(|figures: Option<_>| Event::EnginesRead(figures.unwrap_or_default()));
@@ -173,14 +187,15 @@ impl StoreReports {
 
     pub(in crate::agent) fn engines_read(&mut self, figures: EngineFigures) {
         assert_eq!(self.disk_work.take(), Some(DiskWork::Reading), "no heartbeat waited for the engines");
+        self.is_restart.get_or_insert(figures.told.is_some_and(|told| told != Told::default()));
         (self.figures, self.has_new_figures) = (figures, true);
     }
 
-    fn send(&mut self, around: &Surroundings, out: &mut Vec<Output>) {
+    fn send(&mut self, now: Instant, around: &Surroundings, out: &mut Vec<Output>) {
         let metrics = &around.store_metrics;
         self.latest.unix_s = around.unix_seconds();
         self.latest.regions.extend(new_traffic(&around.store));
-        let stats = Box::new(self.stats(around));
+        let stats = Box::new(self.stats(now, around));
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
@@ -199,6 +214,7 @@ impl StoreReports {
                 self.coordinator =
                     if answer.bounds.is_some() { CoordinatorKind::Ours } else { CoordinatorKind::PdServer };
                 self.has_said_slow = stats.is_slow;
+                self.has_said_silent.clone_from(&stats.silent_stores);
                 self.delivered(&around.store);
                 self.log_answer(&answer, logger);
                 let told = told(&around.store, &answer);
@@ -264,7 +280,7 @@ impl StoreReports {
         }
     }
 
-    fn stats(&self, around: &Surroundings) -> StoreStats {
+    fn stats(&self, now: Instant, around: &Surroundings) -> StoreStats {
         let (store, split) = (&around.store, &self.config.split);
         // The reserved space is not for data: a full disk has nothing left, and gets no replica.
         let DiskStatus { capacity, available, .. } = store.disk();
@@ -302,6 +318,8 @@ impl StoreReports {
             is_stopping: state == StoreState::Stopping,
             slow_score: self.slow.get(),
             is_slow: self.says_slow(),
+            silent_stores: silent_stores(store),
+            since_restart_ms: (self.is_restart == Some(true)).then(|| now.since(self.started).as_millis() as u64),
             bytes_written: sum(|traffic| traffic.flow.written_bytes),
             keys_written: sum(|traffic| traffic.flow.written_keys),
             bytes_read: sum(|traffic| traffic.flow.read_bytes),
@@ -332,6 +350,10 @@ impl StoreReports {
                 "awaken_regions" => answer.awaken_regions.is_some(), "control_grpc" => answer.control_grpc.is_some());
         }
     }
+}
+
+fn silent_stores(store: &StoreHandle) -> Vec<u64> {
+    store.silent_neighbours().into_iter().map(|store| store.0).collect()
 }
 
 /// The whole traffic of each region that was used since the last call.
