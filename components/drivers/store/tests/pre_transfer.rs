@@ -1,9 +1,10 @@
-//! A peer gets a leadership only when its store can serve (B7).
+//! A peer gets and keeps a leadership only when its store can serve (B7, P8).
 
 use std::sync::Arc;
 
 use engine::memory::CrashPoint;
-use store::StoreState;
+use region::Role;
+use store::{StoreConfig, StoreState};
 use types::{RegionId, RequestError, Responder, StoreId};
 
 use crate::support::moves::lead;
@@ -82,5 +83,30 @@ fn a_store_with_a_poller_that_hangs_gets_no_leadership() {
         assert_eq!(cluster.leader(region), Some(usize::from(!hangs)));
         cluster.tick_until("the answer", |_| answer.lock().unwrap().is_some());
         assert_eq!((cluster.leader(region), answer.lock().unwrap().take()), (Some(1), Some(Ok(()))));
+    }
+}
+
+/// P8.
+#[test]
+fn clients_do_not_keep_the_leaders_of_a_store_that_hangs() {
+    for is_write in [false, true] {
+        let mut cluster = Cluster::with_config(3, 1, StoreConfig { raft_pollers: 2, ..StoreConfig::default() });
+        cluster.network.carry_liveness(None);
+        cluster.elect_all();
+        let region = cluster.regions[0].id;
+        pass(&mut cluster, 20);
+        lead(&mut cluster, region, 0);
+        // The first poller goes on serving, as it does beside a log writer that hangs.
+        cluster.nodes[0].stepper.as_mut().unwrap().set_raft_busy(1, true);
+        for _ in 0..80 {
+            if is_write {
+                cluster.put(0, "key", "value");
+            } else {
+                cluster.read(0, "key");
+            }
+            cluster.tick();
+        }
+        let leads = |at| cluster.handle(at).region(region).unwrap().role == Role::Leader;
+        assert!(leads(1) || leads(2), "writes: {is_write}");
     }
 }

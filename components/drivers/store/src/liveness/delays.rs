@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use region::{MessageType, RegionMessage};
 
 use super::Liveness;
 use super::watchdog::{Watchdog, Watched};
@@ -23,6 +24,8 @@ pub(super) struct Delays {
     apply: Watchdog,
     /// Ticks of the longest unfinished round.
     hung_ticks: AtomicU32,
+    /// The same without apply.
+    raft_ticks: AtomicU32,
     /// The longest finished wait since the last reading, in microseconds.
     longest_wait_us: AtomicU64,
     /// The highest value of `hung_ticks` since the last reading.
@@ -36,6 +39,7 @@ impl Delays {
     pub(super) fn tick(&self) -> u32 {
         let raft_ticks = self.raft.tick();
         let hung_ticks = raft_ticks.max(self.apply.tick());
+        self.raft_ticks.store(raft_ticks, Ordering::Relaxed);
         self.hung_ticks.store(hung_ticks, Ordering::Relaxed);
         self.most_hung_ticks.fetch_max(hung_ticks, Ordering::Relaxed);
         raft_ticks
@@ -62,6 +66,14 @@ impl Liveness {
     /// Whether a watched thread has been in one round for as long as stops the liveness heartbeats (P8).
     pub(crate) fn hangs(&self) -> bool {
         self.delays.hung_ticks.load(Ordering::Relaxed) > self.neighbours.timing().promise_ticks() / 2
+    }
+
+    /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make a heartbeat
+    /// or an append, and each of those would restart the election timers of the followers.
+    pub(crate) fn withholds(&self, message: &RegionMessage) -> bool {
+        self.delays.raft_ticks.load(Ordering::Relaxed) > 2 * self.neighbours.timing().promise_ticks()
+            && message.note.is_none()
+            && matches!(message.raft.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend)
     }
 
     /// A wait for the log or for apply has ended.

@@ -237,6 +237,9 @@ impl RaftPoller {
                     self.round.persists.push(persist);
                     self.round.charge.join(actor.take_charge());
                 }
+                Effect::Send(message) if self.liveness.withholds(&message) => {
+                    self.env.metrics.messages_dropped[metrics::message_type(&message)].inc();
+                }
                 Effect::Send(message) => self.env.send(message),
                 Effect::Apply(apply) => actor.add_committed(apply),
                 // A worker reads: here all regions would wait for the read (V5).
