@@ -124,6 +124,16 @@ fn a_restart_and_users_who_delete_everything_change_nothing() {
     }
 }
 
+/// A recovery may lose the closed counter. After each start, a member uses this allocator until it has found its coordinator.
+#[test]
+fn a_member_that_knows_a_coordinator_takes_no_ids_from_an_open_counter() {
+    let members = Members::start(|config| config);
+    let (store, region) = (&members.stores[0], first_region(&members.stores[0]));
+    take(&allocator(store, network(&members)), &region, 1);
+    store.handle().remember_roster("a roster".into()).unwrap();
+    assert_eq!(ask(&allocator(store, network(&members)), &region, 1), None);
+}
+
 /// Loses the answer to every third request, after it was carried out.
 #[derive(Clone)]
 struct Forgetful {
