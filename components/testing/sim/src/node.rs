@@ -84,6 +84,8 @@ pub(crate) struct Running {
     /// Only in a store of a cluster that does not begin raw.
     pub(crate) server: Option<Server>,
     pub(crate) upkeeps: u64,
+    /// Whether the process stops as soon as it has handed its coordinator over.
+    pub(crate) is_stopping: bool,
     /// When the guests are woken next, by the process's own clock.
     pub(crate) guests_at: Option<Instant>,
 }
@@ -274,6 +276,7 @@ impl Running {
             hosted: None,
             server: None,
             upkeeps: 0,
+            is_stopping: false,
             guests_at: None,
         }
     }

@@ -144,6 +144,9 @@ impl Simulation {
     fn what_is_under_way(&self, at: usize) -> Option<String> {
         let node = &self.nodes[at];
         let running = node.running()?;
+        if running.is_stopping {
+            return Some(format!("store {} is about to stop", node.store));
+        }
         let handle = running.stepper.handle();
         if let Some(flight) = handle.snapshots().first() {
             return Some(format!("store {}: a snapshot is in flight: {flight:?}", node.store));

@@ -142,3 +142,27 @@ fn a_deposed_coordinator_that_ticks_once_more() {
     let settings = Settings::new(1_798_332_996, Profile::Idle);
     passes(Settings { coordinator: WayIn::Init, steps: 50_000, regions: 20, ..settings });
 }
+
+fn soaked(seed: u64, profile: Profile, api: Api, coordinator: WayIn) -> Settings {
+    Settings { api, coordinator, steps: 50_000, regions: 20, ..Settings::new(seed, profile) }
+}
+
+/// A recovery had lost the closed counter of ids. After a restart, a member took ids from a new counter, and two regions got one id.
+/// `embed/tests/ids.rs`.
+#[test]
+fn a_member_that_splits_before_it_has_found_its_recovered_coordinator() {
+    passes(soaked(1_798_513_342, Profile::Disaster, Api::Txn, WayIn::Init));
+}
+
+/// The reads of walks made a leader with a hanging log send heartbeats, so its followers never campaigned (P8).
+/// `store/tests/pre_transfer.rs`.
+#[test]
+fn a_leader_whose_log_hangs_while_it_is_read() {
+    passes(soaked(1_798_513_319, Profile::Static, Api::Open, WayIn::Init));
+}
+
+/// A fault of the simulator: a cluster counted as settled while a store was still to stop, and the store restarted in its sleep.
+#[test]
+fn a_store_whose_stop_outlasts_the_faults() {
+    passes(soaked(1_798_513_334, Profile::Clock, Api::Raw, WayIn::Init));
+}

@@ -163,6 +163,7 @@ impl Simulation {
         if node.hosted().is_none() || node.running().is_none() || node.is_paused(self.now) {
             return self.stop(at);
         }
+        self.nodes[at].running_mut().expect("it was just seen to run").is_stopping = true;
         self.with_hosted(at, |hosted, tasks| tasks.then(hosted.hand_over(), Due::Stop))
     }
 }
