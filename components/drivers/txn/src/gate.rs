@@ -1,9 +1,9 @@
-//! Keeps timestamps that the oracle has not given away from a store (T11, T12).
+//! Keeps timestamps that the oracle has not given away from a store, and out of the answers to commits (T11, T12).
 
 use std::time::Duration;
 
-use mvcc::Request;
-use types::{Instant, RequestError, Timestamp, planted};
+use mvcc::{Answer, Request};
+use types::{Instant, RequestError, Responder, Timestamp, planted};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -13,8 +13,11 @@ const SLACK: Duration = Duration::from_millis(100);
 /// A request waits at most so long for the oracle to reach its timestamp.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
 
-/// Judges the timestamps of requests from outside. A read in the future would hide all later commits in its region until the oracle
-/// gets there.
+const UNCONFIRMED: RequestError =
+    RequestError::Undetermined { reason: "the coordinator has not confirmed the commit timestamp in time" };
+
+/// Judges the timestamps of requests from outside, and of their answers. A read in the future moves all later commits in its region
+/// there, and no new transaction sees such a commit before the oracle gets there too.
 #[derive(Clone)]
 pub struct Gate {
     cluster: Cluster,
@@ -61,7 +64,48 @@ impl Gate {
         if self.admits(request) {
             return Ok(());
         }
-        let (timestamp, host) = (request.newest_timestamp(), self.cluster.host());
+        self.reach(request.newest_timestamp(), deadline).await
+    }
+
+    /// The responder for an admitted request. It holds an answer that tells of a commit, until each new timestamp of the oracle shows
+    /// that commit. If the deadline comes first, the outcome is unknown.
+    pub fn hold(
+        &self,
+        request: &Request,
+        deadline: Instant,
+        responder: Responder<Result<Answer, RequestError>>,
+    ) -> Responder<Result<Answer, RequestError>> {
+        let commits = match request {
+            Request::Prewrite(prewrite) if prewrite.try_one_pc || prewrite.use_async_commit => true,
+            Request::Commit(_) => true,
+            Request::CheckTxnStatus(_) | Request::Cleanup(_) | Request::PessimisticLock(_) => false,
+            _ => return responder,
+        };
+        // The question travels while the region writes, so as a rule the answer does not wait.
+        let early = (commits && !self.has_reached(request.newest_timestamp())).then(|| self.cluster.oracle().ask());
+        let gate = self.clone();
+        Responder::new(move |result: Result<Answer, RequestError>| {
+            let timestamp = result.as_ref().map_or(Timestamp::ZERO, Answer::newest_timestamp);
+            if gate.has_reached(timestamp) {
+                return responder.respond(result);
+            }
+            gate.cluster.host().clone().spawn(async move {
+                if let Some(early) = early {
+                    gate.cluster.host().before(deadline, early).await;
+                }
+                let is_reached = gate.has_reached(timestamp) || gate.reach(timestamp, deadline).await.is_ok();
+                responder.respond(if is_reached { result } else { Err(UNCONFIRMED) });
+            });
+        })
+    }
+
+    fn has_reached(&self, timestamp: Timestamp) -> bool {
+        timestamp <= self.cluster.oracle().last().unwrap_or_default()
+    }
+
+    /// Asks the oracle until its answer is at or above a timestamp.
+    async fn reach(&self, timestamp: Timestamp, deadline: Instant) -> Result<(), Refusal> {
+        let host = self.cluster.host();
         let busy = |reason| Refusal::Oracle(RequestError::ServerIsBusy { reason });
         loop {
             let now = self.cluster.oracle().timestamp(deadline).await;

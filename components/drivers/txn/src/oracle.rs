@@ -122,6 +122,11 @@ impl SharedOracle {
         self.answer(deadline).await
     }
 
+    /// The same with one try, which begins before the first poll.
+    pub fn ask(self: &Arc<Self>) -> Reply<Timestamp> {
+        self.join()
+    }
+
     /// The safe points, from a question that leaves after this call.
     pub async fn safe_points(self: &Arc<Self>, deadline: Instant) -> Result<SafePoints, RequestError> {
         self.answer(deadline).await

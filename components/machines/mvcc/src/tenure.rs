@@ -24,6 +24,8 @@ pub struct Memory {
 struct Reads {
     /// The largest timestamp at which the range may have been read.
     max_ts: AtomicU64,
+    /// The oracle's newest answer. Unlike max_ts it cannot lie in the future (T11).
+    given: AtomicU64,
     /// Whether max_ts covers the reads of earlier tenures.
     is_synced: AtomicBool,
     /// The requests that wait for the oracle; `None` while no question is on its way.
@@ -33,6 +35,11 @@ struct Reads {
 impl Memory {
     pub(crate) fn max_ts(&self) -> Timestamp {
         Timestamp(self.reads.max_ts.load(Ordering::SeqCst))
+    }
+
+    /// The timestamp of the last sync.
+    pub(crate) fn given(&self) -> Timestamp {
+        Timestamp(self.reads.given.load(Ordering::SeqCst))
     }
 
     /// Notes a read. A read at `MAX` promises nothing about later commits.
@@ -61,7 +68,8 @@ impl Memory {
                     layer.learn(safe_points);
                 }
                 reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);
-                // Last: a request that sees the flag relies on both.
+                reads.given.fetch_max(timestamp.0, Ordering::SeqCst);
+                // Last: a request that sees the flag relies on all of these.
                 reads.is_synced.store(true, Ordering::SeqCst);
             }
             let wakers = reads.asking.lock().take();

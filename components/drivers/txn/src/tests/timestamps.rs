@@ -4,10 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::channel::oneshot;
 use futures::future::{join, join_all};
-use mvcc::Request;
-use proto::kvrpcpb::{Context, GetRequest};
-use types::Timestamp;
+use layer::Reply;
+use mvcc::{Answer, Request};
+use proto::kvrpcpb::{
+    CheckTxnStatusRequest, CommitRequest, Context, GetRequest, Mutation, Op, PessimisticLockRequest, PrewriteRequest,
+    ScanRequest,
+};
+use types::{RequestError, Responder, Timestamp};
 
 use super::world::{SECOND, World};
 use crate::Refusal;
@@ -78,4 +84,136 @@ fn a_stale_read_gets_no_slack() {
     assert!(gate.admits(&read_at(soon)) && !gate.admits(&stale));
     assert_eq!(world.run(gate.admit(&stale, client.host().now() + SECOND)), Ok(()));
     assert!(world.run(client.timestamp()).unwrap() > soon);
+}
+
+/// A world in which the tenure has had its sync, and the store's tasks rest.
+fn quiet_world() -> World {
+    let mut world = World::new(&[]);
+    world.put(&["z"], "0");
+    world.pass(SECOND);
+    world
+}
+
+fn now(world: &mut World) -> Timestamp {
+    let client = world.client.clone();
+    world.run(client.timestamp()).unwrap()
+}
+
+/// Serves a request as a server does, when the gate passes it at once. `write` is the time that the region takes.
+fn enter(world: &World, request: impl Into<Request>, write: Duration) -> Reply<Answer> {
+    let (request, host) = (request.into(), world.client.host().clone());
+    assert!(world.tasks.gate().admits(&request));
+    let (sender, answer) = oneshot::channel();
+    let responder = Responder::new(|result| drop(sender.send(result)));
+    let responder = world.tasks.gate().hold(&request, host.now() + SECOND, responder);
+    let served = world.shared.serve("a", request);
+    host.clone().spawn(async move {
+        let result = served.await;
+        host.sleep(write).await;
+        responder.respond(result);
+    });
+    answer.map(Result::unwrap).boxed()
+}
+
+fn call(world: &mut World, request: impl Into<Request>) -> Answer {
+    let answer = enter(world, request, Duration::ZERO);
+    world.run(answer).unwrap()
+}
+
+fn prewrite(key: &str, start_ts: Timestamp) -> PrewriteRequest {
+    PrewriteRequest {
+        mutations: vec![Mutation { key: key.to_owned().into(), value: "1".into(), ..Default::default() }],
+        primary_lock: key.to_owned().into(),
+        start_version: start_ts.get(),
+        lock_ttl: 3000,
+        ..Default::default()
+    }
+}
+
+fn one_phase(key: &str, start_ts: Timestamp) -> PrewriteRequest {
+    PrewriteRequest { try_one_pc: true, ..prewrite(key, start_ts) }
+}
+
+#[test]
+fn no_timestamp_from_the_future_hides_an_answered_commit() {
+    /// Uses a timestamp from the future, and gives the prewrite that follows.
+    type Way = fn(&mut World, PrewriteRequest, u64) -> PrewriteRequest;
+    let ways: [Way; 6] = [
+        |world, prewrite, version| {
+            call(world, GetRequest { key: "b".into(), version, ..Default::default() });
+            prewrite
+        },
+        |world, prewrite, version| {
+            call(world, ScanRequest { limit: 1, version, ..Default::default() });
+            prewrite
+        },
+        |_, prewrite, for_update_ts| PrewriteRequest { for_update_ts, ..prewrite },
+        |_, prewrite, min_commit_ts| PrewriteRequest { min_commit_ts, ..prewrite },
+        |world, prewrite, current_ts| {
+            call(world, CheckTxnStatusRequest { primary_key: "b".into(), lock_ts: 1, current_ts, ..Default::default() });
+            prewrite
+        },
+        |world, prewrite, min_commit_ts| {
+            let (start_version, for_update_ts) = (prewrite.start_version, prewrite.start_version);
+            let mutations = vec![Mutation { op: Op::PessimisticLock.into(), key: "a".into(), ..Default::default() }];
+            let lock = PessimisticLockRequest { mutations, start_version, for_update_ts, ..Default::default() };
+            call(world, PessimisticLockRequest { min_commit_ts, ..lock });
+            PrewriteRequest { for_update_ts, ..prewrite }
+        },
+    ];
+    for (number, way) in ways.into_iter().enumerate() {
+        for try_one_pc in [true, false] {
+            let mut world = quiet_world();
+            let start_ts = now(&mut world);
+            let future = start_ts.plus(Duration::from_millis(90)).get();
+            let request = PrewriteRequest { try_one_pc, use_async_commit: true, ..prewrite("a", start_ts) };
+            let request = way(&mut world, request, future);
+            let Answer::Prewrite(answer) = call(&mut world, request) else { panic!() };
+            let commit_ts = answer.one_pc_commit_ts.max(answer.min_commit_ts);
+            assert!(future <= commit_ts && commit_ts <= now(&mut world).get(), "way {number}: {answer:?}");
+        }
+    }
+}
+
+#[test]
+fn a_second_phase_in_the_future_is_told_when_the_oracle_has_reached_it() {
+    for is_asked_by_another in [false, true] {
+        let mut world = quiet_world();
+        let start_ts = now(&mut world);
+        call(&mut world, prewrite("a", start_ts));
+        let (start_version, commit_version) = (start_ts.get(), start_ts.plus(Duration::from_millis(90)).get());
+        let commit = CommitRequest { keys: vec!["a".into()], start_version, commit_version, ..Default::default() };
+        if is_asked_by_another {
+            world.serve("a", commit);
+            let status = CheckTxnStatusRequest { primary_key: "a".into(), lock_ts: start_version, ..Default::default() };
+            call(&mut world, status);
+        } else {
+            call(&mut world, commit);
+        }
+        assert_eq!(world.data(), "a=1 z=0");
+    }
+}
+
+#[test]
+fn commits_share_one_question_that_costs_no_time_and_reads_ask_none() {
+    let mut world = quiet_world();
+    let (host, write) = (world.client.host().clone(), Duration::from_millis(2));
+    let starts: Vec<Timestamp> = (0..100).map(|_| now(&mut world)).collect();
+    let (before, began) = (questions(&world), host.now());
+    call(&mut world, read_at(starts[99]));
+    call(&mut world, prewrite("two phases", starts[99]));
+    assert_eq!(questions(&world), before);
+    let commits = starts.iter().map(|start_ts| enter(&world, one_phase(&start_ts.to_string(), *start_ts), write));
+    let commits = join_all(commits);
+    assert!(world.run(commits).iter().all(|answer| answer.as_ref().unwrap().newest_timestamp() == starts[99]));
+    assert_eq!((questions(&world) - before, host.now().since(began)), (1, write));
+}
+
+#[test]
+fn a_commit_that_the_oracle_does_not_reach_in_time_has_an_unknown_outcome() {
+    let mut world = quiet_world();
+    let start_ts = now(&mut world);
+    world.serve("b", read_at(start_ts.plus(5 * SECOND)));
+    let answer = enter(&world, one_phase("a", start_ts), Duration::ZERO);
+    assert!(matches!(world.run(answer), Err(RequestError::Undetermined { .. })));
 }

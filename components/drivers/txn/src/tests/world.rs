@@ -148,8 +148,7 @@ impl World {
 
     /// Serves a request in the region of a plain key, past all rules.
     pub fn serve(&mut self, key: &str, request: impl Into<Request>) -> Answer {
-        let region = self.shared.region(Seek::At(&key::encode(key.as_bytes())));
-        self.run(serve(&region, request.into(), false)).unwrap()
+        self.run(self.shared.serve(key, request.into())).unwrap()
     }
 }
 
@@ -169,6 +168,11 @@ impl Shared {
     pub fn client(self: &Arc<Self>) -> Client {
         let wire = Arc::new(Wire(Arc::clone(self)));
         Client::new(Host::new(Arc::clone(self) as _, Arc::clone(&wire) as _), wire)
+    }
+
+    /// Begins what [`World::serve`] does.
+    pub fn serve(&self, key: &str, request: Request) -> Reply<Answer> {
+        serve(&self.region(Seek::At(&key::encode(key.as_bytes()))), request, false)
     }
 
     pub fn split(&self, plain: &str) {

@@ -10,7 +10,7 @@ use types::{KeyRange, Timestamp, planted};
 
 use super::progress::Progress;
 use crate::key;
-use crate::message::Request;
+use crate::message::{Answer, Request};
 use crate::tenure::Memory;
 
 /// No row, and no wait.
@@ -156,5 +156,21 @@ impl Request {
             .filter(|timestamp| timestamp.is_finite())
             .max()
             .unwrap_or_default()
+    }
+}
+
+impl Answer {
+    /// The timestamp just below the commit that the answer tells of; zero if it tells of none. When the oracle has given this one,
+    /// each new transaction sees the commit (T11).
+    pub fn newest_timestamp(&self) -> Timestamp {
+        let commit_ts = match self {
+            Self::Prewrite(prewrite) => prewrite.one_pc_commit_ts.max(prewrite.min_commit_ts),
+            Self::Commit(commit) => commit.commit_version,
+            Self::CheckTxnStatus(status) => status.commit_version,
+            Self::Cleanup(cleanup) => cleanup.commit_version,
+            Self::PessimisticLock(lock) => lock.results.first().map_or(0, |forced| forced.locked_with_conflict_ts),
+            _ => 0,
+        };
+        Timestamp(commit_ts.saturating_sub(1))
     }
 }

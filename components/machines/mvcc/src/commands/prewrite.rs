@@ -100,9 +100,7 @@ pub(super) fn prewrite(
     if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
         // After the look for the own locks and commit, so that a repeat still succeeds (T18).
         context.check_new_lock(prewrite.start_ts)?;
-        if newest_version > max_ts.max(prewrite.for_update_ts).max(prewrite.start_ts)
-            && !planted!("commit-overtakes-oracle")
-        {
+        if newest_version > context.memory.given() && !planted!("commit-overtakes-oracle") {
             // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet (T10).
             return Err(context.sync_again());
         }

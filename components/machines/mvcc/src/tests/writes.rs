@@ -86,6 +86,17 @@ fn a_blind_write_asks_the_oracle_before_it_commits_above_a_computed_version() {
 }
 
 #[test]
+fn a_read_in_the_future_does_not_stand_for_the_oracle_before_a_blind_write() {
+    let mut region = Region::new();
+    region.get("elsewhere", 50);
+    assert_eq!(region.call(one_phase(prewrite(vec![put("a", "1")], 10))).one_pc_commit_ts, 51);
+    region.get("elsewhere", 60);
+    region.oracle.0 = 51;
+    region.call(PrewriteRequest { for_update_ts: 11, ..prewrite(vec![put("a", "2")], 11) });
+    assert_eq!(region.syncs, 2);
+}
+
+#[test]
 fn a_repeat_gets_the_first_answer_in_its_own_mode() {
     let mut region = Region::new();
     let request = asynchronous(prewrite(vec![put("a", "1"), put("b", "1")], 10));

@@ -380,10 +380,10 @@ bugs! {
         STALE_START;
     a_commit_that_overtakes_the_oracle: "commit-overtakes-oracle", "T10", Calm in blind_writes_come_quickly,
         "A blind write commits above a newer version without another sync.",
-        STALE_START;
+        &[("versions", "which is not above the record")];
     a_read_in_the_future: "future-read-served", "T11; TiDB 56809", Calm in a_read_lies_ahead,
         "A store serves a read at a timestamp that the oracle has not given.",
-        STALE_START;
+        &[("scene", "must not wait for a read far ahead")];
     time_that_stands_still: "time-stands-still", "T17", Calm in the_clock_is_set_back,
         "The oracle's time stands still while its clock is behind, so no lock expires.",
         &[("scene", "is still locked")];

@@ -6,11 +6,13 @@ use txn::TxnOptions;
 use types::Timestamp;
 
 use super::actors::Mishap;
-use super::requests::{blind, get, one_phase, prewrite};
-use super::stage::{MOMENT, Played, Stage};
+use super::requests::{blind, commit, get, one_phase, prewrite};
+use super::stage::{MOMENT, Played, Stage, require};
 use crate::faults::Fault;
 
 const AN_HOUR_BACK: Fault = Fault::WallJump { by_ms: -3_600_000 };
+/// The gate passes a timestamp that lies so far ahead.
+const WITHIN_SLACK: Duration = Duration::from_millis(80);
 
 /// The answer to a client's question is late. Another client commits, and then the first one begins a second transaction.
 pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
@@ -25,28 +27,43 @@ pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
     stage.wait(second).map(drop)
 }
 
-/// Two blind commits of one key and the next transaction all fall into one millisecond of the oracle.
-pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
-    stage.open()?;
+/// The oracle's time stands still for a second.
+fn stop_the_oracle(stage: &mut Stage<'_>) -> Played {
     stage.simulation.carry_out(AN_HOUR_BACK)?;
     let (home, now) = (stage.simulation.home(), stage.simulation.now);
     stage.simulation.nodes[home].time.stop(now, Duration::from_secs(1));
-    let starts = [stage.timestamp()?, stage.timestamp()?];
-    stage.send(get("b", starts[1]))?;
-    for start_ts in starts {
-        let commit_ts = stage.send(blind(one_phase("a", start_ts)))?.one_pc_commit_ts;
-        stage.acknowledge("a", start_ts, commit_ts);
-    }
-    stage.read_now("a")
+    Ok(())
 }
 
-/// A client reads five seconds ahead. Another one commits, and reads.
+/// A read has moved a commit ahead of the oracle. A blind write of the same key follows in two phases.
+pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
+    stage.open()?;
+    stop_the_oracle(stage)?;
+    let (first, second) = (stage.timestamp()?, stage.timestamp()?);
+    stage.send(get("b", Timestamp(second).plus(WITHIN_SLACK).get()))?;
+    let moved = stage.start(one_phase("a", first))?;
+    stage.send(blind(prewrite("a", second)))?;
+    let commit_ts = stage.timestamp()?;
+    stage.send(commit("a", second, commit_ts))?;
+    stage.acknowledge("a", second, commit_ts);
+    stage.read_now("a")?;
+    stage.wait(moved).map(drop)
+}
+
+/// A client reads a little ahead, and then five seconds ahead. Each time another one commits, and reads.
 pub(super) fn a_read_lies_ahead(stage: &mut Stage<'_>) -> Played {
     stage.open()?;
-    let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_secs(5));
-    stage.start(get("b", ahead.get()))?;
-    stage.write_now("a")?;
-    stage.read_now("a")
+    for ahead in [WITHIN_SLACK, Duration::from_secs(5)] {
+        let ahead = Timestamp(stage.timestamp()?).plus(ahead);
+        let began = stage.simulation.now;
+        stage.post_to_leader(get("b", ahead.get()).into())?;
+        stage.pass(WITHIN_SLACK / 8)?;
+        stage.write_now("a")?;
+        let took = stage.simulation.now.since(began);
+        require(took < Duration::from_secs(1), "a commit must not wait for a read far ahead", took)?;
+        stage.read_now("a")?;
+    }
+    Ok(())
 }
 
 /// The oracle's clock is set back an hour, and a client dies with a lock.

@@ -157,15 +157,21 @@ impl Entrance {
         if gate.admits(&call.request) {
             return Ok(());
         }
-        let deadline = call.deadline.unwrap_or_else(|| self.life.cell.now() + self.port.shared.mix.timeout);
-        gate.admit(&call.request, deadline).await.map_err(|refusal| match refusal {
+        gate.admit(&call.request, self.deadline(call)).await.map_err(|refusal| match refusal {
             Refusal::Oracle(error) => error,
             future => RequestError::Invalid { reason: future.to_string() },
         })
     }
 
+    fn deadline(&self, call: &Call<mvcc::Request>) -> Instant {
+        call.deadline.unwrap_or_else(|| self.life.cell.now() + self.port.shared.mix.timeout)
+    }
+
     fn serve(&self, call: Call<mvcc::Request>, back: WayBack) {
-        let Some(store) = self.store.upgrade() else { return };
+        let (Some(store), Some(tasks)) = (self.store.upgrade(), self.tasks.get()) else { return };
+        let life = back.life.clone();
+        let tell = Responder::new(move |result: Result<Answer, RequestError>| back.answer(result.map(Told::Served)));
+        let held = tasks.gate().hold(&call.request, self.deadline(&call), tell);
         let (shared, number) = (Arc::clone(&self.port.shared), self.port.shared.recorder.number_request());
         let (region, version) = (call.header.region_id, call.header.epoch.version);
         self.life.note(CALLED, &[number, region.0]);
@@ -179,11 +185,11 @@ impl Entrance {
                 }
                 state.ranges.get(&(region, version)).cloned().unwrap_or_default()
             };
-            back.life.note(SERVED, &[number, result.is_ok().into()]);
-            back.life.explain(|| format!("{result:?}"));
+            life.note(SERVED, &[number, result.is_ok().into()]);
+            life.explain(|| format!("{result:?}"));
             let shown = result.clone().map(Arc::new);
-            back.life.observe(|| Event::Txn(TxnEvent::Served { call: number, range, region, result: shown }));
-            back.answer(result.map(Told::Served));
+            life.observe(|| Event::Txn(TxnEvent::Served { call: number, range, region, result: shown }));
+            held.respond(result);
         };
         if let Some(layer) = &self.layer {
             return layer.call(call, Responder::new(respond));

@@ -89,8 +89,7 @@ impl Transactions {
     /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).
     pub(super) fn submit(&self, submission: Submission) {
         if self.0.gate.admits(&submission.call.request) {
-            let Submission { call, budget, responder } = submission;
-            self.0.layer.call_within(call, budget, responder);
+            self.0.serve(submission);
         } else {
             self.0.client.host().spawn(Arc::clone(&self.0).submit_later(submission));
         }
@@ -98,11 +97,24 @@ impl Transactions {
 }
 
 impl Parts {
-    async fn submit_later(self: Arc<Self>, Submission { call, budget, responder }: Submission) {
-        match self.gate.admit(&call.request, call.deadline.unwrap_or(Instant::ORIGIN)).await {
-            Ok(()) => self.layer.call_within(call, budget, responder),
-            Err(Refusal::Oracle(error)) => responder.respond(Err(error)),
-            Err(future) => responder.respond(Err(RequestError::Invalid { reason: future.to_string() })),
+    async fn submit_later(self: Arc<Self>, submission: Submission) {
+        match self.gate.admit(&submission.call.request, submission.deadline()).await {
+            Ok(()) => self.serve(submission),
+            Err(Refusal::Oracle(error)) => submission.responder.respond(Err(error)),
+            Err(future) => submission.responder.respond(Err(RequestError::Invalid { reason: future.to_string() })),
         }
+    }
+
+    fn serve(&self, submission: Submission) {
+        let deadline = submission.deadline();
+        let Submission { call, budget, responder } = submission;
+        let responder = self.gate.hold(&call.request, deadline, responder);
+        self.layer.call_within(call, budget, responder);
+    }
+}
+
+impl Submission {
+    fn deadline(&self) -> Instant {
+        self.call.deadline.unwrap_or(Instant::ORIGIN)
     }
 }
