@@ -159,8 +159,8 @@ fn a_serializable_commit_checks_exactly_what_it_has_read() {
         world.run(txn.scan(KeyRange::new("b", ""), 2)).unwrap();
         world.run(txn.batch_get(["b", "g", "h"])).unwrap();
         world.put(&[change], "1");
-        world.run(txn.get_for_update("h")).unwrap();
-        world.run(txn.get_for_update("i")).unwrap();
+        world.run(txn.get_for_update("h"))?;
+        world.run(txn.get_for_update("i"))?;
         world.run(txn.commit()).map(drop)
     };
     for read in ["b", "c", "d", "g", "h"] {

@@ -3,6 +3,7 @@
 mod collection;
 mod commits;
 mod locks;
+mod moments;
 mod reads;
 mod timestamps;
 mod world;

@@ -134,7 +134,15 @@ impl Buffer {
     /// does not look back to the start timestamp, so an earlier read of that key stays in the list.
     pub fn unchecked_reads(&self) -> Vec<KeyRange> {
         let is_checked = |key: &Bytes| self.entries.get(key).is_some_and(|entry| entry.locked.is_none());
-        let keys = self.read_keys.iter().filter(|key| !is_checked(key));
+        self.read_ranges_with(self.read_keys.iter().filter(|key| !is_checked(key)))
+    }
+
+    /// All reads, in the same form. Locked keys count too, because a lock can expire.
+    pub fn seen(&self) -> Vec<KeyRange> {
+        self.read_ranges_with(self.read_keys.iter().chain(&self.locked_keys()))
+    }
+
+    fn read_ranges_with<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) -> Vec<KeyRange> {
         let mut ranges: Vec<KeyRange> = keys.map(|key| KeyRange::new(key.clone(), successor(key))).collect();
         ranges.extend(self.read_ranges.iter().filter(|range| !range.is_empty()).cloned());
         ranges.sort_by(|one, other| one.start.cmp(&other.start));

@@ -120,7 +120,7 @@ impl Commit {
         let patience = cluster.patience();
         loop {
             let commit_ts = cluster.timestamp().await?;
-            validate(&self.owner, &self.reads, commit_ts).await?;
+            validate(cluster, &self.reads, self.owner.start_ts, commit_ts).await?;
             let request = self.owner.resolver().commit(vec![primary.clone()], commit_ts);
             match cluster.call_stored(key::encode(primary), doubt, request).await?.1.error {
                 None => return Ok(commit_ts),

@@ -32,7 +32,7 @@ use crate::pending::{Pending, TxnOperation};
 
 /// Reads and writes that take effect together, or not at all.
 ///
-/// Reads see the data at the start timestamp, and the transaction's own writes over it. Writes wait in memory until the commit.
+/// Reads see the data at [one timestamp](Self::read_ts), and the transaction's own writes over it. Writes wait in memory until the commit.
 /// Clones are the same transaction, and dropping the last one rolls it back. Each result is a future, with
 /// [`wait`](Pending::wait) for blocking callers.
 ///
@@ -72,8 +72,12 @@ impl Transaction {
     /// Locks a key until the transaction ends, and reads its *newest* value. Later reads of the key give that value too. Writers of
     /// a hot key that use this call wait for each other, and do not fail by conflicts.
     ///
+    /// If the value is newer than the snapshot, a serializable transaction moves its snapshot forward, so that all its reads show one
+    /// moment. With [`Isolation::Snapshot`] the other reads stay at the start timestamp.
+    ///
     /// # Errors
-    /// `Deadlock`, `Locked` after the timeout, and those of a read. Each of them ends the transaction, and so does a dropped future.
+    /// `Conflict` if an earlier read does not hold at the new moment; `Deadlock`; `Locked` after the timeout; and those of a read.
+    /// Each of them ends the transaction, and so does a dropped future.
     pub fn get_for_update(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         let lock = self.0.lock(copied(key));
         Pending(async move { lock.await.inspect_err(|error| self.0.fail(error.clone())) }.boxed())
@@ -118,9 +122,14 @@ impl Transaction {
         Pending(rollback.boxed())
     }
 
-    /// The timestamp of the snapshot. A transaction from `transact` takes it at its first read, or at its commit.
+    /// The timestamp of the first snapshot. A transaction from `transact` takes it at its first read, or at its commit.
     pub fn start_ts(&self) -> Option<Timestamp> {
         self.0.state.lock().start_ts
+    }
+
+    /// The timestamp of the snapshot: the start timestamp, unless [`get_for_update`](Self::get_for_update) has moved it forward.
+    pub fn read_ts(&self) -> Option<Timestamp> {
+        self.0.state.lock().read_ts()
     }
 
     /// The result of a successful commit, for a clone that outlasts it.

@@ -15,6 +15,7 @@ use super::commit::Commit;
 use super::options::{Isolation, TxnOptions};
 use super::owner::Owner;
 use super::state::{Locks, Open, Phase, State};
+use super::validate::validate;
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
 use crate::snapshot::{Pairs, Snapshot};
@@ -30,7 +31,7 @@ pub struct Shared {
 
 impl Shared {
     pub fn new(cluster: Cluster, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
-        let state = Mutex::new(State { start_ts, phase: Phase::Open(Open::default()) });
+        let state = Mutex::new(State { start_ts, moved_to: None, phase: Phase::Open(Open::default()) });
         Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
     }
 
@@ -38,13 +39,15 @@ impl Shared {
         self.state.lock().open().map(work)
     }
 
-    /// Notes a read from the snapshot, for the validation.
-    fn note(&self, note: impl FnOnce(&mut Buffer)) -> Result<(), Error> {
-        self.with_open(|open| {
-            if self.options.isolation == Isolation::Serializable {
-                note(&mut open.buffer);
-            }
-        })
+    /// Notes a read from the snapshot, for the validations. False if the snapshot has moved meanwhile: the read must be repeated.
+    fn note(&self, snapshot: &Snapshot, note: impl FnOnce(&mut Buffer)) -> Result<bool, Error> {
+        let mut state = self.state.lock();
+        let is_current = state.read_ts() == Some(snapshot.timestamp());
+        let open = state.open()?;
+        if is_current && self.options.isolation == Isolation::Serializable {
+            note(&mut open.buffer);
+        }
+        Ok(is_current)
     }
 
     async fn start(&self) -> Result<Timestamp, Error> {
@@ -58,52 +61,68 @@ impl Shared {
 
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let start_ts = self.start().await?;
-        Ok(Snapshot::new(self.cluster.clone(), start_ts))
+        Ok(Snapshot::new(self.cluster.clone(), self.state.lock().moved_to.unwrap_or(start_ts)))
     }
 
     pub fn get(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         Box::pin(async move {
-            if let Some(own) = self.with_open(|open| open.buffer.get(&key))? {
-                return Ok(own);
+            loop {
+                if let Some(own) = self.with_open(|open| open.buffer.get(&key))? {
+                    return Ok(own);
+                }
+                let snapshot = self.snapshot().await?;
+                let value = snapshot.read(key.clone()).await?;
+                let is_noted = self.note(&snapshot, |buffer| buffer.note_key(key.clone()))?;
+                if is_noted {
+                    return Ok(value);
+                }
             }
-            let value = self.snapshot().await?.read(key.clone()).await?;
-            self.note(|buffer| buffer.note_key(key))?;
-            Ok(value)
         })
     }
 
     pub fn batch_get(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, Error>> {
         Box::pin(async move {
-            let own: Vec<_> = self.with_open(|open| keys.iter().map(|key| open.buffer.get(key)).collect())?;
-            let others: Vec<_> =
-                keys.iter().zip(&own).filter(|(_, own)| own.is_none()).map(|(key, _)| key.clone()).collect();
-            let found = self.snapshot().await?.read_all(others.clone()).await?;
-            self.note(|buffer| others.into_iter().for_each(|key| buffer.note_key(key)))?;
-            Ok(keys.iter().zip(own).map(|(key, own)| own.unwrap_or_else(|| found.get(key).cloned())).collect())
+            loop {
+                let own: Vec<_> = self.with_open(|open| keys.iter().map(|key| open.buffer.get(key)).collect())?;
+                let others: Vec<_> =
+                    keys.iter().zip(&own).filter(|(_, own)| own.is_none()).map(|(key, _)| key.clone()).collect();
+                let snapshot = self.snapshot().await?;
+                let found = snapshot.read_all(others.clone()).await?;
+                let is_noted = self.note(&snapshot, |buffer| others.into_iter().for_each(|key| buffer.note_key(key)))?;
+                if is_noted {
+                    let values = keys.iter().zip(own).map(|(key, own)| own.unwrap_or_else(|| found.get(key).cloned()));
+                    return Ok(values.collect());
+                }
+            }
         })
     }
 
     pub fn scan(&self, range: KeyRange, limit: usize, direction: Direction) -> BoxFuture<'_, Result<Pairs, Error>> {
         Box::pin(async move {
-            let own = self.with_open(|open| open.buffer.scan(&range, limit, direction))?;
-            // Each own delete may hide one pair of the snapshot.
-            let wanted = limit.saturating_add(own.iter().filter(|(_, value)| value.is_none()).count());
-            let stored = self.snapshot().await?.read_range(range.clone(), wanted, direction).await?;
-            let pairs = merge(stored, own, limit, direction);
-            // The caller has learned nothing about the keys behind a full result.
-            let seen = match (pairs.last(), direction) {
-                _ if pairs.len() < limit => range,
-                (Some((last, _)), Direction::Forward) => KeyRange::new(range.start, successor(last)),
-                (Some((last, _)), Direction::Backward) => KeyRange::new(last.clone(), range.end),
-                (None, _) => return Ok(pairs),
-            };
-            self.note(|buffer| {
-                if planted!("ranges-unchecked") {
-                    return pairs.iter().for_each(|(key, _)| buffer.note_key(key.clone()));
+            loop {
+                let own = self.with_open(|open| open.buffer.scan(&range, limit, direction))?;
+                // Each own delete may hide one pair of the snapshot.
+                let wanted = limit.saturating_add(own.iter().filter(|(_, value)| value.is_none()).count());
+                let snapshot = self.snapshot().await?;
+                let stored = snapshot.read_range(range.clone(), wanted, direction).await?;
+                let pairs = merge(stored, own, limit, direction);
+                // The caller has learned nothing about the keys behind a full result.
+                let seen = match (pairs.last(), direction) {
+                    _ if pairs.len() < limit => range.clone(),
+                    (Some((last, _)), Direction::Forward) => KeyRange::new(range.start.clone(), successor(last)),
+                    (Some((last, _)), Direction::Backward) => KeyRange::new(last.clone(), range.end.clone()),
+                    (None, _) => return Ok(pairs),
+                };
+                let is_noted = self.note(&snapshot, |buffer| {
+                    if planted!("ranges-unchecked") {
+                        return pairs.iter().for_each(|(key, _)| buffer.note_key(key.clone()));
+                    }
+                    buffer.note_range(seen);
+                })?;
+                if is_noted {
+                    return Ok(pairs);
                 }
-                buffer.note_range(seen);
-            })?;
-            Ok(pairs)
+            }
         })
     }
 
@@ -127,18 +146,42 @@ impl Shared {
                 })?;
                 let (value, for_update_ts) = owner.lock(&key, for_update_ts).await?;
                 let heartbeats = (key == owner.primary).then(|| start_heartbeats(owner.clone()));
-                let noted = self.with_open(|open| {
-                    open.buffer.lock(key.clone(), value);
-                    let heartbeats = heartbeats.or(open.locks.take().and_then(|locks| locks.heartbeats));
-                    open.locks = Some(Locks { owner: owner.clone(), for_update_ts, pending: None, heartbeats });
-                });
-                if noted.is_err() {
+                if self.with_open(|_| ()).is_err() {
                     // A clone has ended the transaction during the wait, so its release came before this lock.
                     owner.resolver().unlock(std::slice::from_ref(&key)).await?;
                 }
+                // First: no read may show the key's value before the snapshot fits that value.
+                self.move_snapshot(for_update_ts).await?;
+                self.with_open(|open| {
+                    open.buffer.lock(key.clone(), value);
+                    let heartbeats = heartbeats.or(open.locks.take().and_then(|locks| locks.heartbeats));
+                    open.locks = Some(Locks { owner, for_update_ts, pending: None, heartbeats });
+                })?;
             }
             self.with_open(|open| open.buffer.get(&key).flatten())
         })
+    }
+
+    /// Lets a serializable transaction read on at the timestamp of a lock, if all that it has seen still holds there (T24).
+    async fn move_snapshot(&self, to: Timestamp) -> Result<(), Error> {
+        let from = self.snapshot().await?.timestamp();
+        if to == from || self.options.isolation != Isolation::Serializable {
+            return Ok(());
+        }
+        let mut validated = Vec::new();
+        // Other reads may end at the old timestamp during a validation, and then need one too.
+        loop {
+            {
+                let mut state = self.state.lock();
+                let seen = state.open()?.buffer.seen();
+                if seen == validated {
+                    state.moved_to = Some(to);
+                    return Ok(());
+                }
+                validated = seen;
+            }
+            validate(&self.cluster, &validated, from, to).await?;
+        }
     }
 
     fn owner(&self, primary: Bytes, start_ts: Timestamp) -> Owner {

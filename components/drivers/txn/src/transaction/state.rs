@@ -13,6 +13,8 @@ use crate::error::Error;
 pub struct State {
     /// `None` until the first read, lock or commit of a transaction from `transact`.
     pub start_ts: Option<Timestamp>,
+    /// The timestamp of the snapshot, after a lock has moved it (T24).
+    pub moved_to: Option<Timestamp>,
     pub phase: Phase,
 }
 
@@ -42,6 +44,11 @@ pub struct Locks {
 }
 
 impl State {
+    /// The timestamp of the snapshot.
+    pub fn read_ts(&self) -> Option<Timestamp> {
+        self.moved_to.or(self.start_ts)
+    }
+
     /// The transaction's data, or the reason why it takes no more operations.
     pub fn open(&mut self) -> Result<&mut Open, Error> {
         match &mut self.phase {

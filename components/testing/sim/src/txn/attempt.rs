@@ -117,6 +117,11 @@ impl Attempt {
             Driver::Own(transaction) => transaction.get_for_update(key.clone()).await?,
             Driver::Foreign(foreign) => foreign.get_for_update(key.clone()).await?,
         };
+        if let Driver::Own(transaction) = &self.driver
+            && let Some(to) = transaction.read_ts().filter(|to| Some(*to) != transaction.start_ts())
+        {
+            self.did(Op::Move { to });
+        }
         self.did(Op::GetForUpdate { key: key.clone(), value: value.clone() });
         Ok(value)
     }

@@ -144,6 +144,11 @@ pub enum Op {
         /// Its value.
         value: Option<Bytes>,
     },
+    /// A lock has moved the snapshot of a serializable transaction.
+    Move {
+        /// The new timestamp.
+        to: Timestamp,
+    },
     /// A read of a range.
     Scan {
         /// The keys that the scan has covered before its limit.

@@ -4,7 +4,8 @@
 //!
 //! - **Snapshot isolation.** Each read equals the history at S, and no other transaction writes a written key between S and C.
 //!   A locked key has its newest value until C.
-//! - **Serializable.** A transaction that writes would have read the same just before C, ranges included (T24).
+//! - **Serializable.** A transaction that writes would have read the same just before C, ranges included (T24). Also without a
+//!   commit, all its reads and locked values show one moment.
 //! - **Real time.** A transaction that begins after a commit was acknowledged has S ≥ C (T10, T11, T17). A commit that is called
 //!   after a snapshot has begun has C > S (T22). With the rule above, this is strict serializability.
 //! - **Ends.** An acknowledged transaction has all its writes at C, and a failed one has none (T13, T14, T23).
@@ -38,6 +39,8 @@ pub(super) struct Transaction {
     pub(super) purpose: Purpose,
     level: Level,
     start_ts: Option<Timestamp>,
+    /// Where a lock has moved its snapshot.
+    moved_to: Option<Timestamp>,
     /// The newest commit that was acknowledged before it began.
     after_commit: Timestamp,
     /// The newest snapshot that had begun before its commit was called.
@@ -112,6 +115,7 @@ impl Transaction {
             purpose,
             level,
             start_ts: None,
+            moved_to: None,
             after_commit,
             after_start: Timestamp::ZERO,
             reads: Vec::new(),
@@ -148,6 +152,7 @@ impl Transaction {
                 self.locked.insert(key.clone(), value.clone());
                 self.seen.insert(key.clone(), value.clone());
             }
+            Op::Move { to } => self.moved_to = Some(*to),
             Op::Put { key, value } => drop(self.writes.insert(key.clone(), Some(value.clone()))),
             Op::Insert { key, value } => {
                 self.inserts.insert(key.clone());
@@ -193,8 +198,11 @@ impl Transaction {
     }
 
     fn check(&self, history: &History) -> Result<(), String> {
-        if let Some(start_ts) = self.start_ts {
-            self.check_reads(history, start_ts).map_err(|what| format!("reads {what} at its start"))?;
+        if let Some(at) = self.moved_to.or(self.start_ts) {
+            self.check_reads(history, at).map_err(|what| format!("reads {what} at its start"))?;
+            for (key, value) in self.locked.iter().filter(|_| self.level == Level::Serializable) {
+                check_value(history, key, value.as_ref(), at).map_err(|what| format!("has locked {what} at {at}"))?;
+            }
         }
         let Some(commit_ts) = self.commit_ts(history).filter(|_| !self.writes.is_empty()) else { return Ok(()) };
         self.check_commit(history, commit_ts).map_err(|what| format!("commits at {commit_ts}, and {what}"))
