@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::oracle::Oracle;
 use crate::snapshot::Snapshot;
 use crate::transaction::{Transaction, TxnOptions};
-use crate::walk::{old_locks, walk};
+use crate::walk::{OldLocks, walk};
 
 /// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of regions.
 ///
@@ -162,11 +162,9 @@ impl Client {
     pub async fn locks(&self, range: KeyRange, min_age: Duration, limit: usize) -> Result<Vec<HeldLock>, Error> {
         let cluster = self.cluster.in_background();
         let now = cluster.timestamp().await?;
-        let (mut locks, mut rest) = (Vec::<LockInfo>::new(), (!range.is_empty()).then_some(range));
-        while let Some(range) = rest.filter(|_| locks.len() < limit) {
-            let (page, behind) = old_locks(&cluster, &range, now.minus(min_age), limit - locks.len()).await?;
+        let (mut locks, mut old_locks) = (Vec::<LockInfo>::new(), OldLocks::new(&cluster, range, now.minus(min_age)));
+        while let Some(page) = old_locks.next(limit - locks.len()).await? {
             locks.extend(page);
-            rest = behind;
         }
         let keys: Vec<Bytes> = locks.iter().map(|lock| lock.key.clone()).collect();
         let responses = cluster.call_all::<WaitsRequest>(&keys, &|_| WaitsRequest {}).await?;

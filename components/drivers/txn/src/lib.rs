@@ -19,6 +19,7 @@ mod cluster;
 mod error;
 mod gate;
 mod oracle;
+mod page;
 mod patience;
 mod pending;
 mod resolver;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use layer::BoxFuture;
 use mvcc::Outcome;
 use proto::kvrpcpb::{
@@ -17,9 +18,13 @@ use types::{Timestamp, planted};
 
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::patience::Patience;
 
 /// How long a lock lives without a heartbeat, unless its transaction says otherwise.
 pub const DEFAULT_LOCK_TTL: Duration = Duration::from_secs(3);
+
+/// The most transactions that one request resolves at a time.
+const MAX_RESOLVING: usize = 16;
 
 /// A lock whose transaction still runs.
 pub struct LiveLock {
@@ -65,22 +70,64 @@ pub fn resolve_at(
         let (group, key) = ((lock.lock_version, lock.primary_lock.clone(), is_pessimistic(&lock)), lock.key.clone());
         groups.entry(group).or_insert((lock, Vec::new())).1.push(key);
     }
-    let groups: Vec<(LockInfo, Vec<Bytes>)> = groups.into_values().collect();
-    Box::pin(async move {
-        let mut live = Vec::new();
-        for (lock, mut keys) in groups {
-            keys.sort();
-            keys.dedup();
-            let resolver = Resolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
-            match resolver.status(&lock, reader, now).await? {
-                Status::Running { is_pushed } => live.push(LiveLock { lock, is_pushed }),
-                Status::Ended(Outcome::RolledBack) if lock.use_async_commit && planted!("met-lock-left") => {}
-                Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
-                Status::Unlocked => resolver.unlock(&keys).await?,
-            }
+    let groups = groups.into_values().map(|(lock, keys)| resolve_group(cluster, lock, keys, reader, now).boxed());
+    let results = stream::iter(groups.collect::<Vec<_>>()).buffered(MAX_RESOLVING);
+    results.try_collect::<Vec<_>>().map(|live| Ok(live?.into_iter().flatten().collect())).boxed()
+}
+
+/// Resolves the locks that one transaction has on these keys. `lock` is one of them.
+async fn resolve_group(
+    cluster: &Cluster,
+    lock: LockInfo,
+    mut keys: Vec<Bytes>,
+    reader: Timestamp,
+    now: Timestamp,
+) -> Result<Option<LiveLock>, Error> {
+    keys.sort();
+    keys.dedup();
+    let resolver = Resolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
+    match resolver.status(&lock, reader, now).await? {
+        Status::Running { is_pushed } => return Ok(Some(LiveLock { lock, is_pushed })),
+        Status::Ended(Outcome::RolledBack) if lock.use_async_commit && planted!("met-lock-left") => {}
+        Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
+        Status::Unlocked => resolver.unlock(&keys).await?,
+    }
+    Ok(None)
+}
+
+/// A request's way past the locks that it meets. Only a running transaction makes the request wait.
+pub struct LockWait<'a> {
+    cluster: &'a Cluster,
+    patience: Patience<'a>,
+    /// The first of the locks that were cleared last.
+    cleared: Option<(Bytes, u64)>,
+}
+
+impl<'a> LockWait<'a> {
+    pub fn new(cluster: &'a Cluster) -> Self {
+        Self { cluster, patience: cluster.patience(), cleared: None }
+    }
+
+    /// The request has made progress, so its next lock gets a whole timeout.
+    pub fn renew(&mut self) {
+        self.patience = self.cluster.patience();
+    }
+
+    /// Returns when another try has a chance. Of the locks that the last try has met, those of the `blocking` transactions stay.
+    ///
+    /// A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries would never end.
+    pub async fn retry(&mut self, met: &[LockInfo], blocking: &[u64]) -> Result<(), Error> {
+        let (staying, cleared): (Vec<_>, Vec<_>) = met.iter().partition(|lock| blocking.contains(&lock.lock_version));
+        let first = cleared.iter().map(|lock| (lock.key.clone(), lock.lock_version)).min();
+        if first.is_some() && first != self.cleared {
+            self.cleared = first;
+            self.renew();
+            return Ok(());
         }
-        Ok(live)
-    })
+        let Some(lock) = staying.first().or(cleared.first()) else { return Ok(()) };
+        let has_time = self.patience.pause().await;
+        if has_time { Ok(()) } else { Err(Error::locked(lock)) }
+    }
 }
 
 /// Whether a lock has no prewrite yet.

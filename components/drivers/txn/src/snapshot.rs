@@ -5,19 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use layer::BoxFuture;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
-use types::{KeyRange, RequestError, Timestamp, planted, successor};
+use types::{KeyRange, Timestamp, planted, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
-use crate::patience::Patience;
-use crate::resolver::resolve;
+use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageLength, pair_bytes};
+use crate::resolver::{LockWait, resolve};
 
-/// A store fills each page of a scan, so the client must bound its bytes: each page gets its length from the sizes in the last one.
 const FIRST_PAGE_PAIRS: usize = 128;
-const MAX_PAGE_PAIRS: usize = 4096;
-const PAGE_BYTES: usize = 4 << 20;
-/// A few short pairs say little about the next ones, so a page is at most so many times as long as the last one.
-const GROWTH: usize = 32;
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 
@@ -41,10 +36,9 @@ struct Limits {
 /// The locks that one read has met. A store uses this for a client that may not resolve locks itself.
 pub struct Obstacles<'a> {
     snapshot: &'a Snapshot,
-    patience: Patience<'a>,
+    wait: LockWait<'a>,
     /// Transactions that can commit only above the snapshot.
     pushed: Vec<u64>,
-    has_resolved: bool,
 }
 
 impl Snapshot {
@@ -88,7 +82,7 @@ impl Snapshot {
     /// The first pairs of a range, as a rule a few megabytes of them, and the rest of the range.
     pub async fn scan_page(&self, range: KeyRange) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), Error> {
         // The first request only learns the sizes, because the values may be large.
-        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_PAIRS, bytes: PAGE_BYTES / 4 };
+        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_LENGTH, bytes: PAGE_BYTES / 4 };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
@@ -111,7 +105,7 @@ impl Snapshot {
     pub(crate) fn read_all(&self, mut keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
         Box::pin(async move {
             let (mut obstacles, version) = (Obstacles::new(self), self.timestamp.get());
-            let (mut found, mut most) = (BTreeMap::new(), usize::MAX);
+            let (mut found, mut length) = (BTreeMap::new(), PageLength::new(usize::MAX));
             while !keys.is_empty() {
                 keys.sort();
                 keys.dedup();
@@ -122,15 +116,9 @@ impl Snapshot {
                     version,
                     ..Default::default()
                 };
-                let asked = most.min(keys.len());
-                let responses = match self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await {
-                    // A store refuses an answer that is too large.
-                    Err(Error::Request(RequestError::Invalid { .. })) if asked > 1 => {
-                        most = asked.div_ceil(16);
-                        continue;
-                    }
-                    result => result?,
-                };
+                let asked = length.at_most(keys.len());
+                let result = self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await;
+                let Some(responses) = length.accept(asked, result)? else { continue };
                 for response in responses {
                     Error::check(response.error)?;
                     for pair in response.pairs {
@@ -166,34 +154,29 @@ impl Snapshot {
     ) -> BoxFuture<'_, Result<(Pairs, Option<KeyRange>), Error>> {
         Box::pin(async move {
             let (mut obstacles, mut rest) = (Obstacles::new(self), Some(range));
-            let (mut pairs, mut bytes, mut next_page) = (Pairs::new(), 0, first_page);
+            let (mut pairs, mut bytes, mut length) = (Pairs::new(), 0, PageLength::new(first_page));
+            // Locks take the places of pairs. So after locks a page may be longer than the pairs that are still wanted.
+            let mut spare = 0;
             while let Some(range) =
                 rest.clone().filter(|range| !range.is_empty() && pairs.len() < limit && bytes < max_bytes)
             {
-                let (page, context) = (next_page.min(limit - pairs.len()), obstacles.context());
-                let request = |part: KeyRange| self.page(part, page, direction, context.clone());
-                let (response, beyond) = match self.cluster.call_range::<ScanRequest>(&range, direction, &request).await
-                {
-                    // A store refuses an answer that is too large.
-                    Err(Error::Request(RequestError::Invalid { .. })) if page > 1 => {
-                        next_page = page.div_ceil(16);
-                        continue;
-                    }
-                    result => result?,
-                };
+                let wanted = limit - pairs.len();
+                let (asked, context) = (length.at_most(wanted.saturating_add(spare)), obstacles.context());
+                let request = |part: KeyRange| self.page(part, asked, direction, context.clone());
+                let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;
+                let Some((response, beyond)) = length.accept(asked, result)? else { continue };
                 Error::check(response.error)?;
-                let is_full = response.pairs.len() >= page;
-                let (read, locks) = until_lock(response.pairs)?;
-                rest = match read.last() {
-                    _ if !is_full && locks.is_empty() => beyond,
-                    Some((last, _)) => behind(range, last, direction),
-                    None => Some(range),
+                let sizes: Vec<usize> = response.pairs.iter().map(pair_bytes).collect();
+                let (read, locks) = until_lock(response.pairs, wanted)?;
+                rest = match (locks.first(), read.last()) {
+                    (Some(lock), _) => Some(from(range, &lock.key, direction)),
+                    (None, Some((last, _))) if sizes.len() >= asked.min(wanted) => behind(range, last, direction),
+                    (None, _) => beyond,
                 };
-                if let Some(largest) = read.iter().map(|(key, value)| 1 + key.len() + value.len()).max() {
-                    next_page = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_PAIRS.min(GROWTH * next_page));
-                }
+                length.fit(sizes.into_iter(), read.len() + locks.len());
+                spare = spare.max(GROWTH * locks.len());
                 if !read.is_empty() || locks.is_empty() {
-                    obstacles.renew();
+                    obstacles.wait.renew();
                 }
                 bytes += read.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
                 pairs.extend(read);
@@ -212,10 +195,12 @@ impl Snapshot {
 }
 
 /// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
-fn until_lock(page: Vec<KvPair>) -> Result<(Pairs, Vec<LockInfo>), Error> {
+/// Nothing behind the `wanted` pairs counts.
+fn until_lock(page: Vec<KvPair>, wanted: usize) -> Result<(Pairs, Vec<LockInfo>), Error> {
     let (mut pairs, mut locks) = (Vec::new(), Vec::new());
     for pair in page {
         match pair.error {
+            _ if pairs.len() == wanted => break,
             Some(_) if planted!("lock-skipped") => {}
             Some(error) => locks.push(Error::lock_in(*error)?),
             None if locks.is_empty() => pairs.push((pair.key, pair.value)),
@@ -223,6 +208,14 @@ fn until_lock(page: Vec<KvPair>) -> Result<(Pairs, Vec<LockInfo>), Error> {
         }
     }
     Ok((pairs, locks))
+}
+
+/// The part of a range that a scan reads from a key on.
+fn from(range: KeyRange, key: &Bytes, direction: Direction) -> KeyRange {
+    match direction {
+        Direction::Forward => KeyRange::new(key.clone(), range.end),
+        Direction::Backward => KeyRange::new(range.start, successor(key)),
+    }
 }
 
 /// The part of a range that a scan reads after a key.
@@ -237,12 +230,7 @@ fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Option<KeyRange
 impl<'a> Obstacles<'a> {
     /// For a read of this snapshot.
     pub fn new(snapshot: &'a Snapshot) -> Self {
-        Self { snapshot, patience: snapshot.cluster.patience(), pushed: Vec::new(), has_resolved: false }
-    }
-
-    /// The read has made progress, so its next lock gets a whole timeout.
-    fn renew(&mut self) {
-        (self.patience, self.has_resolved) = (self.snapshot.cluster.patience(), false);
+        Self { snapshot, wait: LockWait::new(&snapshot.cluster), pushed: Vec::new() }
     }
 
     /// The transactions whose locks the read may pass.
@@ -259,17 +247,14 @@ impl<'a> Obstacles<'a> {
     /// # Errors
     /// `Locked` or `Request` after the timeout.
     pub async fn clear(&mut self, locks: Vec<LockInfo>) -> Result<(), Error> {
-        let Some(mut error) = locks.first().map(Error::locked) else { return Ok(()) };
-        let mut must_wait = false;
-        for live in resolve(&self.snapshot.cluster, locks, self.snapshot.timestamp).await? {
-            if live.is_pushed {
-                self.pushed.push(live.lock.lock_version);
-            } else {
-                (must_wait, error) = (true, Error::locked(&live.lock));
-            }
+        if locks.is_empty() {
+            return Ok(());
         }
-        // One round without a running transaction is free: a dead client's locks must go even if that takes the whole timeout.
-        let is_free = !must_wait && !std::mem::replace(&mut self.has_resolved, true);
-        if is_free || self.patience.pause().await { Ok(()) } else { Err(error) }
+        let mut blocking = Vec::new();
+        for live in resolve(&self.snapshot.cluster, locks.clone(), self.snapshot.timestamp).await? {
+            let list = if live.is_pushed { &mut self.pushed } else { &mut blocking };
+            list.push(live.lock.lock_version);
+        }
+        self.wait.retry(&locks, &blocking).await
     }
 }

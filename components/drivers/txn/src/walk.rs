@@ -7,9 +7,11 @@ use types::{KeyRange, SafePoints, Timestamp, planted, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
+use crate::page::{PageLength, lock_bytes};
 use crate::resolver::resolve_at;
 
-const PAGE_LOCKS: usize = 1024;
+/// The lock of an async commit may list 256 KiB of keys.
+const FIRST_PAGE_LOCKS: usize = 32;
 /// A walk pauses after so many requests.
 const REQUESTS_PER_PAUSE: u64 = 64;
 
@@ -21,13 +23,12 @@ pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Resu
     if points.txn <= points.gc {
         return Ok(points);
     }
-    let (mut rest, mut requests) = ((!planted!("sweep-before-resolve")).then(KeyRange::all), 0_u64);
-    while let Some(range) = rest {
-        let (locks, behind) = old_locks(cluster, &range, points.txn, PAGE_LOCKS).await?;
+    let (mut old_locks, mut requests) = (OldLocks::new(cluster, KeyRange::all(), points.txn), 0_u64);
+    while let Some(locks) = old_locks.next(usize::MAX).await?.filter(|_| !planted!("sweep-before-resolve")) {
         if let Some(live) = resolve_at(cluster, locks, Timestamp::ZERO, Timestamp::MAX).await?.first() {
             return Err(Error::locked(&live.lock));
         }
-        (rest, requests) = (behind, requests + 1);
+        requests += 1;
         if requests.is_multiple_of(REQUESTS_PER_PAUSE) {
             cluster.host().sleep(pause).await;
         }
@@ -36,26 +37,41 @@ pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Resu
     Ok(cluster.oracle().advance(SafePoints { txn: Timestamp::ZERO, gc: points.txn }, cluster.deadline()).await?)
 }
 
-/// One page of the locks of a range that began at or before `at`, and the rest of the range. `limit` is at least one.
-pub async fn old_locks(
-    cluster: &Cluster,
-    range: &KeyRange,
+/// The locks of a range whose transactions began at or before a timestamp, page by page.
+pub struct OldLocks<'a> {
+    cluster: &'a Cluster,
     at: Timestamp,
-    limit: usize,
-) -> Result<(Vec<LockInfo>, Option<KeyRange>), Error> {
-    let limit = limit.min(PAGE_LOCKS);
-    let request = |part: KeyRange| ScanLockRequest {
-        max_version: at.get(),
-        start_key: part.start,
-        end_key: part.end,
-        limit: limit as u32,
-        ..Default::default()
-    };
-    let (response, beyond) = cluster.call_range::<ScanLockRequest>(range, Direction::Forward, &request).await?;
-    Error::check(response.error)?;
-    let rest = match response.locks.last() {
-        Some(last) if response.locks.len() >= limit => Some(KeyRange::new(successor(&last.key), range.end.clone())),
-        _ => beyond,
-    };
-    Ok((response.locks, rest.filter(|rest| !rest.is_empty())))
+    rest: Option<KeyRange>,
+    length: PageLength,
+}
+
+impl<'a> OldLocks<'a> {
+    pub fn new(cluster: &'a Cluster, range: KeyRange, at: Timestamp) -> Self {
+        Self { cluster, at, rest: Some(range), length: PageLength::new(FIRST_PAGE_LOCKS) }
+    }
+
+    /// The next page, which may be empty. `None` at the end of the range, or if no lock is wanted.
+    pub async fn next(&mut self, wanted: usize) -> Result<Option<Vec<LockInfo>>, Error> {
+        while let Some(range) = self.rest.clone().filter(|range| !range.is_empty() && wanted > 0) {
+            let (limit, max_version) = (self.length.at_most(wanted), self.at.get());
+            let request = |part: KeyRange| ScanLockRequest {
+                max_version,
+                start_key: part.start,
+                end_key: part.end,
+                limit: limit as u32,
+                ..Default::default()
+            };
+            let result = self.cluster.call_range::<ScanLockRequest>(&range, Direction::Forward, &request).await;
+            let Some((response, beyond)) = self.length.accept(limit, result)? else { continue };
+            Error::check(response.error)?;
+            let locks = response.locks;
+            self.length.fit(locks.iter().map(lock_bytes), locks.len());
+            self.rest = match locks.last() {
+                Some(last) if locks.len() >= limit => Some(KeyRange::new(successor(&last.key), range.end)),
+                _ => beyond,
+            };
+            return Ok(Some(locks));
+        }
+        Ok(None)
+    }
 }

@@ -9,7 +9,7 @@ use mvcc::{Answer, Request};
 use proto::kvrpcpb::{BatchRollbackRequest, CleanupRequest, Mutation, PrewriteRequest};
 use types::{KeyRange, Timestamp};
 
-use super::world::{Fate, SECOND, World};
+use super::world::{Fate, SECOND, World, text};
 use crate::{Error, Protocol, Transaction};
 
 /// A client prewrites some of the keys `a` and `b`, says for each whether its lock is async, and dies. `a` is the primary key.
@@ -153,4 +153,84 @@ fn transact_runs_again_until_no_update_is_lost() {
     let results = world.run(join_all((0..10).map(|number| client.transact(move |txn| append(txn, number)))));
     assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_eq!(world.data(), "a=xxxxxxxxxx b=xxxxxxxxxx");
+}
+
+fn numbered(number: usize) -> Bytes {
+    format!("k{number:04}").into()
+}
+
+/// Each run of `each` keys has the expired locks of one client that died before its commit. `a` and `z` have values.
+fn abandoned(keys: usize, each: usize) -> World {
+    let mut world = World::new(&[]);
+    world.put(&["a", "z"], "1");
+    let keys: Vec<Bytes> = (0..keys).map(numbered).collect();
+    for keys in keys.chunks(each) {
+        leave_locks(&mut world, keys, 1000);
+    }
+    world.pass(2 * SECOND);
+    world
+}
+
+fn leave_locks(world: &mut World, keys: &[Bytes], lock_ttl: u64) {
+    let request = PrewriteRequest {
+        mutations: keys.iter().map(|key| Mutation { key: key.clone(), ..Default::default() }).collect(),
+        primary_lock: keys[0].clone(),
+        start_version: world.begin(Protocol::TwoPhase).start_ts().unwrap().get(),
+        lock_ttl,
+        ..Default::default()
+    };
+    world.serve("a", request);
+}
+
+#[test]
+fn the_locks_of_dead_clients_go_at_full_speed() {
+    let operations: [fn(&mut World, Transaction, usize); 5] = [
+        |world, txn, _| {
+            let snapshot = world.client.snapshot(txn.start_ts().unwrap());
+            assert_eq!(text(world.run(snapshot.scan_page(KeyRange::all())).unwrap().0), "a=1 z=1");
+        },
+        |world, txn, _| assert_eq!(text(world.run(txn.scan(KeyRange::new("b", ""), 1)).unwrap()), "z=1"),
+        |world, txn, _| assert_eq!(text(world.run(txn.scan_back(KeyRange::new("", "z"), 1)).unwrap()), "a=1"),
+        |world, txn, keys| drop(world.run(txn.batch_get((0..keys).map(numbered))).unwrap()),
+        |world, txn, keys| {
+            (0..keys).for_each(|number| txn.put(numbered(number), "1"));
+            world.run(txn.commit()).unwrap();
+        },
+    ];
+    for (number, operation) in operations.into_iter().enumerate() {
+        for (keys, each) in [(3000, 3000), (200, 1)] {
+            let mut world = abandoned(keys, each);
+            // Even the removal of one page of locks takes longer than this timeout.
+            let client = world.client.with_timeout(SECOND / 100);
+            let txn = world.run(client.begin(Default::default())).unwrap();
+            let began = client.host().now();
+            operation(&mut world, txn, keys);
+            let took = client.host().now().since(began);
+            world.pass(SECOND);
+            assert!(took < SECOND / 10 && world.locks() == 0, "operation {number} takes {took:?} for {keys} locks");
+        }
+    }
+}
+
+#[test]
+fn a_scan_waits_only_for_a_live_lock_before_its_last_pair() {
+    let mut world = abandoned(100, 100);
+    leave_locks(&mut world, &["zz".into()], 60_000);
+    let txn = world.begin(Protocol::OnePhase);
+    assert_eq!(text(world.run(txn.scan(KeyRange::all(), 2)).unwrap()), "a=1 z=1");
+    assert!(matches!(world.run(txn.scan(KeyRange::all(), 3)), Err(Error::Locked { key, .. }) if key == "zz"));
+}
+
+#[test]
+fn lists_and_walks_ask_for_fewer_locks_after_a_refusal() {
+    let mut world = abandoned(40, 40);
+    world.rule(|request| match request {
+        Request::ScanLock(scan) if scan.limit > 1 => Fate::TooLarge,
+        _ => Fate::Serve,
+    });
+    assert_eq!(world.locks(), 40);
+    let client = world.client.clone();
+    let now = world.run(client.timestamp()).unwrap();
+    assert_eq!(world.run(client.collect(now)).unwrap().gc, now);
+    assert_eq!(world.locks(), 0);
 }

@@ -13,8 +13,7 @@ use super::options::Protocol;
 use super::owner::Owner;
 use crate::cluster::{Doubt, in_parallel};
 use crate::error::Error;
-use crate::patience::Patience;
-use crate::resolver::{is_pessimistic, resolve};
+use crate::resolver::{LockWait, is_pessimistic, resolve};
 
 /// The prewrites of one transaction, in one protocol.
 pub struct Prewrite<'a> {
@@ -71,7 +70,7 @@ impl Prewrite<'_> {
 
     async fn batch(&self, mut batch: Range<usize>, has_failed: &AtomicBool) -> Result<Prewritten, Error> {
         let cluster = &self.owner.cluster;
-        let (mut result, mut patience) = (Prewritten::Committed(Timestamp::ZERO), cluster.patience());
+        let (mut result, mut wait) = (Prewritten::Committed(Timestamp::ZERO), LockWait::new(cluster));
         while !batch.is_empty() && !has_failed.load(Ordering::Relaxed) {
             let start = batch.start;
             let request = move |count: usize| self.request(start..start + count);
@@ -79,7 +78,7 @@ impl Prewrite<'_> {
                 cluster.call_first::<PrewriteRequest>(&self.keys[batch.clone()], self.doubt, &request).await?;
             let Some(response) = response else { return Ok(Prewritten::Divided) };
             if !response.errors.is_empty() {
-                self.wait_for_locks(response.errors, &mut patience).await?;
+                self.wait_for_locks(response.errors, &mut wait).await?;
                 continue;
             }
             result = result.and(match response.one_pc_commit_ts.max(response.min_commit_ts) {
@@ -120,18 +119,17 @@ impl Prewrite<'_> {
 
     /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no cycle. It is only
     /// for an older transaction that is in its own prewrite, and that transaction waits only for still older ones.
-    async fn wait_for_locks(&self, errors: Vec<KeyError>, patience: &mut Patience<'_>) -> Result<(), Error> {
+    async fn wait_for_locks(&self, errors: Vec<KeyError>, wait: &mut LockWait<'_>) -> Result<(), Error> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>();
         let locks = locks.map_err(|error| error.or_lost_lock(&self.owner.primary))?;
-        let timeout = Error::locked(&locks[0]);
-        let live = resolve(&self.owner.cluster, locks, Timestamp::ZERO).await?;
+        let live = resolve(&self.owner.cluster, locks.clone(), Timestamp::ZERO).await?;
         let may_wait = |lock: &LockInfo| {
             lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock) || planted!("prewrite-waits-for-any")
         };
         if let Some(winner) = live.iter().find(|live| !may_wait(&live.lock)) {
             return Err(Error::Conflict { key: winner.lock.key.clone() });
         }
-        let has_time = if live.is_empty() { !patience.left().is_zero() } else { patience.pause().await };
-        if has_time { Ok(()) } else { Err(timeout) }
+        let blocking: Vec<u64> = live.iter().map(|live| live.lock.lock_version).collect();
+        wait.retry(&locks, &blocking).await
     }
 }
