@@ -1,14 +1,14 @@
 //! The changes of one command, as one batch. Each way to end a lock is written here once.
 
 use bytes::Bytes;
-use layer::{Step, WriteBatch};
+use layer::{ReadError, Step, WriteBatch};
 use observe::metrics::txn::CommitMode;
 use types::{ColumnFamily, Growth, Timestamp, planted};
 
 use crate::chores::Outcome;
 use crate::context::Context;
 use crate::key;
-use crate::record::{Kind, Lock, ROLLBACK, Record};
+use crate::record::{Entry, Kind, Lock, Record};
 
 /// A batch that grows. Nothing happens before [`write`](Self::write), so a command may drop its changes.
 pub(crate) struct Changes<'a> {
@@ -45,8 +45,24 @@ impl<'a> Changes<'a> {
         (value.len() <= longest).then(|| value.clone())
     }
 
-    pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) {
-        self.batch.put(ColumnFamily::Write, key::commit(row, commit_ts), record.encode());
+    pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) -> Result<(), ReadError> {
+        let stored = key::commit(row, commit_ts);
+        if !record.kind.is_data() {
+            return self.put_unchanged(row, stored, Entry::Lock { start_ts: record.start_ts, last_change: None });
+        }
+        // Records do not arrive in the order of their timestamps, so the version may lie below the rollback of a later transaction.
+        for (stored, entry) in self.context.versions().leading_past(row, commit_ts)? {
+            self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(commit_ts).encode());
+        }
+        self.batch.put(ColumnFamily::Write, stored, record.encode());
+        Ok(())
+    }
+
+    /// Writes a record that changes no value, with its last change.
+    fn put_unchanged(&mut self, row: &[u8], stored: Bytes, entry: Entry) -> Result<(), ReadError> {
+        let last_change = self.context.versions().last_change(row, &stored)?;
+        self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(last_change).encode());
+        Ok(())
     }
 
     /// Removes a lock without a trace.
@@ -56,36 +72,44 @@ impl<'a> Changes<'a> {
     }
 
     /// Turns a lock into a version. A pessimistic lock was never prewritten, and only goes.
-    pub(crate) fn commit(&mut self, row: &Bytes, lock: &Lock, commit_ts: Timestamp) {
+    pub(crate) fn commit(&mut self, row: &Bytes, lock: &Lock, commit_ts: Timestamp) -> Result<(), ReadError> {
         if lock.kind != Kind::Pessimistic {
-            self.put_version(row, commit_ts, &lock.to_record());
+            self.put_version(row, commit_ts, &lock.to_record())?;
             if self.commit.is_none() && key::encode(&lock.primary) == row {
                 self.count(if lock.is_async { CommitMode::Async } else { CommitMode::TwoPhase });
             }
         } else if planted!("pessimistic-lock-committed") {
-            self.put_version(row, commit_ts, &Record { kind: Kind::Lock, ..lock.to_record() });
+            self.put_version(row, commit_ts, &Record { kind: Kind::Lock, ..lock.to_record() })?;
         }
         self.unlock(row);
+        Ok(())
     }
 
     /// Removes a lock with its value, and keeps its transaction from locking the row again.
-    pub(crate) fn roll_back(&mut self, row: &Bytes, lock: &Lock) {
+    pub(crate) fn roll_back(&mut self, row: &Bytes, lock: &Lock) -> Result<(), ReadError> {
         if lock.to_record().has_long_value() {
             self.batch.delete(ColumnFamily::Default, key::value(row, lock.start_ts));
         }
         self.unlock(row);
-        if !planted!("rollback-collapsed") {
-            self.forbid(row, lock.start_ts);
+        if planted!("rollback-collapsed") {
+            return Ok(());
         }
+        self.put_unchanged(row, key::rollback(row, lock.start_ts), Entry::Rollback { last_change: None })
     }
 
     /// Keeps a transaction from ever locking a row.
-    pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) {
-        self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), ROLLBACK);
+    pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
+        let (stored, entry) = (key::rollback(row, start_ts), Entry::Rollback { last_change: None });
+        // Another transaction's lock may commit below this record, under a leader whose release corrects no last change.
+        if self.context.versions().lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
+            self.batch.put(ColumnFamily::Write, stored, entry.encode());
+            return Ok(());
+        }
+        self.put_unchanged(row, stored, entry)
     }
 
     /// Ends a lock as its transaction has ended.
-    pub(crate) fn resolve(&mut self, row: &Bytes, lock: &Lock, outcome: Outcome) {
+    pub(crate) fn resolve(&mut self, row: &Bytes, lock: &Lock, outcome: Outcome) -> Result<(), ReadError> {
         match outcome {
             Outcome::Committed(commit_ts) => self.commit(row, lock, commit_ts),
             Outcome::RolledBack => self.roll_back(row, lock),

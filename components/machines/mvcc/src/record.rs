@@ -1,6 +1,9 @@
 //! Stored values: locks and versions. `docs/format.md` shows them byte by byte.
 //!
 //! Each begins with a version byte. The engines' own checksums protect them.
+//!
+//! A rollback, and a version of the kind `Lock`, change no value. Each may have a *last change*: a timestamp below its own, such that
+//! no put or delete lies between the two. A reader seeks there, so it passes any number of such records at once.
 
 use bytes::Bytes;
 use types::Timestamp;
@@ -8,9 +11,6 @@ use types::codec::{DecodeError, Reader, Writer};
 
 /// The version of the records in this module.
 const VERSION: u8 = 1;
-
-/// The value under a rollback's key.
-pub(crate) const ROLLBACK: Bytes = Bytes::from_static(&[VERSION]);
 
 /// What a transaction does with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +64,57 @@ pub struct Record {
     pub kind: Kind,
     /// The transaction.
     pub start_ts: Timestamp,
-    /// A short value. A `Put` without one has its value in `default`.
+    /// A short value. A `Put` without one has its value in `default`. A `Lock` may have its last change here.
     pub value: Option<Bytes>,
+}
+
+/// The value of a key in `write`.
+pub(crate) enum Entry {
+    /// A put or a delete.
+    Data(Record),
+    /// A version of the kind `Lock`.
+    Lock { start_ts: Timestamp, last_change: Option<Timestamp> },
+    Rollback { last_change: Option<Timestamp> },
+}
+
+impl Entry {
+    pub(crate) fn encode(&self) -> Bytes {
+        let bytes = |timestamp: Timestamp| Bytes::copy_from_slice(&timestamp.0.to_be_bytes());
+        match *self {
+            Self::Data(ref record) => record.encode(),
+            Self::Lock { start_ts, last_change } => {
+                Record { kind: Kind::Lock, start_ts, value: last_change.map(bytes) }.encode()
+            }
+            Self::Rollback { last_change } => [&[VERSION], &*last_change.map(bytes).unwrap_or_default()].concat().into(),
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8], is_rollback: bool) -> Result<Self, DecodeError> {
+        let timestamp = |bytes: &[u8]| Some(Timestamp(u64::from_be_bytes(bytes.try_into().ok()?)));
+        if is_rollback {
+            return Ok(Self::Rollback { last_change: bytes.strip_prefix(&[VERSION]).and_then(timestamp) });
+        }
+        Ok(match Record::decode(bytes)? {
+            Record { kind: Kind::Lock, start_ts, value } => {
+                Self::Lock { start_ts, last_change: value.as_deref().and_then(timestamp) }
+            }
+            record => Self::Data(record),
+        })
+    }
+
+    pub(crate) fn last_change(&self) -> Option<Timestamp> {
+        match *self {
+            Self::Data(_) => None,
+            Self::Lock { last_change, .. } | Self::Rollback { last_change } => last_change,
+        }
+    }
+
+    pub(crate) fn with_last_change(mut self, timestamp: Timestamp) -> Self {
+        if let Self::Lock { last_change, .. } | Self::Rollback { last_change } = &mut self {
+            *last_change = Some(timestamp);
+        }
+        self
+    }
 }
 
 impl Lock {

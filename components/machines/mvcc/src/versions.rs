@@ -9,7 +9,7 @@ use types::{ColumnFamily, KeyRange, Timestamp, planted};
 use crate::chores::Outcome;
 use crate::errors::Rival;
 use crate::key;
-use crate::record::{Kind, Lock, Record};
+use crate::record::{Entry, Kind, Lock, Record};
 
 /// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for long reads.
 const QUICK_DEAD: u64 = 4096;
@@ -81,6 +81,35 @@ impl<'a> Versions<'a> {
         first_data(&mut self.row_cursor(key::commit(row, at), key::behind(row))?, row)
     }
 
+    /// The last change for a new record at a key of `write`. Zero if the row has no put or delete behind that key.
+    pub(crate) fn last_change(self, row: &[u8], stored: &Bytes) -> Result<Timestamp, ReadError> {
+        let mut cursor = self.writer_cursor(stored.clone(), key::behind(row))?;
+        while let Some((stored, value)) = cursor.entry() {
+            match entry(stored, value)? {
+                (commit_ts, Entry::Data(_)) => return Ok(commit_ts),
+                (_, entry) => match entry.last_change() {
+                    Some(last_change) => return Ok(last_change),
+                    None => cursor.forward()?,
+                },
+            }
+        }
+        Ok(Timestamp::ZERO)
+    }
+
+    /// The records with their keys whose last change would lead a reader past a new put or delete at this timestamp.
+    pub(crate) fn leading_past(self, row: &[u8], commit_ts: Timestamp) -> Result<Vec<(Bytes, Entry)>, ReadError> {
+        let mut cursor = self.writer_cursor(key::commit(row, Timestamp::MAX), key::commit(row, commit_ts))?;
+        let mut found = Vec::new();
+        while let Some((stored, value)) = cursor.entry() {
+            let (_, entry) = entry(stored, value)?;
+            if entry.last_change().is_some_and(|last_change| last_change < commit_ts) {
+                found.push((Bytes::copy_from_slice(stored), entry));
+            }
+            cursor.forward()?;
+        }
+        Ok(found)
+    }
+
     /// The value of a put.
     pub(crate) fn value(self, row: &[u8], record: Record) -> Result<Bytes, ReadError> {
         match record.value {
@@ -103,8 +132,17 @@ impl<'a> Versions<'a> {
 
     /// A cursor at the first of some keys of one row in `write`.
     fn row_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
-        let options = IterRange { is_one_row: true, ..self.options(KeyRange { start: start.clone(), end }) };
-        let mut cursor = self.0.iter(ColumnFamily::Write, options)?;
+        self.open_row(self.options(KeyRange { start, end }))
+    }
+
+    /// The same for a batch that is half built, and so cannot go on in another slice.
+    fn writer_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
+        self.open_row(IterRange { max_dead: 0, ..self.options(KeyRange { start, end }) })
+    }
+
+    fn open_row(self, options: IterRange) -> Result<Cursor<'a>, ReadError> {
+        let start = options.range.start.clone();
+        let mut cursor = self.0.iter(ColumnFamily::Write, IterRange { is_one_row: true, ..options })?;
         cursor.seek(&start)?;
         Ok(cursor)
     }
@@ -118,6 +156,12 @@ impl<'a> Versions<'a> {
 /// The parts of a key in `write`: see [`key::version`].
 pub(crate) fn parts(stored: &[u8]) -> Result<(&[u8], Timestamp, bool), ReadError> {
     key::version(stored).ok_or_else(|| damaged(stored))
+}
+
+/// A key of `write` with its value: the timestamp, and what happened then.
+fn entry(stored: &[u8], value: &[u8]) -> Result<(Timestamp, Entry), ReadError> {
+    let (_, timestamp, is_rollback) = parts(stored)?;
+    Ok((timestamp, Entry::decode(value, is_rollback)?))
 }
 
 /// The plain key of a stored row.
@@ -134,14 +178,18 @@ fn damaged(stored: &[u8]) -> ReadError {
 pub(crate) fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, ReadError> {
     let mut passed = None;
     while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
-        if let (_, commit_ts, false) = parts(stored)? {
-            let record = Record::decode(value)?;
-            if record.kind.is_data() || planted!("lock-record-hides-value") {
-                return Ok(Some(Version { commit_ts: passed.unwrap_or(commit_ts), record }));
-            }
-            passed = passed.or(Some(commit_ts)).filter(|_| planted!("commit-ts-of-lock-record"));
+        let (timestamp, entry) = entry(stored, value)?;
+        match entry {
+            Entry::Data(record) => return Ok(Some(Version { commit_ts: passed.unwrap_or(timestamp), record })),
+            Entry::Lock { .. } if planted!("lock-record-hides-value") => return Ok(None),
+            Entry::Lock { .. } if planted!("commit-ts-of-lock-record") => passed = passed.or(Some(timestamp)),
+            _ => {}
         }
-        cursor.forward()?;
+        // The cursor must move forward.
+        match entry.last_change().filter(|last_change| *last_change < timestamp) {
+            Some(last_change) => cursor.seek(&key::commit(row, last_change))?,
+            None => cursor.forward()?,
+        }
     }
     Ok(None)
 }

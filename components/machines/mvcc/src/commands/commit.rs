@@ -25,7 +25,7 @@ pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Byte
                 let expired = CommitTsExpired { start_ts, attempted_commit_ts, key: key.clone(), min_commit_ts };
                 return Err(KeyError { commit_ts_expired: Some(expired), ..KeyError::default() }.into());
             }
-            Some(lock) => changes.commit(row, &lock, commit_ts),
+            Some(lock) => changes.commit(row, &lock, commit_ts)?,
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
                 Some(Outcome::RolledBack) | None => {
@@ -74,12 +74,12 @@ pub(super) fn roll_back(
             None => Outcome::RolledBack,
         };
     let mut changes = Changes::new(context, Growth::Frees);
-    locked.iter().for_each(|(row, lock)| changes.resolve(row, lock, outcome));
+    locked.iter().try_for_each(|(row, lock)| changes.resolve(row, lock, outcome))?;
     let error = match outcome {
         Outcome::Committed(commit_ts) => Some(Box::new(errors::already_committed(start_ts, commit_ts))),
         Outcome::RolledBack => {
             // A prewrite may still be on its way.
-            untouched.iter().for_each(|row| changes.forbid(row, start_ts));
+            untouched.iter().try_for_each(|row| changes.forbid(row, start_ts))?;
             None
         }
     };
@@ -108,13 +108,16 @@ pub(super) fn clean_up(
                 context.mvcc.metrics().expired.inc();
                 Outcome::RolledBack
             };
-            changes.resolve(row, &lock, outcome);
+            changes.resolve(row, &lock, outcome)?;
             outcome
         }
-        None => versions.history(row, start_ts)?.own.unwrap_or_else(|| {
-            changes.forbid(row, start_ts);
-            Outcome::RolledBack
-        }),
+        None => match versions.history(row, start_ts)?.own {
+            Some(outcome) => outcome,
+            None => {
+                changes.forbid(row, start_ts)?;
+                Outcome::RolledBack
+            }
+        },
     };
     let commit_version = if let Outcome::Committed(commit_ts) = outcome { commit_ts.0 } else { 0 };
     Ok(changes.answer(CleanupResponse { commit_version, ..CleanupResponse::default() }))

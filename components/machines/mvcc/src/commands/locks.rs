@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use layer::Step;
+use layer::{ReadError, Step};
 use proto::kvrpcpb::{
     PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse, ScanLockRequest,
     ScanLockResponse,
@@ -120,7 +120,10 @@ pub(super) fn release(
         progress,
         !request.keys.is_empty(),
         |lock| is_meant(lock).then_some(()),
-        |changes, row, _, ()| changes.unlock(row),
+        |changes, row, _, ()| {
+            changes.unlock(row);
+            Ok(())
+        },
     )
 }
 
@@ -130,7 +133,7 @@ fn end_locks<'a, Plan, R: Default>(
     progress: &mut Progress,
     has_keys: bool,
     choose: impl Fn(&Lock) -> Option<Plan>,
-    end: impl Fn(&mut Changes<'a>, &Bytes, &Lock, Plan),
+    end: impl Fn(&mut Changes<'a>, &Bytes, &Lock, Plan) -> Result<(), ReadError>,
 ) -> Evaluated<R> {
     if progress.rows.is_empty() {
         let (rest, found) = (progress.rest.get_or_insert_default(), &mut progress.found);
@@ -153,7 +156,7 @@ fn end_locks<'a, Plan, R: Default>(
         if let Some(lock) = context.versions().lock(&row)?
             && let Some(plan) = choose(&lock)
         {
-            end(&mut changes, &row, &lock, plan);
+            end(&mut changes, &row, &lock, plan)?;
         }
     }
     Ok(changes.write((has_keys || progress.is_exhausted).then(R::default)))

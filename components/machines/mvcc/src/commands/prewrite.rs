@@ -1,7 +1,7 @@
 //! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are written, or none.
 
 use bytes::Bytes;
-use layer::Step;
+use layer::{ReadError, Step};
 use observe::metrics::txn::CommitMode;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::write_conflict::Reason;
@@ -125,7 +125,7 @@ pub(super) fn prewrite(
     let answered =
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
     for (mutation, row, held) in free {
-        prewrite.write(&mut changes, mutation, row, held, mode, commit_ts);
+        prewrite.write(&mut changes, mutation, row, held, mode, commit_ts)?;
     }
     Ok(changes.answer(response(mode, answered)))
 }
@@ -251,17 +251,17 @@ impl Prewrite<'_> {
         held: Option<Lock>,
         mode: CommitMode,
         commit_ts: Timestamp,
-    ) {
+    ) -> Result<(), ReadError> {
         let (request, start_ts, kind) = (self.request, self.start_ts, kind(mutation));
         let longest = if mode == CommitMode::OnePhase { VERSION_VALUE_BYTES } else { LOCK_VALUE_BYTES };
         let value = if kind == Kind::Put { changes.place_value(row, start_ts, &mutation.value, longest) } else { None };
         if mode == CommitMode::OnePhase {
-            changes.put_version(row, commit_ts, &Record { kind, start_ts, value });
+            changes.put_version(row, commit_ts, &Record { kind, start_ts, value })?;
             changes.count(mode);
             if held.is_some() {
                 changes.unlock(row);
             }
-            return;
+            return Ok(());
         }
         let is_async = mode == CommitMode::Async;
         let mut lock = Lock {
@@ -286,6 +286,7 @@ impl Prewrite<'_> {
             lock.min_commit_ts = lock.min_commit_ts.max(held.min_commit_ts);
         }
         changes.put_lock(row, &lock);
+        Ok(())
     }
 }
 

@@ -53,7 +53,7 @@ pub(super) fn check_primary(
             }
             changes.unlock(row);
         }
-        Some(lock) => return Ok(check_lock(context, request, row, lock)),
+        Some(lock) => return check_lock(context, request, row, lock),
         None => {}
     }
     let mut response = CheckTxnStatusResponse::default();
@@ -65,7 +65,7 @@ pub(super) fn check_primary(
         None => {
             // The prewrite of the primary may still be on its way.
             if !planted!("status-without-rollback") {
-                changes.forbid(row, start_ts);
+                changes.forbid(row, start_ts)?;
             }
             response.set_action(Action::LockNotExistRollback);
         }
@@ -79,7 +79,7 @@ fn check_lock(
     request: &CheckTxnStatusRequest,
     row: &Bytes,
     mut lock: Lock,
-) -> Step<CheckTxnStatusResponse> {
+) -> Evaluated<CheckTxnStatusResponse> {
     let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
     let (mut changes, mut response) = (Changes::new(context, Growth::Ends), CheckTxnStatusResponse::default());
     if lock.is_async && (!request.force_sync_commit || planted!("force-sync-ignored")) {
@@ -94,10 +94,10 @@ fn check_lock(
             changes.unlock(row);
             response.set_action(Action::TtlExpirePessimisticRollback);
         } else {
-            changes.roll_back(row, &lock);
+            changes.roll_back(row, &lock)?;
             response.set_action(Action::TtlExpireRollback);
         }
-        return changes.answer(response);
+        return Ok(changes.answer(response));
     } else {
         // A lock that commits after the caller's timestamp does not block the caller.
         if lock.min_commit_ts != Timestamp::ZERO && caller.is_finite() && caller >= lock.min_commit_ts {
@@ -111,7 +111,7 @@ fn check_lock(
     // Clients take a time of zero for a lock that is gone.
     response.lock_ttl = lock.ttl_ms.max(1);
     response.lock_info = Some(Box::new(lock_info(&request.primary_key, &lock)));
-    changes.answer(response)
+    Ok(changes.answer(response))
 }
 
 /// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.
@@ -131,11 +131,11 @@ pub(super) fn check_secondaries(
                 locks.push(info);
                 continue;
             }
-            Some(lock) => changes.roll_back(row, &lock),
+            Some(lock) => changes.roll_back(row, &lock)?,
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(commit_ts)) => response.commit_ts = commit_ts.0,
                 Some(Outcome::RolledBack) => {}
-                None => changes.forbid(row, start_ts),
+                None => changes.forbid(row, start_ts)?,
             },
         }
         return Ok(changes.answer(response));

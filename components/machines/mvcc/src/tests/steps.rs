@@ -1,0 +1,140 @@
+//! A read costs the same, however many records its key has.
+
+use layer::{Caller, Layer, Step, Turn, Waker};
+use proto::kvrpcpb::{self, BatchRollbackRequest, ScanRequest};
+use proto::txn::ValidateRequest;
+use types::Instant;
+use types::seed::Rng;
+
+use super::*;
+use crate::{Progress, Request, key};
+
+/// The first slice of a request.
+struct FirstSlice;
+
+impl Caller for FirstSlice {
+    fn now(&self) -> Instant {
+        Instant::ORIGIN
+    }
+
+    fn is_background(&self) -> bool {
+        false
+    }
+
+    fn is_long(&self) -> bool {
+        false
+    }
+
+    fn waker(&self) -> Waker {
+        struct Unheard;
+        impl layer::Alarm for Unheard {
+            fn set(self: Arc<Self>, _: Instant) {}
+        }
+        Waker::new(Arc::new(Unheard))
+    }
+
+    fn take_room(&self, _: usize) -> Result<(), RequestError> {
+        Ok(())
+    }
+}
+
+/// The gets and moves of cursors that a request takes. It writes nothing.
+fn steps(region: &mut Region, request: Request) -> usize {
+    let (mvcc, descriptor) = (region.sandbox.layer().clone(), RegionDescriptor::default());
+    let (memory, data) = (crate::Memory::default(), region.sandbox.state().snapshot());
+    memory.sync(&mvcc, FirstSlice.waker());
+    region.pass(0);
+    let (turn, mut progress) = (Turn::new(&descriptor, &*data, &FirstSlice), Progress::default());
+    mvcc.declare(&memory, &request, &mut progress);
+    let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
+    assert!(matches!(step, Step::Answer(_) | Step::Write(_, Some(_))), "{step:?}");
+    let left = |turn: &Turn<'_>| (0..).take_while(|_| !turn.is_slice_over()).map(|_: usize| turn.get(ColumnFamily::Lock, b"")).count();
+    left(&Turn::new(&descriptor, &*data, &FirstSlice)) - left(&turn)
+}
+
+fn roll_back(region: &mut Region, start_version: u64) {
+    region.call(BatchRollbackRequest { start_version, keys: all(&["k"]), ..Default::default() });
+}
+
+#[test]
+fn locks_rollbacks_and_versions_do_not_slow_the_reads_of_their_key() {
+    const NOW: u64 = 10_000;
+    let records: [fn(&mut Region, u64); 6] = [
+        |region, at| region.write(mutation(Op::Lock, "k"), at, at + 1),
+        |region, at| drop(region.call(one_phase(prewrite(vec![mutation(Op::Lock, "k")], at)))),
+        roll_back,
+        |region, at| roll_back(region, NOW - at),
+        |region, at| {
+            region.call(prewrite(vec![put("k", "undone")], at));
+            roll_back(region, at);
+        },
+        |region, at| region.write(put("k", "1"), at, at + 1),
+    ];
+    let ranges = vec![kvrpcpb::KeyRange::default()];
+    let mut requests: Vec<Request> = vec![
+        ValidateRequest { ranges, start_ts: NOW, commit_ts: NOW + 1 }.into(),
+        prewrite(vec![mutation(Op::Insert, "k")], NOW).into(),
+        prewrite(vec![mutation(Op::Lock, "k")], NOW).into(),
+        one_phase(prewrite(vec![mutation(Op::Lock, "k")], NOW)).into(),
+        one_phase(prewrite(vec![put("k", "2")], NOW)).into(),
+    ];
+    for version in [5, 60, NOW] {
+        requests.push(GetRequest { key: bytes("k"), version, ..Default::default() }.into());
+        requests.extend([false, true].map(|reverse| ScanRequest { version, limit: 9, reverse, ..Default::default() }.into()));
+    }
+    for (number, record) in records.into_iter().enumerate() {
+        let mut region = Region::new();
+        region.write(put("k", "1"), 2, 3);
+        (10..1000).step_by(2).for_each(|at| record(&mut region, at));
+        for request in &requests {
+            let steps = steps(&mut region, request.clone());
+            assert!((1..30).contains(&steps), "{steps} steps behind the records {number} for {request:?}");
+        }
+        assert_eq!(region.value("k", NOW).as_deref(), Some("1"));
+    }
+}
+
+#[test]
+fn a_commit_below_later_records_is_not_passed() {
+    for seed in 0..200 {
+        let (mut region, mut rng) = (Region::new(), Rng::new(seed));
+        region.oracle.0 = 1000;
+        let (mut starts, mut values) = (Vec::from_iter((1..20).map(|number| 10 * number)), Vec::new());
+        while !starts.is_empty() {
+            let start_ts = starts.swap_remove(rng.below(starts.len() as u64) as usize);
+            // Without a check for conflicts, a version may land anywhere.
+            let blind = |mutation| PrewriteRequest { for_update_ts: start_ts, ..prewrite(vec![mutation], start_ts) };
+            match rng.below(4) {
+                0 => {
+                    region.call(blind(put("k", &start_ts.to_string())));
+                    roll_back(&mut region, start_ts + rng.below(2) + 1);
+                    values.push(start_ts);
+                }
+                1 => drop(region.call(blind(mutation(Op::Lock, "k")))),
+                _ => roll_back(&mut region, start_ts),
+            }
+            region.commit(&["k"], start_ts, start_ts + 1);
+            for version in (1..200).step_by(5) {
+                let newest = values.iter().filter(|start_ts| **start_ts < version).max();
+                assert_eq!(region.value("k", version), newest.map(u64::to_string), "seed {seed} at {version}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_last_change_is_stored_where_earlier_releases_do_not_look() {
+    let mut region = Region::new();
+    region.write(put("k", "1"), 2, 3);
+    region.write(mutation(Op::Lock, "k"), 4, 5);
+    roll_back(&mut region, 6);
+    region.call(prewrite(vec![put("k", "2")], 7));
+    roll_back(&mut region, 9);
+    let row = key::encode(b"k");
+    let keys = [key::commit(&row, Timestamp(5)), key::rollback(&row, Timestamp(6)), key::rollback(&row, Timestamp(9))];
+    let stored = keys.map(|key| region.sandbox.state().get(ColumnFamily::Write.into(), &key).unwrap().unwrap());
+    assert_eq!(
+        stored.map(|bytes| types::range::HexKey(&bytes).to_string()),
+        ["01020000000000000004010000000000000003", "010000000000000003", "01"]
+    );
+}
