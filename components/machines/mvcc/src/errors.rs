@@ -31,6 +31,11 @@ pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     }
 }
 
+/// The memory of a lock in an answer. It is several times the lock's encoded size.
+pub(crate) fn lock_bytes(lock: &LockInfo) -> usize {
+    size_of::<LockInfo>() + size_of_val(&lock.secondaries[..]) + prost::Message::encoded_len(lock)
+}
+
 pub(crate) fn locked(key: &Bytes, lock: &Lock) -> KeyError {
     KeyError { locked: Some(Box::new(lock_info(key, lock))), ..KeyError::default() }
 }

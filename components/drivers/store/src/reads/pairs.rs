@@ -16,10 +16,13 @@ const MAX_LAYER_BYTES: usize = 24 << 20;
 /// Most bytes in any other. No message of gRPC holds more than four times as many.
 const MAX_SHARED_BYTES: usize = 1 << 30;
 
-/// So many bytes of an answer take nothing from a shared budget.
+/// The memory of a pair beside its key and value: its place in a list and in a message, and its allocations.
+const PAIR_BYTES: usize = 160;
+
+/// So much memory of an answer takes nothing from a shared budget.
 const SMALL_BYTES: usize = 64 << 10;
 
-/// The budget is taken in steps of so many bytes.
+/// The budget is taken in steps that double, up to so many bytes.
 const STEP_BYTES: usize = 1 << 20;
 
 /// Pairs share buffers of so many bytes at most. A pair above an eighth of it has its own memory, so that little stays unused.
@@ -61,8 +64,10 @@ impl AnswerBudget {
 /// The size of an answer that grows.
 #[derive(Debug)]
 pub(crate) struct AnswerRoom {
+    /// The bytes of keys and values.
     bytes: usize,
-    /// The bytes that the budget has granted.
+    pairs: usize,
+    /// The memory that the budget has granted.
     taken: usize,
     budget: AnswerBudget,
 }
@@ -74,22 +79,26 @@ impl AnswerRoom {
     }
 
     fn within(budget: AnswerBudget) -> Self {
-        Self { bytes: 0, taken: SMALL_BYTES, budget }
+        Self { bytes: 0, pairs: 0, taken: SMALL_BYTES, budget }
     }
 
+    /// Counts one pair with so many bytes.
+    ///
     /// # Errors
     /// `Invalid` when the answer gets too large: a client would take a cut answer for complete. Otherwise the shared budget's error.
     pub(crate) fn take(&mut self, bytes: usize) -> Result<(), RequestError> {
         self.bytes += bytes;
+        self.pairs += 1;
         let most = self.budget.most();
         if self.bytes > most {
             let reason = format!("the answer would be larger than {most} bytes: ask for fewer pairs");
             return Err(RequestError::Invalid { reason });
         }
+        let memory = self.bytes + self.pairs * PAIR_BYTES;
         if let AnswerBudget::Shared(budget) = &self.budget
-            && self.bytes > self.taken
+            && memory > self.taken
         {
-            let step = (self.bytes - self.taken).max(STEP_BYTES);
+            let step = (memory - self.taken).max(self.taken.min(STEP_BYTES));
             budget.take(step)?;
             self.taken += step;
         }
@@ -98,6 +107,7 @@ impl AnswerRoom {
 
     /// Begins another answer within the bytes that are granted. Returns the size of the last one.
     pub(crate) fn clear(&mut self) -> usize {
+        self.pairs = 0;
         std::mem::take(&mut self.bytes)
     }
 }
@@ -208,16 +218,24 @@ mod tests {
     }
 
     #[test]
+    fn short_pairs_count_with_their_memory() {
+        let mut room = AnswerRoom::new(Some(Arc::new(Bounded(Mutex::new(8 * STEP_BYTES)))));
+        let pairs = (0..1_000_000).take_while(|_| room.take(8).is_ok()).count();
+        assert!((40_000..60_000).contains(&pairs), "{pairs}");
+        assert_eq!(room.clear(), 8 * (pairs + 1), "the region's load counts only keys and values");
+    }
+
+    #[test]
     fn small_answers_take_no_shared_room_and_large_ones_take_enough() {
         let budget = Arc::new(Bounded(Mutex::new(2 * STEP_BYTES)));
         let shared = || AnswerBudget::Shared(budget.clone());
-        Pairs::within(shared()).add("".into(), vec![0; SMALL_BYTES].into()).unwrap();
+        Pairs::within(shared()).add("".into(), vec![0; SMALL_BYTES - PAIR_BYTES].into()).unwrap();
         shared().take_at_once(SMALL_BYTES).unwrap();
         assert_eq!(*budget.0.lock(), 2 * STEP_BYTES);
         let mut found = Pairs::within(shared());
-        found.add("".into(), vec![0; SMALL_BYTES + 1].into()).unwrap();
-        assert_eq!(*budget.0.lock(), STEP_BYTES);
-        found.add("".into(), vec![0; STEP_BYTES].into()).unwrap();
+        found.add("".into(), vec![0; SMALL_BYTES].into()).unwrap();
+        assert_eq!(*budget.0.lock(), 2 * STEP_BYTES - SMALL_BYTES);
+        found.add("".into(), vec![0; 2 * STEP_BYTES - 2 * PAIR_BYTES].into()).unwrap();
         assert_eq!(*budget.0.lock(), 0);
         assert!(matches!(found.add("".into(), vec![0; STEP_BYTES].into()), Err(RequestError::ServerIsBusy { .. })));
         assert!(shared().take_at_once(SMALL_BYTES + 1).is_err());

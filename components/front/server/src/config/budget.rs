@@ -83,9 +83,11 @@ impl Config {
         let usual = KvConfig::default();
         // Most of these bytes count as unwritten too.
         let write_bytes = (self.budget() / 16).max(self.raftstore.max_unwritten_bytes);
+        let single_answer_bytes = (self.budget() / 2).min(usual.max_single_answer_bytes as u64) as usize;
         KvConfig {
             max_message_bytes: self.server.max_message_bytes,
             max_answer_bytes: self.server.max_answer_bytes,
+            max_single_answer_bytes: single_answer_bytes.max(self.server.max_answer_bytes),
             max_write_bytes: write_bytes.min(usual.max_write_bytes as u64) as usize,
             ..usual
         }
@@ -183,6 +185,12 @@ mod tests {
         let Config { server, log_engine, state_engine, .. } = fitted(file, 64, 256 << 10).config;
         assert_eq!((server.grpc_threads, state_engine.block_cache_bytes), (2, 2 << 30));
         assert_eq!((state_engine.max_memtable_bytes, log_engine.max_memtable_bytes), (0, 100 * MIB));
+    }
+
+    #[test]
+    fn one_answer_takes_half_of_the_budget_at_most() {
+        let most = |file| fitted(file, 2, 256).config.kv_config().max_single_answer_bytes >> 20;
+        assert_eq!([most(""), most("server.max-answer-bytes = '150MiB'")], [96, 150]);
     }
 
     #[test]

@@ -22,14 +22,16 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(super) struct Answers {
     max_bytes: usize,
+    /// The bound for an answer that is alone.
+    max_single_bytes: usize,
     bytes: AtomicUsize,
     /// What waits for its client.
     unsent: Mutex<Vec<Arc<Unsent>>>,
 }
 
 impl Answers {
-    pub(super) fn new(max_bytes: usize) -> Arc<Self> {
-        Arc::new(Self { max_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
+    pub(super) fn new(max_bytes: usize, max_single_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { max_bytes, max_single_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
     }
 
     /// An empty reservation for one answer.
@@ -67,10 +69,17 @@ impl Reservation {
 }
 
 impl MemoryBudget for Reservation {
-    /// An answer that is alone always fits. Others begin while half of the budget is free, so that those that have begun can
+    /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those that have begun can
     /// be read to their end.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let (answers, own) = (&self.answers, self.bytes.load(Ordering::Relaxed));
+        if own + bytes > answers.max_single_bytes {
+            let reason = format!(
+                "the answer would take more than {} bytes of memory: ask for fewer pairs, or raise server.memory-usage-limit",
+                answers.max_single_bytes
+            );
+            return Err(RequestError::Invalid { reason });
+        }
         let most = if own == 0 { answers.max_bytes / 2 } else { answers.max_bytes };
         // The counts guard no memory of their own, so that their order among threads does not matter.
         let fits = |held: usize| (held <= own || held + bytes <= most).then_some(held + bytes);
@@ -152,7 +161,7 @@ mod tests {
 
     #[test]
     fn one_bound_holds_for_all_answers() {
-        let answers = Answers::new(100);
+        let answers = Answers::new(100, 1000);
         let (first, second) = (answers.reserve(), answers.reserve());
         first.take(40).unwrap();
         second.take(10).unwrap();
@@ -165,13 +174,14 @@ mod tests {
         // Alone it may take more.
         second.take(500).unwrap();
         assert!(answers.reserve().take(1).is_err());
+        assert!(matches!(second.take(401), Err(RequestError::Invalid { .. })), "a repeat would not help");
         drop(second);
         assert_eq!(answers.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn a_message_leaves_in_pieces_and_then_makes_room() {
-        let answers = Answers::new(100);
+        let answers = Answers::new(100, 1000);
         let reservation = answers.reserve();
         reservation.take(80).unwrap();
         let message = Bytes::from(vec![7; PIECE_BYTES + 1]);
@@ -186,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_client_that_stopped_reading_makes_way() {
-        let answers = Answers::new(100);
+        let answers = Answers::new(100, 1000);
         let reservation = answers.reserve();
         reservation.take(80).unwrap();
         let mut sending = answers.send(Bytes::from(vec![7; PIECE_BYTES + 1]), vec![reservation]);

@@ -13,6 +13,8 @@ pub struct KvConfig {
     pub max_message_bytes: usize,
     /// Most bytes of large answers that wait for their clients, unless one is alone.
     pub max_answer_bytes: usize,
+    /// Most memory of one answer. A larger answer gets a final error.
+    pub max_single_answer_bytes: usize,
 }
 
 impl Default for KvConfig {
@@ -23,6 +25,7 @@ impl Default for KvConfig {
             max_unsent_answers: 4096,
             max_message_bytes: 1 << 30,
             max_answer_bytes: 256 << 20,
+            max_single_answer_bytes: 16 << 30,
         }
     }
 }

@@ -51,7 +51,7 @@ impl Evaluator {
             config,
             metrics,
             admission: Arc::new(Admission::new(&config)),
-            answers: Answers::new(config.max_answer_bytes),
+            answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
             transactions,
         }

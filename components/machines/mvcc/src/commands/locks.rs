@@ -17,7 +17,7 @@ use super::progress::Progress;
 use crate::changes::Changes;
 use crate::chores::Outcome;
 use crate::context::{Context, Evaluated, Stop};
-use crate::errors::lock_info;
+use crate::errors::{lock_bytes, lock_info};
 use crate::key;
 use crate::record::{Kind, Lock};
 use crate::versions::plain;
@@ -74,7 +74,7 @@ pub(super) fn scan(
             && !(lock.kind == Kind::Pessimistic && planted!("scan-lock-skips-pessimistic"))
         {
             let info = lock_info(&plain(row)?, &lock);
-            context.turn.take_room(prost::Message::encoded_len(&info))?;
+            context.turn.take_room(lock_bytes(&info))?;
             locks.push(info);
         }
         Ok(request.limit == 0 || locks.len() < request.limit as usize)

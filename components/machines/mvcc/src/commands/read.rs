@@ -107,7 +107,8 @@ impl<'a> Reader<'a> {
 
 /// The pair for a key that is locked. Takes room for the pair.
 pub(super) fn blocked(context: Context<'_>, error: Box<KeyError>) -> Result<KvPair, Stop> {
-    context.turn.take_room(prost::Message::encoded_len(&*error))?;
+    let details = error.locked.as_deref().map_or_else(|| prost::Message::encoded_len(&*error), errors::lock_bytes);
+    context.turn.take_room(size_of::<KeyError>() + details)?;
     Ok(KvPair { error: Some(error), ..KvPair::default() })
 }
 

@@ -20,8 +20,9 @@ use crate::record::Lock;
 use crate::versions::{Version, first_data, parts, pass, pass_back, plain};
 use crate::{errors, key};
 
-/// Most locks in one chunk.
+/// Most locks in one chunk, and most bytes of them.
 const CHUNK_LOCKS: usize = 4096;
+const CHUNK_LOCK_BYTES: usize = 1 << 20;
 
 /// A range that no key lies in.
 const NO_ROWS: KeyRange = KeyRange { start: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
@@ -97,12 +98,13 @@ fn read_chunk(
 
     let mut cursor = versions.cursor(ColumnFamily::Lock, covered)?;
     direction.start(&mut cursor)?;
-    let mut count = 0;
+    let (mut count, mut bytes) = (0, 0);
     while let Some((row, value)) = cursor.entry() {
         let row = Bytes::copy_from_slice(row);
         chunk.rows.entry(row.clone()).or_default().1 = Some(Lock::decode(value)?);
         count += 1;
-        if count >= CHUNK_LOCKS {
+        bytes += row.len() + value.len();
+        if count >= CHUNK_LOCKS || bytes >= CHUNK_LOCK_BYTES {
             let (covered, rest) = direction.cut(range, &row);
             chunk.rows.retain(|row, _| covered.contains(row));
             chunk.rest = rest;
