@@ -73,8 +73,13 @@ pub(crate) enum Entry {
     /// A put or a delete.
     Data(Record),
     /// A version of the kind `Lock`.
-    Lock { start_ts: Timestamp, last_change: Option<Timestamp> },
-    Rollback { last_change: Option<Timestamp> },
+    Lock {
+        start_ts: Timestamp,
+        last_change: Option<Timestamp>,
+    },
+    Rollback {
+        last_change: Option<Timestamp>,
+    },
 }
 
 impl Entry {
@@ -85,7 +90,9 @@ impl Entry {
             Self::Lock { start_ts, last_change } => {
                 Record { kind: Kind::Lock, start_ts, value: last_change.map(bytes) }.encode()
             }
-            Self::Rollback { last_change } => [&[VERSION], &*last_change.map(bytes).unwrap_or_default()].concat().into(),
+            Self::Rollback { last_change } => {
+                [&[VERSION], &*last_change.map(bytes).unwrap_or_default()].concat().into()
+            }
         }
     }
 

@@ -213,6 +213,14 @@ fn the_locks_of_dead_clients_go_at_full_speed() {
 }
 
 #[test]
+fn pessimistic_locks_wait_only_for_the_first_dead_lock() {
+    let mut world = abandoned(20, 20);
+    let (txn, began) = (world.begin(Protocol::OnePhase), world.client.host().now());
+    (0..20).for_each(|number| assert_eq!(world.run(txn.get_for_update(numbered(number))), Ok(None)));
+    assert!(world.client.host().now().since(began) < 2 * SECOND);
+}
+
+#[test]
 fn a_scan_waits_only_for_a_live_lock_before_its_last_pair() {
     let mut world = abandoned(100, 100);
     leave_locks(&mut world, &["zz".into()], 60_000);

@@ -150,7 +150,10 @@ fn no_timestamp_from_the_future_hides_an_answered_commit() {
         |_, prewrite, for_update_ts| PrewriteRequest { for_update_ts, ..prewrite },
         |_, prewrite, min_commit_ts| PrewriteRequest { min_commit_ts, ..prewrite },
         |world, prewrite, current_ts| {
-            call(world, CheckTxnStatusRequest { primary_key: "b".into(), lock_ts: 1, current_ts, ..Default::default() });
+            call(
+                world,
+                CheckTxnStatusRequest { primary_key: "b".into(), lock_ts: 1, current_ts, ..Default::default() },
+            );
             prewrite
         },
         |world, prewrite, min_commit_ts| {
@@ -185,7 +188,8 @@ fn a_second_phase_in_the_future_is_told_when_the_oracle_has_reached_it() {
         let commit = CommitRequest { keys: vec!["a".into()], start_version, commit_version, ..Default::default() };
         if is_asked_by_another {
             world.serve("a", commit);
-            let status = CheckTxnStatusRequest { primary_key: "a".into(), lock_ts: start_version, ..Default::default() };
+            let status =
+                CheckTxnStatusRequest { primary_key: "a".into(), lock_ts: start_version, ..Default::default() };
             call(&mut world, status);
         } else {
             call(&mut world, commit);

@@ -17,6 +17,8 @@ const MAX_AGE: Duration = Duration::from_secs(3600);
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The least time between two requests for a held lock. A store with a full queue answers without a wait.
 const MIN_ROUND: Duration = Duration::from_millis(10);
+/// In the protocol, zero means the store's own time to wait.
+const NO_WAIT: i64 = -1;
 
 /// The names that all locks of a transaction carry.
 #[derive(Clone)]
@@ -25,6 +27,8 @@ pub struct Owner {
     pub primary: Bytes,
     pub start_ts: Timestamp,
     pub ttl: Duration,
+    /// Whether the last lock in the way belonged to no running transaction. The next one may be dead too, so no request waits for it.
+    pub has_met_dead_lock: bool,
 }
 
 impl Owner {
@@ -68,9 +72,14 @@ impl Owner {
     /// Takes a pessimistic lock. Returns the key's newest value, and the timestamp at which that value was read.
     ///
     /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
-    pub async fn lock(&self, key: &Bytes, mut for_update_ts: Timestamp) -> Result<(Option<Bytes>, Timestamp), Error> {
+    pub async fn lock(
+        &mut self,
+        key: &Bytes,
+        mut for_update_ts: Timestamp,
+    ) -> Result<(Option<Bytes>, Timestamp), Error> {
         let (host, patience) = (self.cluster.host(), self.cluster.patience());
         loop {
+            let wait = (patience.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
             let request = PessimisticLockRequest {
                 mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }],
                 primary_lock: self.primary.clone(),
@@ -78,7 +87,7 @@ impl Owner {
                 lock_ttl: self.ttl_ms(),
                 for_update_ts: for_update_ts.get(),
                 is_first_lock: *key == self.primary,
-                wait_timeout: (patience.left() / 2).clamp(MIN_ROUND, MAX_WAIT).as_millis() as i64,
+                wait_timeout: if self.has_met_dead_lock { NO_WAIT } else { wait.as_millis() as i64 },
                 return_values: true,
                 ..Default::default()
             };
@@ -91,7 +100,8 @@ impl Owner {
             let failure = match Error::lock_in(error) {
                 Ok(lock) => {
                     let failure = Error::locked(&lock);
-                    if !resolve(&self.cluster, vec![lock], Timestamp::ZERO).await?.is_empty() {
+                    self.has_met_dead_lock = resolve(&self.cluster, vec![lock], Timestamp::ZERO).await?.is_empty();
+                    if !self.has_met_dead_lock {
                         host.executor().sleep_until(sent + MIN_ROUND).await;
                     }
                     failure

@@ -88,7 +88,8 @@ impl Shared {
                     keys.iter().zip(&own).filter(|(_, own)| own.is_none()).map(|(key, _)| key.clone()).collect();
                 let snapshot = self.snapshot().await?;
                 let found = snapshot.read_all(others.clone()).await?;
-                let is_noted = self.note(&snapshot, |buffer| others.into_iter().for_each(|key| buffer.note_key(key)))?;
+                let is_noted =
+                    self.note(&snapshot, |buffer| others.into_iter().for_each(|key| buffer.note_key(key)))?;
                 if is_noted {
                     let values = keys.iter().zip(own).map(|(key, own)| own.unwrap_or_else(|| found.get(key).cloned()));
                     return Ok(values.collect());
@@ -137,7 +138,7 @@ impl Shared {
             let (_turn, start_ts) = (self.locking.lock().await, self.start().await?);
             self.with_open(|open| open.check_locks())??;
             if !self.with_open(|open| open.buffer.is_locked(&key))? {
-                let (owner, for_update_ts) = self.with_open(|open| {
+                let (mut owner, for_update_ts) = self.with_open(|open| {
                     let owner = self.owner(key.clone(), start_ts);
                     let first = Locks { owner, for_update_ts: start_ts, pending: None, heartbeats: None };
                     let locks = open.locks.get_or_insert(first);
@@ -185,7 +186,7 @@ impl Shared {
     }
 
     fn owner(&self, primary: Bytes, start_ts: Timestamp) -> Owner {
-        Owner { cluster: self.cluster.clone(), primary, start_ts, ttl: self.options.ttl() }
+        Owner { cluster: self.cluster.clone(), primary, start_ts, ttl: self.options.ttl(), has_met_dead_lock: false }
     }
 
     /// Ends an open transaction. Its locks go at once: after a deadlock, other transactions wait for them.

@@ -29,8 +29,7 @@ async fn validate_batch(cluster: &Cluster, ranges: &[KeyRange], from: Timestamp,
     };
     let mut rest = Some(KeyRange::new(ranges[0].start.clone(), ranges[ranges.len() - 1].end.clone()));
     while let Some(span) = rest {
-        let (response, beyond) =
-            cluster.call_range::<ValidateRequest>(&span, Direction::Forward, &request).await?;
+        let (response, beyond) = cluster.call_range::<ValidateRequest>(&span, Direction::Forward, &request).await?;
         if let Some(error) = response.error {
             return Err(Error::of_key(error));
         }

@@ -48,7 +48,10 @@ fn steps(region: &mut Region, request: Request) -> usize {
     mvcc.declare(&memory, &request, &mut progress);
     let step = mvcc.evaluate(&memory, &request, &mut progress, &turn).unwrap();
     assert!(matches!(step, Step::Answer(_) | Step::Write(_, Some(_))), "{step:?}");
-    let left = |turn: &Turn<'_>| (0..).take_while(|_| !turn.is_slice_over()).map(|_: usize| turn.get(ColumnFamily::Lock, b"")).count();
+    // A turn shows only when its steps are spent.
+    let left = |turn: &Turn<'_>| {
+        std::iter::from_fn(|| (!turn.is_slice_over()).then(|| turn.get(ColumnFamily::Lock, b"").unwrap())).count()
+    };
     left(&Turn::new(&descriptor, &*data, &FirstSlice)) - left(&turn)
 }
 
@@ -80,7 +83,9 @@ fn locks_rollbacks_and_versions_do_not_slow_the_reads_of_their_key() {
     ];
     for version in [5, 60, NOW] {
         requests.push(GetRequest { key: bytes("k"), version, ..Default::default() }.into());
-        requests.extend([false, true].map(|reverse| ScanRequest { version, limit: 9, reverse, ..Default::default() }.into()));
+        requests.extend(
+            [false, true].map(|reverse| ScanRequest { version, limit: 9, reverse, ..Default::default() }.into()),
+        );
     }
     for (number, record) in records.into_iter().enumerate() {
         let mut region = Region::new();
