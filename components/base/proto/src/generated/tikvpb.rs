@@ -14,7 +14,7 @@ pub mod batch_commands_request {
     pub struct Request {
         #[prost(
             oneof = "request::Cmd",
-            tags = "1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 33, 34, 39, 255"
+            tags = "1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 33, 34, 39, 255, 5, 22, 35, 36, 37, 38, 40"
         )]
         pub cmd: ::core::option::Option<request::Cmd>,
     }
@@ -80,10 +80,22 @@ pub mod batch_commands_request {
             RawCoprocessor(super::super::super::kvrpcpb::RawCoprocessorRequest),
             #[prost(message, tag = "39")]
             GetHealthFeedback(super::super::super::kvrpcpb::GetHealthFeedbackRequest),
-            /// Not here, read as an unset command: 5 Import, 22 Coprocessor, 35 FlashbackToVersion, 36
-            /// PrepareFlashbackToVersion, 37 Flush, 38 BufferBatchGet, 40 BroadcastTxnStatus.
             #[prost(message, tag = "255")]
             Empty(super::super::BatchCommandsEmptyRequest),
+            #[prost(message, tag = "5")]
+            Import(super::super::UnreadRequest),
+            #[prost(message, tag = "22")]
+            Coprocessor(super::super::UnreadRequest),
+            #[prost(message, tag = "35")]
+            FlashbackToVersion(super::super::UnreadRequest),
+            #[prost(message, tag = "36")]
+            PrepareFlashbackToVersion(super::super::UnreadRequest),
+            #[prost(message, tag = "37")]
+            Flush(super::super::UnreadRequest),
+            #[prost(message, tag = "38")]
+            BufferBatchGet(super::super::UnreadRequest),
+            #[prost(message, tag = "40")]
+            BroadcastTxnStatus(super::super::UnreadRequest),
         }
     }
 }
@@ -106,7 +118,7 @@ pub mod batch_commands_response {
     pub struct Response {
         #[prost(
             oneof = "response::Cmd",
-            tags = "1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 33, 34, 39, 255"
+            tags = "1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 26, 33, 34, 39, 255, 5, 22, 35, 36, 37, 38, 40"
         )]
         pub cmd: ::core::option::Option<response::Cmd>,
     }
@@ -172,10 +184,22 @@ pub mod batch_commands_response {
             RawCoprocessor(super::super::super::kvrpcpb::RawCoprocessorResponse),
             #[prost(message, tag = "39")]
             GetHealthFeedback(super::super::super::kvrpcpb::GetHealthFeedbackResponse),
-            /// Not here, read as an unset command: 5 Import, 22 Coprocessor, 35 FlashbackToVersion, 36
-            /// PrepareFlashbackToVersion, 37 Flush, 38 BufferBatchGet, 40 BroadcastTxnStatus.
             #[prost(message, tag = "255")]
             Empty(super::super::BatchCommandsEmptyResponse),
+            #[prost(message, tag = "5")]
+            Import(super::super::TextRefusal),
+            #[prost(message, tag = "22")]
+            Coprocessor(super::super::CoprocessorRefusal),
+            #[prost(message, tag = "35")]
+            FlashbackToVersion(super::super::TextRefusal),
+            #[prost(message, tag = "36")]
+            PrepareFlashbackToVersion(super::super::TextRefusal),
+            #[prost(message, tag = "37")]
+            Flush(super::super::KeyRefusal),
+            #[prost(message, tag = "38")]
+            BufferBatchGet(super::super::KeyRefusal),
+            #[prost(message, tag = "40")]
+            BroadcastTxnStatus(super::super::BroadcastTxnStatusResponse),
         }
     }
 }
@@ -191,6 +215,34 @@ pub struct BatchCommandsEmptyResponse {
     #[prost(uint64, tag = "1")]
     pub test_id: u64,
 }
+/// Stands for each request of which no field is read.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnreadRequest {}
+/// The refusals stand for TiKV's answers that have their error in this field.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TextRefusal {
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+}
+/// The answer to Flush has a list of errors, and reads this field as a list of one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyRefusal {
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<super::kvrpcpb::KeyError>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CoprocessorRefusal {
+    #[prost(string, tag = "4")]
+    pub other_error: ::prost::alloc::string::String,
+}
+/// For calls that name no region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreRefusal {
+    #[prost(string, tag = "1")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BroadcastTxnStatusResponse {}
 /// Generated client implementations.
 #[cfg(feature = "services")]
 pub mod tikv_client {
@@ -1038,6 +1090,365 @@ pub mod tikv_client {
                 .insert(GrpcMethod::new("tikvpb.Tikv", "GetHealthFeedback"));
             self.inner.unary(req, path, codec).await
         }
+        /// These calls are not served. Clients repeat a call that fails, so the refusal stands in the answer.
+        pub async fn kv_import(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvImport");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvImport"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn kv_prepare_flashback_to_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/KvPrepareFlashbackToVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "KvPrepareFlashbackToVersion"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn kv_flashback_to_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/KvFlashbackToVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "KvFlashbackToVersion"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn kv_flush(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/KvFlush");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "KvFlush"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn kv_buffer_batch_get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/KvBufferBatchGet",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "KvBufferBatchGet"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn coprocessor(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CoprocessorRefusal>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/Coprocessor");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "Coprocessor"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn coprocessor_stream(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::CoprocessorRefusal>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/CoprocessorStream",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "CoprocessorStream"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        pub async fn batch_coprocessor(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::TextRefusal>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/BatchCoprocessor",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "BatchCoprocessor"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        pub async fn mvcc_get_by_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/tikvpb.Tikv/MvccGetByKey");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("tikvpb.Tikv", "MvccGetByKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn mvcc_get_by_start_ts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/MvccGetByStartTs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "MvccGetByStartTs"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_lock_wait_info(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/GetLockWaitInfo",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "GetLockWaitInfo"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_lock_wait_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/GetLockWaitHistory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "GetLockWaitHistory"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn register_lock_observer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/RegisterLockObserver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "RegisterLockObserver"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn check_lock_observer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/CheckLockObserver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "CheckLockObserver"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn remove_lock_observer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/RemoveLockObserver",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "RemoveLockObserver"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn physical_scan_lock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/PhysicalScanLock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "PhysicalScanLock"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A hint for a cache that a store need not have.
+        pub async fn broadcast_txn_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BroadcastTxnStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tikvpb.Tikv/BroadcastTxnStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tikvpb.Tikv", "BroadcastTxnStatus"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Answers come in any order and grouping; responses[i] belongs to request_ids[i].
         pub async fn batch_commands(
             &mut self,
@@ -1374,6 +1785,122 @@ pub mod tikv_server {
             request: tonic::Request<super::super::kvrpcpb::GetHealthFeedbackRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::kvrpcpb::GetHealthFeedbackResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// These calls are not served. Clients repeat a call that fails, so the refusal stands in the answer.
+        async fn kv_import(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn kv_prepare_flashback_to_version(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn kv_flashback_to_version(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn kv_flush(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn kv_buffer_batch_get(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::KeyRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn coprocessor(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CoprocessorRefusal>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn coprocessor_stream(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::CoprocessorRefusal>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn batch_coprocessor(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<BoxStream<super::TextRefusal>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn mvcc_get_by_key(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn mvcc_get_by_start_ts(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn get_lock_wait_info(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn get_lock_wait_history(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::TextRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn register_lock_observer(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn check_lock_observer(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn remove_lock_observer(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        async fn physical_scan_lock(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<tonic::Response<super::StoreRefusal>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// A hint for a cache that a store need not have.
+        async fn broadcast_txn_status(
+            &self,
+            request: tonic::Request<super::UnreadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BroadcastTxnStatusResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -3008,6 +3535,747 @@ pub mod tikv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetHealthFeedbackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/KvImport" => {
+                    #[allow(non_camel_case_types)]
+                    struct KvImportSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for KvImportSvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::kv_import(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KvImportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/KvPrepareFlashbackToVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct KvPrepareFlashbackToVersionSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for KvPrepareFlashbackToVersionSvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::kv_prepare_flashback_to_version(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KvPrepareFlashbackToVersionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/KvFlashbackToVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct KvFlashbackToVersionSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for KvFlashbackToVersionSvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::kv_flashback_to_version(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KvFlashbackToVersionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/KvFlush" => {
+                    #[allow(non_camel_case_types)]
+                    struct KvFlushSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for KvFlushSvc<T> {
+                        type Response = super::KeyRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::kv_flush(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KvFlushSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/KvBufferBatchGet" => {
+                    #[allow(non_camel_case_types)]
+                    struct KvBufferBatchGetSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for KvBufferBatchGetSvc<T> {
+                        type Response = super::KeyRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::kv_buffer_batch_get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KvBufferBatchGetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/Coprocessor" => {
+                    #[allow(non_camel_case_types)]
+                    struct CoprocessorSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for CoprocessorSvc<T> {
+                        type Response = super::CoprocessorRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::coprocessor(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CoprocessorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/CoprocessorStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct CoprocessorStreamSvc<T: Tikv>(pub Arc<T>);
+                    impl<
+                        T: Tikv,
+                    > tonic::server::ServerStreamingService<super::UnreadRequest>
+                    for CoprocessorStreamSvc<T> {
+                        type Response = super::CoprocessorRefusal;
+                        type ResponseStream = BoxStream<super::CoprocessorRefusal>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::coprocessor_stream(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CoprocessorStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/BatchCoprocessor" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchCoprocessorSvc<T: Tikv>(pub Arc<T>);
+                    impl<
+                        T: Tikv,
+                    > tonic::server::ServerStreamingService<super::UnreadRequest>
+                    for BatchCoprocessorSvc<T> {
+                        type Response = super::TextRefusal;
+                        type ResponseStream = BoxStream<super::TextRefusal>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::batch_coprocessor(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchCoprocessorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/MvccGetByKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct MvccGetByKeySvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for MvccGetByKeySvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::mvcc_get_by_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MvccGetByKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/MvccGetByStartTs" => {
+                    #[allow(non_camel_case_types)]
+                    struct MvccGetByStartTsSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for MvccGetByStartTsSvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::mvcc_get_by_start_ts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MvccGetByStartTsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/GetLockWaitInfo" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetLockWaitInfoSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for GetLockWaitInfoSvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::get_lock_wait_info(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetLockWaitInfoSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/GetLockWaitHistory" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetLockWaitHistorySvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for GetLockWaitHistorySvc<T> {
+                        type Response = super::TextRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::get_lock_wait_history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetLockWaitHistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/RegisterLockObserver" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterLockObserverSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for RegisterLockObserverSvc<T> {
+                        type Response = super::StoreRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::register_lock_observer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterLockObserverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/CheckLockObserver" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckLockObserverSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for CheckLockObserverSvc<T> {
+                        type Response = super::StoreRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::check_lock_observer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckLockObserverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/RemoveLockObserver" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveLockObserverSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for RemoveLockObserverSvc<T> {
+                        type Response = super::StoreRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::remove_lock_observer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveLockObserverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/PhysicalScanLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct PhysicalScanLockSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for PhysicalScanLockSvc<T> {
+                        type Response = super::StoreRefusal;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::physical_scan_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PhysicalScanLockSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tikvpb.Tikv/BroadcastTxnStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct BroadcastTxnStatusSvc<T: Tikv>(pub Arc<T>);
+                    impl<T: Tikv> tonic::server::UnaryService<super::UnreadRequest>
+                    for BroadcastTxnStatusSvc<T> {
+                        type Response = super::BroadcastTxnStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnreadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tikv>::broadcast_txn_status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BroadcastTxnStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

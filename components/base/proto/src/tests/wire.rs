@@ -264,7 +264,7 @@ fn batch_commands() {
             number(3, 5),
         ],
     );
-    let unknown = bytes(1, &bytes(22, b"coprocessor"));
+    let unknown = bytes(1, &bytes(99, b"of a later protocol"));
     let decoded = tikvpb::BatchCommandsRequest::decode(&unknown[..]).unwrap();
     assert!(decoded.requests[0].cmd.is_none(), "a command that is not known is unset, and skipped");
 }

@@ -26,6 +26,7 @@ use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::{
     BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse,
+    BroadcastTxnStatusResponse,
 };
 use tonic::Status;
 
@@ -36,6 +37,7 @@ use super::outgoing::Reservations;
 use super::plan::{RawRequest, RawResponse};
 use super::service::HealthFeedbacks;
 use super::transactions::messages;
+use super::unserved;
 use crate::read_only::allows_command;
 
 /// Most answers in one message.
@@ -132,7 +134,7 @@ impl<S> BatchStream<S> {
     fn begin(&mut self, id: u64, command: Option<Command>) -> Result<(), WrongCluster> {
         self.in_flight += 1;
         let Some(command) = command else {
-            // A command that this build does not know. Clients take the empty answer for an error.
+            // A command that this build does not know. client-go takes the empty answer for an error, and panics at one of another kind.
             self.unserved(id, None);
             return Ok(());
         };
@@ -142,6 +144,10 @@ impl<S> BatchStream<S> {
                 self.evaluate(id, $request, refused, |response| Some(Reply::$reply(response)))
             };
         }
+        let refuse = |reply| {
+            self.unserved(id, Some(reply));
+            Ok(())
+        };
         match command {
             Command::RawGet(request) => evaluate!(request, RawGet),
             Command::RawBatchGet(request) => evaluate!(request, RawBatchGet),
@@ -161,10 +167,17 @@ impl<S> BatchStream<S> {
                 self.delayed.push(Box::pin(async move { (id, Some(delayed(request).await)) }));
                 Ok(())
             }
-            Command::Gc(_) => {
-                self.unserved(id, Some(Reply::Gc(messages::no_gc())));
+            Command::BroadcastTxnStatus(_) => {
+                self.answer(id, Some(Reply::BroadcastTxnStatus(BroadcastTxnStatusResponse {})));
                 Ok(())
             }
+            Command::Gc(_) => refuse(Reply::Gc(unserved::gc())),
+            Command::Import(_) => refuse(Reply::Import(unserved::import())),
+            Command::Coprocessor(_) => refuse(Reply::Coprocessor(unserved::coprocessor())),
+            Command::FlashbackToVersion(_) => refuse(Reply::FlashbackToVersion(unserved::flashback())),
+            Command::PrepareFlashbackToVersion(_) => refuse(Reply::PrepareFlashbackToVersion(unserved::flashback())),
+            Command::Flush(_) => refuse(Reply::Flush(unserved::pipelining())),
+            Command::BufferBatchGet(_) => refuse(Reply::BufferBatchGet(unserved::pipelining())),
             other => {
                 let (request, inbox) = (messages::request(other), Arc::clone(&self.inbox));
                 let request = request.expect("all other commands belong to transactions");

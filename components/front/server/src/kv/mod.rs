@@ -12,7 +12,7 @@
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`, `export`, `transactions`; then `intake`, `answers` with
+//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`, `export`, `transactions`, `unserved`; then `intake`, `answers` with
 //! `outgoing`, `forward`.
 
 mod admission;
@@ -35,6 +35,7 @@ mod scan;
 mod service;
 mod split;
 mod transactions;
+mod unserved;
 mod write;
 
 pub use config::KvConfig;

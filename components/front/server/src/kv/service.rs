@@ -7,10 +7,14 @@ use std::time::Duration;
 
 use net::ReadOnly;
 use observe::ServerMetrics;
+use observe::metrics::server::RequestType;
 use proto::backup::exports_server::ExportsServer;
 use proto::kvrpcpb::*;
 use proto::tikvpb::tikv_server::{Tikv, TikvServer};
-use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use proto::tikvpb::{
+    BatchCommandsRequest, BatchCommandsResponse, BroadcastTxnStatusResponse, CoprocessorRefusal, KeyRefusal,
+    StoreRefusal, TextRefusal, UnreadRequest,
+};
 use proto::txn::layers_server::LayersServer;
 use store::StoreHandle;
 use tokio::sync::oneshot;
@@ -25,8 +29,8 @@ use super::header::WrongCluster;
 use super::intake::Intake;
 use super::outgoing::{Reservations, with_reservations};
 use super::plan::RawRequest;
-use super::transactions::{LayersService, Transactions, destroy_range, messages};
-use super::{KvConfig, deadline, split};
+use super::transactions::{LayersService, Transactions, destroy_range};
+use super::{KvConfig, deadline, split, unserved};
 use crate::moves::Splits;
 
 /// Serves `tikvpb.Tikv` for one store.
@@ -139,10 +143,16 @@ impl HealthFeedbacks {
     }
 }
 
+/// A stream of one answer.
+fn once<T: Send + 'static>(answer: T) -> BoxStream<T> {
+    Box::pin(futures::stream::iter([Ok(answer)]))
+}
+
 macro_rules! tikv {
     (
         raw { $($served:ident($request:ident) -> $response:ident;)* }
         transactional { $($method:ident($command:ident) -> $answer:ident;)* }
+        unserved { $($call:ident($unread:ident) -> $refusal:ty = $refuse:expr;)* }
     ) => {
         #[tonic::async_trait]
         impl Tikv for TikvService {
@@ -162,8 +172,18 @@ macro_rules! tikv {
                 }
             )*
 
-            async fn kv_gc(&self, _: Request<GcRequest>) -> Result<Response<GcResponse>, Status> {
-                Ok(Response::new(messages::no_gc()))
+            $(
+                async fn $call(&self, _: Request<$unread>) -> Result<Response<$refusal>, Status> {
+                    self.evaluator.metrics.failures[RequestType::Other].inc();
+                    Ok(Response::new($refuse))
+                }
+            )*
+
+            async fn broadcast_txn_status(
+                &self,
+                _: Request<UnreadRequest>,
+            ) -> Result<Response<BroadcastTxnStatusResponse>, Status> {
+                Ok(Response::new(BroadcastTxnStatusResponse {}))
             }
 
             async fn unsafe_destroy_range(
@@ -246,5 +266,24 @@ tikv! {
         kv_scan_lock(ScanLockRequest) -> ScanLockResponse;
         kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse;
         kv_delete_range(DeleteRangeRequest) -> DeleteRangeResponse;
+    }
+    unserved {
+        kv_gc(GcRequest) -> GcResponse = unserved::gc();
+        kv_import(UnreadRequest) -> TextRefusal = unserved::import();
+        kv_prepare_flashback_to_version(UnreadRequest) -> TextRefusal = unserved::flashback();
+        kv_flashback_to_version(UnreadRequest) -> TextRefusal = unserved::flashback();
+        kv_flush(UnreadRequest) -> KeyRefusal = unserved::pipelining();
+        kv_buffer_batch_get(UnreadRequest) -> KeyRefusal = unserved::pipelining();
+        coprocessor(UnreadRequest) -> CoprocessorRefusal = unserved::coprocessor();
+        coprocessor_stream(UnreadRequest) -> BoxStream<CoprocessorRefusal> = once(unserved::coprocessor());
+        batch_coprocessor(UnreadRequest) -> BoxStream<TextRefusal> = once(unserved::batch_coprocessor());
+        mvcc_get_by_key(UnreadRequest) -> TextRefusal = unserved::versions();
+        mvcc_get_by_start_ts(UnreadRequest) -> TextRefusal = unserved::versions();
+        get_lock_wait_info(UnreadRequest) -> TextRefusal = unserved::lock_waits();
+        get_lock_wait_history(UnreadRequest) -> TextRefusal = unserved::lock_waits();
+        register_lock_observer(UnreadRequest) -> StoreRefusal = unserved::lock_observer();
+        check_lock_observer(UnreadRequest) -> StoreRefusal = unserved::lock_observer();
+        remove_lock_observer(UnreadRequest) -> StoreRefusal = unserved::lock_observer();
+        physical_scan_lock(UnreadRequest) -> StoreRefusal = unserved::lock_observer();
     }
 }

@@ -5,7 +5,7 @@ use coordinator::View;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::kv_server::Kv;
-use proto::etcdserverpb::{KeyValue, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse};
+use proto::etcdserverpb::{KeyValue, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse, Unread};
 use proto::keyspacepb::keyspace_server::Keyspace;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState, LoadKeyspaceRequest, LoadKeyspaceResponse};
 use proto::meta_storagepb::meta_storage_server::MetaStorage;
@@ -26,6 +26,9 @@ const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
 /// There is one revision of everything: clients that compare revisions never see one go back.
 const REVISION: i64 = 1;
+
+const NO_ETCD: &str = "this is Raftyard, which answers only the reads of etcd that TiKV's clients need: \
+    write keys with a client of TiKV, or with `raftyard ctl put`";
 
 /// Keyspaces by name.
 pub(super) struct KeyspaceService(pub(super) Bridge);
@@ -112,6 +115,18 @@ impl Kv for EtcdService {
         // As in etcd, what was never set is not there.
         let kvs: Vec<KeyValue> = (asked && safe_point > 0).then(|| key_value(safe_point)).into_iter().collect();
         Ok(Response::new(RangeResponse { header: Some(header), count: kvs.len() as i64, kvs, more: false }))
+    }
+
+    async fn put(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+        Err(Status::unimplemented(NO_ETCD))
+    }
+
+    async fn delete_range(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+        Err(Status::unimplemented(NO_ETCD))
+    }
+
+    async fn txn(&self, _: Request<Unread>) -> Result<Response<Unread>, Status> {
+        Err(Status::unimplemented(NO_ETCD))
     }
 }
 

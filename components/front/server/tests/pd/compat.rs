@@ -2,7 +2,7 @@
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{MemberListRequest, RangeRequest};
+use proto::etcdserverpb::{MemberListRequest, RangeRequest, Unread};
 use proto::grpc::health::v1::HealthCheckRequest;
 use proto::grpc::health::v1::health_check_response::ServingStatus;
 use proto::grpc::health::v1::health_client::HealthClient;
@@ -89,4 +89,11 @@ async fn without_a_leader_they_are_unavailable() {
         soon(KeyspaceClient::new(channel).load_keyspace(LoadKeyspaceRequest::default())).await.unwrap_err().code(),
     ];
     assert_eq!(codes, [Code::Unavailable; 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_to_etcd_is_refused_with_a_reason() {
+    let port = Port::start().await;
+    let refusal = soon(KvClient::new(port.channel().await).put(Unread {})).await.unwrap_err();
+    assert!(refusal.code() == Code::Unimplemented && refusal.message().contains("Raftyard"), "{refusal}");
 }

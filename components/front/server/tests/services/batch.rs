@@ -10,7 +10,7 @@ use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::{
-    BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse,
+    BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse, UnreadRequest,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -240,6 +240,33 @@ async fn what_is_not_served_is_said_without_harm_to_the_stream() {
     let Some(Reply::RawGet(get)) = &answers[&5] else { panic!("{answers:?}") };
     assert_eq!(kind(&get.region_error), "epoch_not_match");
     assert_eq!(answers[&6], Some(Reply::RawPut(RawPutResponse::default())));
+}
+
+#[tokio::test]
+async fn commands_of_tikv_that_are_not_served_get_an_error_of_their_kind_also_as_calls() {
+    let store = TestStore::start(&[]).await;
+    let (mut stream, mut client) = (Stream::open(&store).await, store.client().await);
+    macro_rules! assert_refused {
+        ($($kind:ident, $call:ident, $word:literal;)*) => {$(
+            let answer = client.$call(UnreadRequest {}).await.unwrap().into_inner();
+            assert!(format!("{answer:?}").contains($word), "{answer:?}");
+            stream.send(vec![(1, Some(Command::$kind(UnreadRequest {})))]).await;
+            assert_eq!(stream.answers(1).await[&1], Some(Reply::$kind(answer)));
+        )*};
+    }
+    assert_refused! {
+        Import, kv_import, "KvImport is not served";
+        Coprocessor, coprocessor, "coprocessor is not served";
+        FlashbackToVersion, kv_flashback_to_version, "flashback is not served";
+        PrepareFlashbackToVersion, kv_prepare_flashback_to_version, "flashback is not served";
+        Flush, kv_flush, "pipelined transactions are not served";
+        BufferBatchGet, kv_buffer_batch_get, "pipelined transactions are not served";
+    }
+    stream.send(vec![(2, Some(Command::BroadcastTxnStatus(UnreadRequest {})))]).await;
+    assert!(matches!(stream.answers(1).await[&2], Some(Reply::BroadcastTxnStatus(_))));
+    let mut parts = client.coprocessor_stream(UnreadRequest {}).await.unwrap().into_inner();
+    assert!(parts.message().await.unwrap().unwrap().other_error.contains("not served"));
+    assert_eq!(parts.message().await.unwrap(), None);
 }
 
 #[tokio::test]

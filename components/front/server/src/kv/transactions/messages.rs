@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mvcc::{Answer, Request};
 use observe::metrics::server::RequestType;
 use proto::convert::Refusal;
-use proto::kvrpcpb::{self, Context, GcResponse, KeyError, Mutation};
+use proto::kvrpcpb::{self, Context, KeyError, Mutation};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 
@@ -79,12 +79,6 @@ fn list(abort: String) -> Vec<KeyError> {
     vec![KeyError { abort, ..KeyError::default() }]
 }
 
-/// The answer to `KvGC`.
-pub(in crate::kv) fn no_gc() -> GcResponse {
-    let text = "KvGC is not served: advance the GC safe point at the coordinator, and the stores delete old versions";
-    GcResponse { region_error: None, error: one(text.to_owned()) }
-}
-
 /// How many bytes of keys and values a request wants to write.
 pub(super) fn write_bytes(request: &Request) -> usize {
     let pairs = |mutations: &[Mutation]| mutations.iter().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
@@ -100,7 +94,7 @@ pub(super) fn write_bytes(request: &Request) -> usize {
     }
 }
 
-/// Whether the answer may hold values or many locks, and so needs a reservation.
+/// Whether the answer may hold values, many locks or a large one, and so needs a reservation.
 pub(super) fn may_answer_much(request: &Request) -> bool {
     matches!(
         request,
@@ -108,6 +102,7 @@ pub(super) fn may_answer_much(request: &Request) -> bool {
             | Request::BatchGet(_)
             | Request::Scan(_)
             | Request::ScanLock(_)
+            | Request::CheckTxnStatus(_)
             | Request::CheckSecondaryLocks(_)
             | Request::PessimisticLock(_)
     )
