@@ -179,7 +179,7 @@ fn oversized_everything() {
             pairs: (0..count).map(|number| pair(number, bytes)).collect(),
             ..Default::default()
         };
-        assert_refused!(&cluster, raw_batch_put, batch(MAX_BATCH_OPERATIONS + 1, 1), "batch of 65537 operations");
+        assert_refused!(&cluster, raw_batch_put, batch(MAX_BATCH_OPERATIONS + 1, 1), "batch of 524289 operations");
         assert_refused!(&cluster, raw_batch_put, batch(4, MAX_VALUE_BYTES), "larger than the bound");
         let scan = RawScanRequest { start_key: key(1), limit: MAX_SCAN_PAIRS + 1, ..Default::default() };
         assert_refused!(&cluster, raw_scan, scan, "scan of 10241 pairs");

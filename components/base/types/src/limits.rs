@@ -13,8 +13,8 @@ pub const MAX_APPEND_BYTES: usize = (32 << 20) - 1024;
 /// Largest value, in bytes: an entry has space for it beside a short key.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - 1024;
 
-/// Most operations in one batch.
-pub const MAX_BATCH_OPERATIONS: usize = 64 << 10;
+/// Most operations in one batch. Some of TiKV's clients send all keys of a region at once, so usually the entry is full earlier.
+pub const MAX_BATCH_OPERATIONS: usize = 512 << 10;
 
 /// Most guards of one batch. Each costs every replica a read, while other writes wait.
 pub const MAX_BATCH_GUARDS: usize = 1024;

@@ -123,6 +123,8 @@ async fn oversized_writes_are_refused_with_a_reason() {
     };
     assert!(put_all(Vec::new()).await.error.contains("no operation"));
     let pair = |value| KvPair { key: b("k"), value, ..Default::default() };
+    // Python's client sends all pairs of a region at once.
+    assert_eq!(put_all(vec![pair(b("")); 100_000]).await, RawBatchPutResponse::default());
     assert!(put_all(vec![pair(b("")); MAX_BATCH_OPERATIONS + 1]).await.error.contains("split it"));
     for pairs in [2, 12] {
         let refused = put_all(vec![pair(large(5 << 20)); pairs]).await;
