@@ -38,6 +38,32 @@ fn transactions_in_every_style() {
     });
 }
 
+/// This client names all keys in the primary lock of an async commit, and locks or rolls back all keys of a region at once.
+#[test]
+fn large_transactions() {
+    run(async {
+        let cluster = Cluster::start(ClusterShape { stores: 1, ..ClusterShape::default().transactional() }).await;
+        let config = cluster.tikv_config().with_timeout(Duration::from_secs(30));
+        let client = Client(TransactionClient::new_with_config(cluster.endpoints(), config).await.unwrap());
+        let keys: Vec<String> = (0..25_000).map(|number| format!("{number:043}")).collect();
+
+        let mut locker = client.begin(pessimistic()).await;
+        locker.lock_keys(keys.clone()).await.unwrap();
+        locker.rollback().await.unwrap();
+
+        let mut undone = client.begin(optimistic()).await;
+        undone.lock_keys(keys.clone()).await.unwrap();
+        undone.rollback().await.unwrap();
+
+        let pairs: Vec<(&str, &str)> = keys[..7000].iter().map(|key| (key.as_str(), "value")).collect();
+        client.write(optimistic().use_async_commit(), &pairs).await.unwrap();
+        until("the last key is committed", async || client.get(&keys[6999]).await.map_err(|error| error.to_string()))
+            .await
+            .expect("the key has a value");
+        cluster.assert_no_panic();
+    });
+}
+
 #[test]
 fn old_versions_go_but_those_of_a_long_reader() {
     run(async {

@@ -14,6 +14,20 @@ pub enum Mutation {
     DeleteRange(ColumnFamily, KeyRange),
 }
 
+impl Mutation {
+    /// The most bytes that the change takes in an entry of the log. See [`Turn::max_batch_bytes`](crate::Turn::max_batch_bytes).
+    pub fn bytes(&self) -> usize {
+        /// The tags and lengths around the keys and the value.
+        const FRAME_BYTES: usize = 24;
+        FRAME_BYTES
+            + match self {
+                Self::Put(_, key, value) => key.len() + value.len(),
+                Self::Delete(_, key) => key.len(),
+                Self::DeleteRange(_, range) => range.start.len() + range.end.len(),
+            }
+    }
+}
+
 /// Changes that are applied together, in their order, or not at all. A batch must fit into one entry of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use engine::memory::MemDisk;
 use engine::{StateBatch, StateEngine};
 use parking_lot::Mutex;
+use types::limits::MAX_ENTRY_BYTES;
 use types::{Instant, RegionDescriptor, RequestError, Responder, Term};
 
 use crate::batch::{Mutation, WriteBatch};
@@ -23,6 +24,9 @@ pub struct Sandbox<L: Layer> {
     state: Arc<dyn StateEngine>,
     now: AtomicU64,
     waiting: Mutex<Vec<Task<L>>>,
+    max_entry_bytes: usize,
+    /// How many more batches are applied.
+    batches_left: AtomicU64,
 }
 
 struct Task<L: Layer> {
@@ -46,6 +50,7 @@ struct Slice<'a> {
     is_background: bool,
     is_long: bool,
     due: &'a Arc<Due>,
+    max_entry_bytes: usize,
 }
 
 impl Caller for Slice<'_> {
@@ -68,6 +73,10 @@ impl Caller for Slice<'_> {
     fn take_room(&self, _: usize) -> Result<(), RequestError> {
         Ok(())
     }
+
+    fn max_entry_bytes(&self) -> usize {
+        self.max_entry_bytes
+    }
 }
 
 impl<L: Layer> Sandbox<L> {
@@ -79,7 +88,26 @@ impl<L: Layer> Sandbox<L> {
     /// A region on the [data](Self::state) of another sandbox: its neighbour, or its next tenure.
     pub fn on(layer: L, region: RegionDescriptor, state: Arc<dyn StateEngine>) -> Self {
         let memory = layer.begin(&region, Term(1));
-        Self { layer, region, memory, state, now: AtomicU64::new(0), waiting: Mutex::default() }
+        Self {
+            layer,
+            region,
+            memory,
+            state,
+            now: AtomicU64::new(0),
+            waiting: Mutex::default(),
+            max_entry_bytes: MAX_ENTRY_BYTES,
+            batches_left: AtomicU64::new(u64::MAX),
+        }
+    }
+
+    /// Tells the layer of another size of the largest entry.
+    pub fn set_max_entry_bytes(&mut self, bytes: usize) {
+        self.max_entry_bytes = bytes;
+    }
+
+    /// Lets the leader die after so many more batches: each later write is lost, and its request is `Undetermined`.
+    pub fn die_after(&self, batches: u64) {
+        self.batches_left.store(batches, Ordering::SeqCst);
     }
 
     /// The layer.
@@ -142,14 +170,20 @@ impl<L: Layer> Sandbox<L> {
         let claim = Claim::from(self.layer.declare(&self.memory, &task.request, &mut task.progress));
         claim.check_rows(&self.region)?;
         let (data, now) = (self.state.snapshot(), Instant(self.now.load(Ordering::SeqCst)));
-        let mut slice = Slice { now, is_background: task.is_background, is_long: false, due: &task.due };
+        let mut slice = Slice {
+            now,
+            is_background: task.is_background,
+            is_long: false,
+            due: &task.due,
+            max_entry_bytes: self.max_entry_bytes,
+        };
         loop {
             let turn = Turn::new(&self.region, &*data, &slice);
             match self.layer.evaluate(&self.memory, &task.request, &mut task.progress, &turn)? {
                 Step::More => slice.is_long = true,
                 Step::Write(mut batch, answer) => {
                     claim.check_batch(&mut batch, &self.region, L::row)?;
-                    self.apply(&batch);
+                    self.apply(&batch)?;
                     return Ok(Step::Write(batch, answer));
                 }
                 step => return Ok(step),
@@ -157,7 +191,10 @@ impl<L: Layer> Sandbox<L> {
         }
     }
 
-    fn apply(&self, batch: &WriteBatch) {
+    fn apply(&self, batch: &WriteBatch) -> Result<(), RequestError> {
+        let count = |left: u64| left.checked_sub((!batch.is_empty()).into());
+        let counted = self.batches_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count);
+        counted.map_err(|_| RequestError::Undetermined { reason: "the leader has died" })?;
         let mut changes = StateBatch::default();
         for mutation in batch.mutations.iter().cloned() {
             match mutation {
@@ -167,5 +204,6 @@ impl<L: Layer> Sandbox<L> {
             }
         }
         self.state.write(&changes).expect("the engine in memory takes every write");
+        Ok(())
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::{EngineError, IterRange, StateIterator, StateRead};
 use types::codec::DecodeError;
+use types::limits::MAX_ENTRY_BYTES;
 use types::reserved::is_reserved;
 use types::{ColumnFamily, Instant, RegionDescriptor, RequestError};
 
@@ -15,6 +16,8 @@ const QUICK_STEPS: usize = 1024;
 const LONG_STEPS: usize = 16 << 10;
 /// So many bytes of an answer count as one step.
 const STEP_BYTES: usize = 1024;
+/// The most bytes of an entry of the log beside the changes of its batch.
+const ENTRY_FRAME_BYTES: usize = 64;
 
 /// Why an evaluation ended without an answer.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +89,10 @@ pub trait Caller {
     /// # Errors
     /// When the answer gets too large.
     fn take_room(&self, bytes: usize) -> Result<(), RequestError>;
+    /// The largest entry of the region's log.
+    fn max_entry_bytes(&self) -> usize {
+        MAX_ENTRY_BYTES
+    }
 }
 
 /// One evaluation's view of its region.
@@ -149,6 +156,11 @@ impl<'a> Turn<'a> {
     /// Whether this turn has read its share. A long read then notes its position, and returns [`Step::More`](crate::Step::More).
     pub fn is_slice_over(&self) -> bool {
         self.steps.get() >= if self.is_long() { LONG_STEPS } else { QUICK_STEPS }
+    }
+
+    /// A batch fits into one entry if the [bytes](crate::Mutation::bytes) of its changes are at most so many. This follows a setting.
+    pub fn max_batch_bytes(&self) -> usize {
+        self.caller.max_entry_bytes().saturating_sub(ENTRY_FRAME_BYTES)
     }
 
     /// Ends this request's wait.

@@ -1,8 +1,9 @@
 //! The changes of one command, as one batch. Each way to end a lock is written here once.
 
 use bytes::Bytes;
-use layer::{Step, WriteBatch};
+use layer::{Mutation, Step, WriteBatch};
 use observe::metrics::txn::CommitMode;
+use types::limits::MAX_BATCH_OPERATIONS;
 use types::{ColumnFamily, Growth, Timestamp, planted};
 
 use crate::chores::Outcome;
@@ -16,15 +17,51 @@ pub(crate) struct Changes<'a> {
     batch: WriteBatch,
     unlocked: Vec<Bytes>,
     commit: Option<CommitMode>,
+    /// What [`add`](Self::add) has counted.
+    bytes: usize,
+    is_full: bool,
 }
 
 impl<'a> Changes<'a> {
     pub(crate) fn new(context: Context<'a>, growth: Growth) -> Self {
-        Self { context, batch: WriteBatch::marked(growth), unlocked: Vec::new(), commit: None }
+        Self {
+            context,
+            batch: WriteBatch::marked(growth),
+            unlocked: Vec::new(),
+            commit: None,
+            bytes: 0,
+            is_full: false,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.batch.is_empty()
+    }
+
+    /// Whether a row has found no space, so that another batch must follow.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Makes the changes of one row. Makes none if they [fill](Self::is_full) the entry, or if it is full (T25). The first row is always
+    /// taken: the store refuses it if it is too large.
+    pub(crate) fn add(&mut self, change: impl FnOnce(&mut Self)) {
+        if self.is_full {
+            return;
+        }
+        let mutations_before = self.batch.mutations.len();
+        let unlocked_before = self.unlocked.len();
+        let commit_before = self.commit;
+        change(self);
+        self.bytes += self.batch.mutations[mutations_before..].iter().map(Mutation::bytes).sum::<usize>();
+        let fits =
+            self.bytes <= self.context.turn.max_batch_bytes() && self.batch.mutations.len() <= MAX_BATCH_OPERATIONS;
+        self.is_full = !fits && mutations_before > 0;
+        if self.is_full {
+            self.batch.mutations.truncate(mutations_before);
+            self.unlocked.truncate(unlocked_before);
+            self.commit = commit_before;
+        }
     }
 
     pub(crate) fn put_lock(&mut self, row: &Bytes, lock: &Lock) {

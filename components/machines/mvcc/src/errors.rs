@@ -8,7 +8,10 @@ use types::range::HexKey;
 
 use crate::record::{Kind, Lock};
 
-/// A lock as clients see it.
+/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks.
+const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
+
+/// A lock as clients see it. A long list of secondary keys is left out: clients take that list from `CheckTxnStatus`.
 pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     let lock_type = match lock.kind {
         Kind::Put => Op::Put,
@@ -16,6 +19,7 @@ pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
         Kind::Lock => Op::Lock,
         Kind::Pessimistic => Op::PessimisticLock,
     };
+    let is_listed = lock.secondaries.iter().map(Bytes::len).sum::<usize>() <= MAX_LISTED_SECONDARY_BYTES;
     LockInfo {
         primary_lock: lock.primary.clone(),
         lock_version: lock.start_ts.0,
@@ -26,7 +30,7 @@ pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
         lock_for_update_ts: lock.for_update_ts.0,
         use_async_commit: lock.is_async,
         min_commit_ts: lock.min_commit_ts.0,
-        secondaries: lock.secondaries.clone(),
+        secondaries: if is_listed { lock.secondaries.clone() } else { Vec::new() },
         ..LockInfo::default()
     }
 }

@@ -3,13 +3,14 @@
 //! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start timestamp. A *prewrite*
 //! puts a lock with the new value on each key, and each lock names the transaction's *primary* key. The commit of the primary's lock
 //! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
-//! *one-phase commit* one request writes the versions at once. `docs/design/transactions.md` has the rules T9 to T24.
+//! *one-phase commit* one request writes the versions at once. `docs/design/transactions.md` has the rules T9 to T26.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
 //! - A commit timestamp that this layer computes is above each timestamp at which the key was read without that version (T9, T10).
 //! - Every request may be repeated, and may arrive late.
-//! - A request that answers with an error about a key writes nothing for the transaction that asked.
+//! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is served in several
+//!   batches, and an earlier one is written (T25).
 //!
 //! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues [`Chore`]s.
 //!

@@ -11,13 +11,17 @@ use crate::message::Request;
 pub const MAX_KEY_BYTES: usize = 8 << 10;
 /// The largest value. An entry of the log has space for it beside the longest key and its lock.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - (128 << 10);
-/// Most keys in one request that writes. A rollback makes three changes for each, and must fit into one entry.
-pub const MAX_KEYS_PER_WRITE: usize = 20_000;
-/// Most bytes of these keys together, for the same reason.
-const MAX_KEY_BYTES_PER_WRITE: usize = 3 << 19;
+/// Most keys in a prewrite, a commit or a request for pessimistic locks. These latch and read all of their keys at once. client-java
+/// sends 32,768 keys. client-rust locks all keys of a region at once, and TiKV takes as many as fit into one entry.
+pub const MAX_KEYS_PER_WRITE: usize = 256 << 10;
+/// Most keys in a request that is served part by part (T25). client-rust rolls all keys of a region back at once.
+const MAX_KEYS_IN_PARTS: usize = 4 << 20;
+/// Most bytes of the copies of the primary key in the locks of one request.
+const MAX_PRIMARY_COPY_BYTES: usize = 128 << 20;
 
-/// Most bytes of the other keys in the primary's lock of an async commit. Each reader that meets the lock gets them.
-const MAX_SECONDARY_BYTES: usize = 256 << 10;
+/// Most bytes of the other keys in the primary's lock of an async commit. client-rust names all keys of its transaction, and cannot
+/// fall back to two phases. So the lock may be as large as a value.
+const MAX_SECONDARY_BYTES: usize = MAX_VALUE_BYTES;
 
 /// Checks what can be checked without the data. The error is a text for the client.
 pub(crate) fn check(request: &Request) -> Result<(), String> {
@@ -51,7 +55,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
         Request::Commit(commit) => {
             check_start(commit.start_version, commit.is_txn_file)?;
             check_commit(commit.start_version, commit.commit_version)?;
-            check_written(commit.keys.iter())
+            check_keys(commit.keys.iter(), MAX_KEYS_PER_WRITE)
         }
         Request::ResolveLock(resolve) => {
             require(!resolve.is_txn_file, NO_FILES)?;
@@ -63,15 +67,17 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
             statuses
                 .filter(|(_, commit_ts)| *commit_ts != 0)
                 .try_for_each(|(start_ts, commit_ts)| check_commit(start_ts, commit_ts))?;
-            check_written(resolve.keys.iter())
+            check_keys(resolve.keys.iter(), MAX_KEYS_IN_PARTS)
         }
         Request::BatchRollback(rollback) => {
-            check_start(rollback.start_version, rollback.is_txn_file).and_then(|()| check_written(rollback.keys.iter()))
+            check_start(rollback.start_version, rollback.is_txn_file)?;
+            check_keys(rollback.keys.iter(), MAX_KEYS_IN_PARTS)
         }
         Request::CheckSecondaryLocks(check) => {
-            check_start(check.start_version, false).and_then(|()| check_written(check.keys.iter()))
+            check_start(check.start_version, false)?;
+            check_keys(check.keys.iter(), MAX_KEYS_IN_PARTS)
         }
-        Request::PessimisticRollback(rollback) => check_written(rollback.keys.iter()),
+        Request::PessimisticRollback(rollback) => check_keys(rollback.keys.iter(), MAX_KEYS_IN_PARTS),
         Request::Cleanup(cleanup) => check_start(cleanup.start_version, false).and_then(|()| check_key(&cleanup.key)),
         Request::HeartBeat(beat) => {
             check_start(beat.start_version, beat.is_txn_file).and_then(|()| check_key(&beat.primary_lock))
@@ -121,11 +127,9 @@ fn check_key(key: &[u8]) -> Result<(), String> {
     check_size("bytes of a key", key.len(), MAX_KEY_BYTES, "use shorter keys")
 }
 
-fn check_written<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes>) -> Result<(), String> {
-    const REMEDY: &str = "send the keys in smaller batches";
-    check_size("keys in one request", keys.len(), MAX_KEYS_PER_WRITE, REMEDY)?;
-    let bytes = keys.map(|key| check_key(key).map(|()| key.len())).sum::<Result<usize, _>>()?;
-    check_size("bytes of keys in one request", bytes, MAX_KEY_BYTES_PER_WRITE, REMEDY)
+fn check_keys<'a>(mut keys: impl ExactSizeIterator<Item = &'a Bytes>, most: usize) -> Result<(), String> {
+    check_size("keys in one request", keys.len(), most, "send the keys in smaller batches")?;
+    keys.try_for_each(|key| check_key(key))
 }
 
 /// Each lock has a copy of the primary key.
@@ -133,13 +137,13 @@ fn check_locks(mutations: &[Mutation], primary: &[u8]) -> Result<(), String> {
     check_size(
         "bytes of locks in one request",
         mutations.len() * primary.len(),
-        MAX_ENTRY_BYTES,
+        MAX_PRIMARY_COPY_BYTES,
         "use a shorter primary key",
     )
 }
 
 fn check_mutations(mutations: &[Mutation], is_served: impl Fn(Op) -> bool) -> Result<(), String> {
-    check_written(mutations.iter().map(|mutation| &mutation.key))?;
+    check_keys(mutations.iter().map(|mutation| &mutation.key), MAX_KEYS_PER_WRITE)?;
     mutations.iter().try_for_each(|mutation| match Op::try_from(mutation.op) {
         Ok(op) if is_served(op) => {
             check_size("bytes of a value", mutation.value.len(), MAX_VALUE_BYTES, "divide the value among several keys")

@@ -240,7 +240,9 @@ impl Holding {
             return self.release(layers).task.finish(layers, Err(late));
         }
         let Running { task, tenure, sleeper } = &mut self.running;
-        let slice = Slice { now, is_background: task.is_background, is_long, answer: &task.answer, sleeper };
+        let max_entry_bytes = layers.env.config.region.max_entry_bytes as usize;
+        let slice =
+            Slice { now, is_background: task.is_background, is_long, answer: &task.answer, sleeper, max_entry_bytes };
         match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
             Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
             Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
@@ -383,6 +385,7 @@ struct Slice<'a> {
     is_long: bool,
     answer: &'a AnswerSize,
     sleeper: &'a OnceCell<Arc<Sleeper<Running>>>,
+    max_entry_bytes: usize,
 }
 
 impl Caller for Slice<'_> {
@@ -405,5 +408,9 @@ impl Caller for Slice<'_> {
     fn take_room(&self, bytes: usize) -> Result<(), RequestError> {
         self.answer.keys.update(|keys| keys + 1);
         self.answer.room.borrow_mut().take(bytes)
+    }
+
+    fn max_entry_bytes(&self) -> usize {
+        self.max_entry_bytes
     }
 }

@@ -117,6 +117,13 @@ impl TestStore {
         Self::open(ClusterKind::TXN, split_keys, kv, StoreConfig::default()).await
     }
 
+    /// A store of transactions with the smallest entries that the setting allows.
+    pub async fn with_small_entries() -> Self {
+        let mut config = StoreConfig::default();
+        config.region.max_entry_bytes = 1 << 10;
+        Self::open(ClusterKind::TXN, &[], KvConfig::default(), config).await
+    }
+
     /// A store whose reads all pass the raft poller.
     pub async fn without_leases() -> Self {
         let mut config = StoreConfig::default();

@@ -206,11 +206,52 @@ async fn limits_are_final_and_named() {
         let answer = test.client.kv_prewrite(request).await.unwrap().into_inner();
         assert!(answer.errors[0].abort.contains(&limit.to_string()), "{:?}", answer.errors[0].abort);
     }
-    let mut large = test.prewrite("k", vec![0; 5 << 20]);
+    let mut large = PrewriteRequest { try_one_pc: true, ..test.prewrite("k", vec![0; 5 << 20]) };
     large.mutations.push(Mutation { key: b("l"), ..large.mutations[0].clone() });
     let answer = test.client.kv_prewrite(large).await.unwrap().into_inner();
     assert_eq!(kind(&answer.region_error), "raft_entry_too_large", "{answer:?}");
     assert!(answer.region_error.unwrap().message.contains(&types::limits::MAX_ENTRY_BYTES.to_string()));
+}
+
+#[tokio::test]
+async fn requests_above_the_largest_entry_are_served_in_several() {
+    let store = TestStore::with_small_entries().await;
+    let mut test = Test { client: store.client().await, store };
+    let keys: Vec<Bytes> = (0..200).map(|number| b(&format!("k{number}"))).collect();
+    let mutations: Vec<_> = keys
+        .iter()
+        .map(|key| Mutation { key: key.clone(), value: key.repeat(70).into(), ..Default::default() })
+        .collect();
+    for commits in [false, true] {
+        let prewrite = PrewriteRequest { mutations: mutations.clone(), ..test.prewrite("k199", "") };
+        assert_eq!(test.client.kv_prewrite(prewrite.clone()).await.unwrap().into_inner(), PrewriteResponse::default());
+        if commits {
+            let commit = CommitRequest { keys: keys.clone(), ..test.commit(&prewrite) };
+            let answer = test.client.kv_commit(commit).await.unwrap().into_inner();
+            assert_eq!((answer.region_error, answer.error), (None, None));
+        } else {
+            let PrewriteRequest { context, start_version, .. } = prewrite;
+            let rollback = BatchRollbackRequest { context, start_version, keys: keys.clone(), ..Default::default() };
+            let answer = test.client.kv_batch_rollback(rollback).await.unwrap().into_inner();
+            assert_eq!(answer, BatchRollbackResponse::default());
+        }
+        for key in ["k0", "k100", "k198"] {
+            assert_eq!(test.value(key).await, commits.then(|| b(&key.repeat(70))));
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_resolver_finishes_a_large_async_commit() {
+    let mut test = Test::start(&[]).await;
+    let secondaries: Vec<Bytes> = (0..7000).map(|number| b(&format!("k{number:042}"))).collect();
+    let mut prewrite = PrewriteRequest { use_async_commit: true, ..test.prewrite("k", "v") };
+    prewrite.mutations.extend(secondaries.iter().map(|key| Mutation { key: key.clone(), ..Default::default() }));
+    let PrewriteRequest { context, start_version, .. } = prewrite.clone();
+    let locked = test.client.kv_prewrite(PrewriteRequest { secondaries, ..prewrite }).await.unwrap().into_inner();
+    assert!(locked.min_commit_ts > start_version, "{locked:?}");
+    let cleanup = CleanupRequest { context, key: b("k"), start_version, current_ts: 0 };
+    assert_eq!(test.client.kv_cleanup(cleanup).await.unwrap().into_inner().commit_version, locked.min_commit_ts);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use layer::Access;
 use proto::kvrpcpb::{Assertion, Op, ScanRequest};
 use types::{KeyRange, Timestamp, planted};
 
-use super::progress::Progress;
+use super::progress::{PART_ROWS, Progress};
 use crate::key;
 use crate::message::Request;
 use crate::tenure::Memory;
@@ -34,6 +34,9 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progres
     }
     if progress.rows.is_empty() {
         progress.rows = rows(request);
+        if begins_with_a_part(request) && progress.rows.len() > PART_ROWS {
+            progress.later = progress.rows.split_off(PART_ROWS).into();
+        }
     }
     let rows = progress.rows.clone();
     match request {
@@ -77,6 +80,12 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progres
         Request::DeleteRange(delete) if !delete.notify_only => Access::Region,
         Request::DeleteRange(_) | Request::Detect(_) | Request::Waits(_) => NOTHING,
     }
+}
+
+/// Whether a request need not see all of its keys before its first write (T25).
+fn begins_with_a_part(request: &Request) -> bool {
+    use Request::{BatchRollback, CheckSecondaryLocks, PessimisticRollback, ResolveLock};
+    matches!(request, BatchRollback(_) | CheckSecondaryLocks(_) | PessimisticRollback(_) | ResolveLock(_))
 }
 
 /// The rows of the keys that a request names.

@@ -1,6 +1,6 @@
 //! How a client ends its transaction: commit and rollback. The primary key decides (T14).
 
-use bytes::Bytes;
+use layer::Step;
 use proto::kvrpcpb::{
     BatchRollbackRequest, BatchRollbackResponse, CleanupRequest, CleanupResponse, CommitRequest, CommitResponse,
     CommitTsExpired, KeyError,
@@ -11,21 +11,36 @@ use super::progress::Progress;
 use crate::changes::Changes;
 use crate::chores::{Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
-use crate::errors;
 use crate::record::{Kind, Lock};
+use crate::versions::plain;
+use crate::{errors, key};
 
-pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Bytes]) -> Evaluated<CommitResponse> {
+/// Checks all keys before its first batch, which has the primary key (T25).
+pub(super) fn commit(
+    context: Context<'_>,
+    request: &CommitRequest,
+    progress: &mut Progress,
+) -> Evaluated<CommitResponse> {
     let (start_ts, commit_ts) = (Timestamp(request.start_version), Timestamp(request.commit_version));
     let (versions, mut changes) = (context.versions(), Changes::new(context, Growth::Ends));
-    for (key, row) in request.keys.iter().zip(rows) {
+    let mut left = Vec::new();
+    for (at, row) in progress.rows.iter().enumerate() {
         match versions.own_lock(row, start_ts)? {
             // A reader at or above this timestamp has passed the lock.
             Some(lock) if lock.kind != Kind::Pessimistic && commit_ts < lock.min_commit_ts => {
                 let (start_ts, attempted_commit_ts, min_commit_ts) = (start_ts.0, commit_ts.0, lock.min_commit_ts.0);
-                let expired = CommitTsExpired { start_ts, attempted_commit_ts, key: key.clone(), min_commit_ts };
+                let expired = CommitTsExpired { start_ts, attempted_commit_ts, key: plain(row)?, min_commit_ts };
                 return Err(KeyError { commit_ts_expired: Some(expired), ..KeyError::default() }.into());
             }
-            Some(lock) => changes.commit(row, &lock, commit_ts),
+            Some(lock) => {
+                changes.add(|changes| changes.commit(row, &lock, commit_ts));
+                if changes.is_full() && is_primary(row, &lock) && !progress.is_primary_first {
+                    progress.rows.swap(0, at);
+                    progress.is_primary_first = true;
+                    return Ok(Step::Again);
+                }
+                left.extend(changes.is_full().then(|| row.clone()));
+            }
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
                 Some(Outcome::RolledBack) | None => {
@@ -38,13 +53,18 @@ pub(super) fn commit(context: Context<'_>, request: &CommitRequest, rows: &[Byte
                     return Err(if is_old {
                         context.too_old(start_ts, safe_point)
                     } else {
-                        errors::lock_not_found(key, start_ts).into()
+                        errors::lock_not_found(&plain(row)?, start_ts).into()
                     });
                 }
             },
         }
     }
-    Ok(changes.answer(CommitResponse { commit_version: commit_ts.0, ..CommitResponse::default() }))
+    let response = CommitResponse { commit_version: commit_ts.0, ..CommitResponse::default() };
+    Ok(progress.write_part(changes, left, Some(response)))
+}
+
+fn is_primary(row: &[u8], lock: &Lock) -> bool {
+    lock.kind != Kind::Pessimistic && key::encode(&lock.primary) == row
 }
 
 /// Some clients roll back after a commit with an unknown outcome. So a prewritten secondary goes only with its primary, or after it.
@@ -54,36 +74,51 @@ pub(super) fn roll_back(
     progress: &mut Progress,
 ) -> Evaluated<BatchRollbackResponse> {
     let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
-    let (mut locked, mut untouched) = (Vec::new(), Vec::new());
+    // A row without a lock is still untouched.
+    let mut open = Vec::new();
     for row in &progress.rows {
         match versions.own_lock(row, start_ts)? {
-            Some(lock) => locked.push((row, Lock { secondaries: Vec::new(), ..lock })),
+            Some(lock) => open.push((row, Some(Lock { secondaries: Vec::new(), ..lock }))),
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(commit_ts)) => {
                     return Err(errors::already_committed(start_ts, commit_ts).into());
                 }
                 Some(Outcome::RolledBack) => {}
-                None => untouched.push(row),
+                None => open.push((row, None)),
             },
         }
     }
-    let prewritten = locked.iter().map(|(_, lock)| lock).find(|lock| lock.kind != Kind::Pessimistic);
-    let outcome =
-        match prewritten.filter(|lock| !request.keys.contains(&lock.primary) && !planted!("rollback-skips-primary")) {
-            Some(lock) => context.resolved(&mut progress.resolving, question(lock, Goal::RollBack))?,
-            None => Outcome::RolledBack,
-        };
     let mut changes = Changes::new(context, Growth::Frees);
-    locked.iter().for_each(|(row, lock)| changes.resolve(row, lock, outcome));
-    let error = match outcome {
-        Outcome::Committed(commit_ts) => Some(Box::new(errors::already_committed(start_ts, commit_ts))),
-        Outcome::RolledBack => {
-            // A prewrite may still be on its way.
-            untouched.iter().for_each(|row| changes.forbid(row, start_ts));
-            None
+    let prewritten = open.iter().filter_map(|(_, lock)| lock.as_ref()).find(|lock| lock.kind != Kind::Pessimistic);
+    if let Some(lock) = prewritten.filter(|_| !progress.is_rolled_back && !planted!("rollback-skips-primary")) {
+        let primary = key::encode(&lock.primary);
+        let outcome = if progress.rows.contains(&primary) {
+            // The leader may die after the first batch (T25).
+            open.sort_by_key(|(row, _)| **row != primary);
+            Outcome::RolledBack
+        } else {
+            context.resolved(&mut progress.resolving, question(lock, Goal::RollBack))?
+        };
+        if let Outcome::Committed(commit_ts) = outcome {
+            // Locks that find no space stay for their readers.
+            for (row, lock) in open.iter().filter_map(|(row, lock)| Some((row, lock.as_ref()?))) {
+                changes.add(|changes| changes.commit(row, lock, commit_ts));
+            }
+            let error = Some(Box::new(errors::already_committed(start_ts, commit_ts)));
+            return Ok(changes.answer(BatchRollbackResponse { error, ..BatchRollbackResponse::default() }));
         }
-    };
-    Ok(changes.answer(BatchRollbackResponse { error, ..BatchRollbackResponse::default() }))
+        progress.is_rolled_back = true;
+    }
+    let mut left = Vec::new();
+    for (row, lock) in open {
+        changes.add(|changes| match &lock {
+            Some(lock) => changes.roll_back(row, lock),
+            // A prewrite may still be on its way.
+            None => changes.forbid(row, start_ts),
+        });
+        left.extend(changes.is_full().then(|| row.clone()));
+    }
+    Ok(progress.write_part(changes, left, Some(BatchRollbackResponse::default())))
 }
 
 /// The status check of old clients: rolls an expired lock back, and tells the commit timestamp of a committed transaction.

@@ -149,12 +149,15 @@ fn end_locks<'a, Plan, R: Default>(
         return Ok(if progress.rows.is_empty() { Step::Answer(R::default()) } else { Step::Again });
     }
     let mut changes = Changes::new(context, Growth::Ends);
-    for row in std::mem::take(&mut progress.rows) {
-        if let Some(lock) = context.versions().lock(&row)?
+    let mut left = Vec::new();
+    for row in &progress.rows {
+        if let Some(lock) = context.versions().lock(row)?
             && let Some(plan) = choose(&lock)
         {
-            end(&mut changes, &row, &lock, plan);
+            changes.add(|changes| end(changes, row, &lock, plan));
+            left.extend(changes.is_full().then(|| row.clone()));
         }
     }
-    Ok(changes.write((has_keys || progress.is_exhausted).then(R::default)))
+    let answer = (has_keys || progress.is_exhausted).then(R::default);
+    Ok(progress.write_part(changes, left, answer))
 }

@@ -42,7 +42,10 @@ impl Layer for Mvcc {
     }
 
     fn declare(&self, memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
-        progress.refusal = limits::check(request).err();
+        // A request with rows has passed the check.
+        if progress.rows.is_empty() {
+            progress.refusal = limits::check(request).err();
+        }
         if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) }
     }
 
@@ -81,7 +84,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut Progress) ->
         Request::Scan(request) => scan::scan(context, request, progress)?.map(Answer::Scan),
         Request::Validate(request) => scan::validate(context, request, progress)?.map(Answer::Validate),
         Request::Prewrite(request) => prewrite::prewrite(context, request, progress)?.map(Answer::Prewrite),
-        Request::Commit(request) => commit::commit(context, request, rows)?.map(Answer::Commit),
+        Request::Commit(request) => commit::commit(context, request, progress)?.map(Answer::Commit),
         Request::BatchRollback(request) => commit::roll_back(context, request, progress)?.map(Answer::BatchRollback),
         Request::Cleanup(request) => commit::clean_up(context, request, progress)?.map(Answer::Cleanup),
         Request::HeartBeat(request) => status::heartbeat(context, request, &rows[0])?.map(Answer::HeartBeat),
@@ -89,7 +92,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut Progress) ->
             status::check_primary(context, request, &rows[0])?.map(Answer::CheckTxnStatus)
         }
         Request::CheckSecondaryLocks(request) => {
-            status::check_secondaries(context, request, rows)?.map(Answer::CheckSecondaryLocks)
+            status::check_secondaries(context, request, progress)?.map(Answer::CheckSecondaryLocks)
         }
         Request::ResolveLock(request) => locks::resolve(context, request, progress)?.map(Answer::ResolveLock),
         Request::ScanLock(request) => locks::scan(context, request, progress)?.map(Answer::ScanLock),

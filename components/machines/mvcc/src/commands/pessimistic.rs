@@ -1,4 +1,5 @@
-//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are locked, or none.
+//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are checked before any is
+//! locked.
 
 use std::time::Duration;
 
@@ -85,7 +86,8 @@ pub(super) fn lock(
         ended.map_or(Ok(()), Err)?;
     }
 
-    let (mut changes, mut response) = (Changes::new(context, Growth::Frees), PessimisticLockResponse::default());
+    let mut changes = Changes::new(context, Growth::Frees);
+    let mut found = Vec::new();
     for (index, (mutation, row)) in request.mutations.iter().zip(rows).enumerate() {
         let held = match versions.lock(row)? {
             Some(lock) if lock.start_ts != start_ts => {
@@ -98,10 +100,18 @@ pub(super) fn lock(
             }
             held => held,
         };
-        lock_key(context, request, mutation, row, held, &mut changes, &mut response)?;
+        found.push(lock_key(context, request, mutation, row, held, &mut changes)?);
     }
     if !changes.is_empty() {
         context.check_new_lock(start_ts)?;
+    }
+    if changes.is_full() {
+        // The request goes on like its own repeat (T25).
+        return Ok(changes.write(None));
+    }
+    let mut response = PessimisticLockResponse::default();
+    for (row, found) in rows.iter().zip(found) {
+        tell(context, request, row, found, &mut response)?;
     }
     Ok(changes.answer(response))
 }
@@ -115,7 +125,15 @@ fn patience(request: &PessimisticLockRequest) -> Duration {
     }
 }
 
-/// Locks a key that no other transaction holds, and adds the key's part to the answer.
+/// What a request has found at a key that it may lock.
+struct Found {
+    /// The present value, if the request needs it.
+    present: Option<Version>,
+    /// The timestamp of a version above the request's, which only a forced request accepts.
+    newer: Option<Timestamp>,
+}
+
+/// Locks a key that no other transaction holds.
 fn lock_key(
     context: Context<'_>,
     request: &PessimisticLockRequest,
@@ -123,8 +141,7 @@ fn lock_key(
     row: &Bytes,
     held: Option<Lock>,
     changes: &mut Changes<'_>,
-    response: &mut PessimisticLockResponse,
-) -> Result<(), Stop> {
+) -> Result<Found, Stop> {
     let (key, start_ts, versions) = (&mutation.key, Timestamp(request.start_version), context.versions());
     let ended = |how| errors::abort(format!("transaction {start_ts} cannot lock key {}: {how}", HexKey(key)));
     if held.as_ref().is_some_and(|lock| lock.kind != Kind::Pessimistic) {
@@ -178,16 +195,27 @@ fn lock_key(
             secondaries: Vec::new(),
             value: None,
         };
-        changes.put_lock(row, &lock);
+        changes.add(|changes| changes.put_lock(row, &lock));
     }
+    Ok(Found { present, newer: newer.map(|newer| newer.commit_ts) })
+}
 
+/// Adds a key's part to the answer.
+fn tell(
+    context: Context<'_>,
+    request: &PessimisticLockRequest,
+    row: &Bytes,
+    Found { present, newer }: Found,
+    response: &mut PessimisticLockResponse,
+) -> Result<(), Stop> {
+    let exists = present.is_some();
     let wanted = present.filter(|_| request.return_values || newer.is_some());
-    let value = wanted.map(|version| versions.value(row, version.record)).transpose()?.unwrap_or_default();
+    let value = wanted.map(|version| context.versions().value(row, version.record)).transpose()?.unwrap_or_default();
     context.turn.take_room(value.len())?;
     if is_forced(request) {
         let kind =
             if newer.is_some() { ResultType::LockResultLockedWithConflict } else { ResultType::LockResultNormal };
-        let locked_with_conflict_ts = newer.map_or(0, |newer| newer.commit_ts.0);
+        let locked_with_conflict_ts = newer.map_or(0, Timestamp::get);
         response.results.push(PessimisticLockKeyResult {
             r#type: kind.into(),
             value,
@@ -195,7 +223,7 @@ fn lock_key(
             locked_with_conflict_ts,
             ..Default::default()
         });
-    } else if tells_value {
+    } else if request.return_values || request.check_existence {
         response.not_founds.push(!exists);
         response.values.extend(request.return_values.then_some(value));
     }

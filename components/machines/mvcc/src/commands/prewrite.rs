@@ -1,4 +1,4 @@
-//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are written, or none.
+//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are checked before any is written.
 
 use bytes::Bytes;
 use layer::Step;
@@ -126,10 +126,16 @@ pub(super) fn prewrite(
     let largest = prewritten.iter().map(|lock| lock.min_commit_ts).max();
     let answered =
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
+    // client-rust cannot resolve a lock whose primary key was never written.
+    free.sort_by_key(|(mutation, ..)| mutation.key != request.primary_lock);
     for (mutation, row, held) in free {
-        prewrite.write(&mut changes, mutation, row, held, mode, commit_ts);
+        let write = |changes: &mut Changes<'_>| prewrite.write(changes, mutation, row, held, mode, commit_ts);
+        // A one-phase commit is atomic only as one batch.
+        if mode == CommitMode::OnePhase { write(&mut changes) } else { changes.add(write) }
     }
-    Ok(changes.answer(response(mode, answered)))
+    // After a full batch the request goes on like its own repeat (T25).
+    let answer = (!changes.is_full()).then(|| response(mode, answered));
+    Ok(changes.write(answer))
 }
 
 impl Prewrite<'_> {

@@ -1,21 +1,34 @@
 //! How far a request has come in one tenure.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use futures::channel::oneshot;
+use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
 use types::{KeyRange, Timestamp};
 
 use super::pessimistic::Wait;
 use super::sweep::Sweep;
+use crate::changes::Changes;
 use crate::chores::Outcome;
+
+/// Most rows that are latched at a time by a request which may be served part by part (T25).
+pub(super) const PART_ROWS: usize = 32 << 10;
 
 /// What a request keeps between two evaluations. Each command uses a few of the fields.
 #[derive(Default)]
 pub struct Progress {
     /// Why the request is beyond the limits.
     pub(super) refusal: Option<String>,
-    /// The rows of the request's keys, in their order. For a request without keys, the rows of its next batch.
+    /// The rows of the request's keys, in their order. For a request in parts or without keys, the rows of its next batch.
     pub(super) rows: Vec<Bytes>,
+    /// The rows of the parts behind the next one.
+    pub(super) later: VecDeque<Bytes>,
+    /// Whether the primary key was moved to the front of the rows.
+    pub(super) is_primary_first: bool,
+    /// Whether the primary key has its rollback, or gets it in the present batch.
+    pub(super) is_rolled_back: bool,
     /// The rows that a search has found so far.
     pub(super) found: Vec<Bytes>,
     /// Whether the search has reached the end of the region.
@@ -32,4 +45,16 @@ pub struct Progress {
     pub(super) sweep: Option<Box<Sweep>>,
     /// For a planted bug alone.
     pub(super) early_max_ts: Option<Timestamp>,
+}
+
+impl Progress {
+    /// Writes the changes of the present part, and chooses the next one. `left` are the rows that have found no space in the batch. The
+    /// answer is given after the last part.
+    pub(super) fn write_part<R>(&mut self, changes: Changes<'_>, left: Vec<Bytes>, answer: Option<R>) -> Step<R> {
+        // Rows without space are read again. So a part is not much larger than an entry.
+        let count = (2 * (self.rows.len() - left.len())).clamp(1, PART_ROWS);
+        left.into_iter().rev().for_each(|row| self.later.push_front(row));
+        self.rows = self.later.drain(..count.min(self.later.len())).collect();
+        changes.write(answer.filter(|_| self.rows.is_empty()))
+    }
 }

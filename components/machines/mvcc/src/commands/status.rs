@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use layer::Step;
 use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, CheckTxnStatusRequest, CheckTxnStatusResponse,
-    KeyError, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
+    KeyError, LockInfo, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
 };
 use types::{Growth, Responder, Timestamp, planted};
 
+use super::progress::Progress;
 use crate::changes::Changes;
 use crate::chores::{Chore, Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
 use crate::errors::{self, lock_info};
 use crate::record::{Kind, Lock};
+use crate::versions::plain;
 
 /// The time after the expiry of an async lock in which clients may resolve the lock themselves.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ pub(super) fn check_primary(
             }
             changes.unlock(row);
         }
-        Some(lock) => return Ok(check_lock(context, request, row, lock)),
+        Some(lock) => return check_lock(context, request, row, lock),
         None => {}
     }
     let mut response = CheckTxnStatusResponse::default();
@@ -79,7 +80,7 @@ fn check_lock(
     request: &CheckTxnStatusRequest,
     row: &Bytes,
     mut lock: Lock,
-) -> Step<CheckTxnStatusResponse> {
+) -> Evaluated<CheckTxnStatusResponse> {
     let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
     let (mut changes, mut response) = (Changes::new(context, Growth::Ends), CheckTxnStatusResponse::default());
     if lock.is_async && (!request.force_sync_commit || planted!("force-sync-ignored")) {
@@ -97,7 +98,7 @@ fn check_lock(
             changes.roll_back(row, &lock);
             response.set_action(Action::TtlExpireRollback);
         }
-        return changes.answer(response);
+        return Ok(changes.answer(response));
     } else {
         // A lock that commits after the caller's timestamp does not block the caller.
         if lock.min_commit_ts != Timestamp::ZERO && caller.is_finite() && caller >= lock.min_commit_ts {
@@ -110,23 +111,27 @@ fn check_lock(
     }
     // Clients take a time of zero for a lock that is gone.
     response.lock_ttl = lock.ttl_ms.max(1);
-    response.lock_info = Some(Box::new(lock_info(&request.primary_key, &lock)));
-    changes.answer(response)
+    let secondaries = std::mem::take(&mut lock.secondaries);
+    let info = LockInfo { secondaries, ..lock_info(&request.primary_key, &lock) };
+    context.turn.take_room(prost::Message::encoded_len(&info))?;
+    response.lock_info = Some(Box::new(info));
+    Ok(changes.answer(response))
 }
 
 /// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.
 pub(super) fn check_secondaries(
     context: Context<'_>,
     request: &CheckSecondaryLocksRequest,
-    rows: &[Bytes],
+    progress: &mut Progress,
 ) -> Evaluated<CheckSecondaryLocksResponse> {
     let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
-    let (mut changes, mut locks) = (Changes::new(context, Growth::Ends), Vec::new());
-    for (key, row) in request.keys.iter().zip(rows) {
+    let mut changes = Changes::new(context, Growth::Ends);
+    let mut locks = Vec::new();
+    for row in &progress.rows {
         let mut response = CheckSecondaryLocksResponse::default();
         match versions.own_lock(row, start_ts)? {
             Some(lock) if lock.kind != Kind::Pessimistic => {
-                let info = lock_info(key, &lock);
+                let info = lock_info(&plain(row)?, &lock);
                 context.turn.take_room(prost::Message::encoded_len(&info))?;
                 locks.push(info);
                 continue;
@@ -140,5 +145,8 @@ pub(super) fn check_secondaries(
         }
         return Ok(changes.answer(response));
     }
-    Ok(Step::Answer(CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() }))
+    progress.locks.extend(locks);
+    let locks = progress.later.is_empty().then(|| std::mem::take(&mut progress.locks));
+    let response = locks.map(|locks| CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() });
+    Ok(progress.write_part(changes, Vec::new(), response))
 }

@@ -3,6 +3,7 @@
 mod formats;
 mod locking;
 mod model;
+mod parts;
 mod status;
 mod writes;
 

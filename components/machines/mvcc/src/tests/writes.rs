@@ -193,7 +193,7 @@ fn a_request_beyond_a_limit_names_the_limit() {
         (vec![put("k", &"v".repeat(MAX_VALUE_BYTES + 1))], MAX_VALUE_BYTES.to_string()),
         (many, MAX_KEYS_PER_WRITE.to_string()),
         (
-            [put(&"k".repeat(MAX_KEY_BYTES), "")].into_iter().chain(vec![put("", ""); 2000]).collect(),
+            [put(&"k".repeat(MAX_KEY_BYTES), "")].into_iter().chain(vec![put("", ""); 20_000]).collect(),
             "primary".to_owned(),
         ),
         (vec![mutation(Op::SharedLock, "k")], "SharedLock".to_owned()),
@@ -201,7 +201,7 @@ fn a_request_beyond_a_limit_names_the_limit() {
     for (mutations, word) in cases {
         assert!(region.call(prewrite(mutations, 5)).errors[0].abort.contains(&word), "{word}");
     }
-    let wide = asynchronous(prewrite(vec![put(&"k".repeat(1000), ""); 300], 5));
+    let wide = asynchronous(prewrite(vec![put(&"k".repeat(1000), ""); 9000], 5));
     assert!(region.call(wide).errors[0].abort.contains("two phases"));
     assert!(region.commit(&["k"], 5, 5).unwrap().abort.contains("not above"));
     assert_eq!(region.stored(), [0; 3]);
