@@ -5,6 +5,7 @@
 
 mod keeper;
 mod transactions;
+mod wrong_kind;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -65,8 +66,7 @@ fn every_raw_operation() {
     });
 }
 
-/// The first client has made the cluster raw. A client that cannot decode a region's borders would reach no store, and report a
-/// commit all the same.
+/// The first client has made the cluster raw, and its borders are still encoded.
 #[test]
 fn a_transaction_is_refused_in_each_of_the_first_regions() {
     run(async {

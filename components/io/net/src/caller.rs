@@ -1,8 +1,9 @@
 //! The other side of an accepted connection, as the services of gRPC see it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tonic::Extensions;
 
 /// Stands in the extensions of each request of a connection.
@@ -10,6 +11,7 @@ use tonic::Extensions;
 pub struct Caller {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) read_only: Option<ReadOnly>,
+    pub(crate) notes: Arc<Mutex<Extensions>>,
 }
 
 impl Caller {
@@ -17,6 +19,16 @@ impl Caller {
     pub fn address_in(extensions: &Extensions) -> String {
         let address = extensions.get::<Self>().and_then(|caller| caller.address);
         address.map_or_else(|| "an unknown address".to_owned(), |address| address.to_string())
+    }
+
+    /// The machine from which the connection comes.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.address.map(|address| address.ip())
+    }
+
+    /// What a service notes about the connection. All requests of the connection share one value of each type.
+    pub fn notes<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        Arc::clone(self.notes.lock().get_or_insert_default::<Arc<T>>())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -125,7 +126,7 @@ impl Connected for Connection {
     type ConnectInfo = Caller;
 
     fn connect_info(&self) -> Caller {
-        Caller { address: self.tcp().peer_addr().ok(), read_only: self.read_only() }
+        Caller { address: self.tcp().peer_addr().ok(), read_only: self.read_only(), notes: Arc::default() }
     }
 }
 

@@ -27,6 +27,7 @@ use super::bridge::Bridge;
 use super::refusal::{failure, status};
 use super::relay::{FORWARDED, Miss, Relay, not_leader};
 use super::services::MAX_REQUEST_BYTES;
+use super::wrong_kind::TRANSACTIONAL;
 
 /// Marks the answer of a server that has not begun a forwarded request.
 const DECLINED: &str = "raftyard-declined";
@@ -99,7 +100,7 @@ async fn send(mut channel: Channel, cluster: ClusterId, head: &Parts, body: Byte
     *request.version_mut() = Version::HTTP_2;
     // The guard of this port has judged a browser's headers. The leader's port has other names.
     for (name, value) in &head.headers {
-        if [CONTENT_TYPE, TE].contains(name) || name.as_str().starts_with("grpc-") {
+        if [CONTENT_TYPE, TE].contains(name) || name.as_str().starts_with("grpc-") || name == TRANSACTIONAL {
             request.headers_mut().append(name, value.clone());
         }
     }

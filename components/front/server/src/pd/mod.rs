@@ -13,7 +13,7 @@
 //! - `Tso` and `QueryRegion` give one answer for each request, in order, and end without an error when the client ends.
 //!
 //! What must never happen here: a wait on a thread of the runtime, a queue without a bound, a change of the
-//! coordinator's answers. Nothing is remembered but which heartbeat stream belongs to which store.
+//! coordinator's answers. Nothing is remembered but which heartbeat stream belongs to which store. `wrong_kind` is the one exception.
 //!
 //! Reading order: `services`, `bridge`, `refusal`, `call`, `relay` with `forward`, then the calls by subject. The conversions are in [`coordinator::convert`].
 
@@ -36,6 +36,7 @@ mod safe_points;
 mod services;
 mod stores;
 mod timestamps;
+mod wrong_kind;
 
 pub use commands::{COMMANDS_CAPACITY, CommandError, CommandStreams};
 pub use heartbeat::KEEPALIVE_INTERVAL;

@@ -17,6 +17,7 @@ use super::heartbeat::HeartbeatExchange;
 use super::refusal::status;
 use super::regions::QueryExchange;
 use super::timestamps::TimestampExchange;
+use super::wrong_kind::{LookUp, Watched};
 use super::{operators, regions, safe_points, stores, timestamps};
 
 /// Gives a client of the hosted coordinator, once the single coordinator has moved into the stores.
@@ -40,7 +41,8 @@ impl Pd for PdService {
     async fn tso(&self, requests: Request<Streaming<TsoRequest>>) -> Result<Response<BoxStream<TsoResponse>>, Status> {
         let conversation = Conversation::begin(&self.bridge, requests.metadata()).await?;
         let is_reader = ReadOnly::of(requests.extensions()).is_some();
-        Ok(self.bridge.hold(TimestampExchange { conversation, is_reader, requests: requests.into_inner() }))
+        let watched = requests.extensions().get::<Watched>().cloned();
+        Ok(self.bridge.hold(TimestampExchange { conversation, is_reader, watched, requests: requests.into_inner() }))
     }
 
     async fn query_region(
@@ -141,7 +143,8 @@ impl Pd for PdService {
     }
 
     async fn get_region(&self, request: Request<GetRegionRequest>) -> Result<Response<GetRegionResponse>, Status> {
-        self.bridge.call(CoordinatorRequest::Region, request, regions::by_key).await
+        let look_up = LookUp::new(&request.get_ref().region_key, request.metadata());
+        Ok(look_up.adapt(self.bridge.call(CoordinatorRequest::Region, request, regions::by_key).await?))
     }
 
     async fn get_prev_region(&self, request: Request<GetRegionRequest>) -> Result<Response<GetRegionResponse>, Status> {

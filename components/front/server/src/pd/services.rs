@@ -31,6 +31,7 @@ use super::layout::LayoutService;
 use super::member::Member;
 use super::pd_service::{PdService, Successor};
 use super::relay::Relay;
+use super::wrong_kind::{self, Misled};
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
@@ -113,6 +114,7 @@ impl PdServices {
             Some(_) => routes.into_axum_router().route_layer(from_fn_with_state(bridge(), forward::request)),
             None => routes.add_service(self.health().into_server()).into_axum_router(),
         };
+        let routes = routes.route_layer(from_fn_with_state(Misled::default(), wrong_kind::watch));
         let paths = http::router(bridge(), self.metrics.clone(), self.guard.clone());
         routes.merge(paths).fallback(http::unknown).into()
     }

@@ -14,6 +14,7 @@ use super::call::{check_cluster, header};
 use super::exchange::Exchange;
 use super::forward::Conversation;
 use super::refusal::{Refusal, status};
+use super::wrong_kind::Watched;
 use coordinator::convert;
 
 /// A reader gets so many timestamps at once, and waits so long for each one of a larger batch.
@@ -30,6 +31,7 @@ pub(super) struct TimestampExchange {
     pub(super) conversation: Conversation,
     /// Whether the client has a read-only certificate.
     pub(super) is_reader: bool,
+    pub(super) watched: Option<Watched>,
     pub(super) requests: Streaming<pdpb::TsoRequest>,
 }
 
@@ -58,6 +60,9 @@ impl Exchange for TimestampExchange {
 
     async fn next(&mut self) -> Result<Option<pdpb::TsoResponse>, Status> {
         let Some(request) = self.requests.message().await? else { return Ok(None) };
+        if let Some(watched) = &self.watched {
+            watched.check_timestamps(&request, self.conversation.bridge.logger())?;
+        }
         // Before the request is forwarded, which hides the certificate.
         if self.is_reader {
             pace_reader(request.count).await;

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use proto::pdpb::pd_client::PdClient as Stub;
-use proto::pdpb::{TsoRequest, TsoResponse};
+use proto::pdpb::{RequestHeader, TsoRequest, TsoResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -67,10 +67,14 @@ fn closed() -> Status {
 }
 
 impl PdClient {
+    /// Stands in the header of each question for timestamps. The coordinator tells this client from TiKV's by it (T26).
+    pub const CALLER_ID: &str = "raftyard";
+
     /// Takes `count` consecutive timestamps, and gives the last one. They are above all timestamps that were given before this call.
     pub async fn timestamps(&self, count: u32) -> Result<Timestamp, PdError> {
         let answer = self
             .call(CALL, |pd, header| {
+                let header = RequestHeader { caller_id: Self::CALLER_ID.to_owned(), ..header };
                 self.idle_streams.ask(pd, TsoRequest { header: Some(header), count, ..TsoRequest::default() })
             })
             .await?;
