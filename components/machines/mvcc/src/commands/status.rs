@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use layer::Step;
 use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, CheckTxnStatusRequest, CheckTxnStatusResponse,
-    KeyError, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
+    KeyError, LockInfo, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
 };
 use types::{Growth, Responder, Timestamp, planted};
 
+use super::progress::Progress;
 use crate::changes::Changes;
 use crate::chores::{Chore, Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
 use crate::errors::{self, lock_info};
 use crate::record::{Kind, Lock};
+use crate::versions::plain;
 
 /// The time after the expiry of an async lock in which clients may resolve the lock themselves.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
@@ -110,7 +111,10 @@ fn check_lock(
     }
     // Clients take a time of zero for a lock that is gone.
     response.lock_ttl = lock.ttl_ms.max(1);
-    response.lock_info = Some(Box::new(lock_info(&request.primary_key, &lock)));
+    let secondaries = std::mem::take(&mut lock.secondaries);
+    let info = LockInfo { secondaries, ..lock_info(&request.primary_key, &lock) };
+    context.turn.take_room(errors::lock_bytes(&info))?;
+    response.lock_info = Some(Box::new(info));
     Ok(changes.answer(response))
 }
 
@@ -118,15 +122,16 @@ fn check_lock(
 pub(super) fn check_secondaries(
     context: Context<'_>,
     request: &CheckSecondaryLocksRequest,
-    rows: &[Bytes],
+    progress: &mut Progress,
 ) -> Evaluated<CheckSecondaryLocksResponse> {
     let (start_ts, versions) = (Timestamp(request.start_version), context.versions());
-    let (mut changes, mut locks) = (Changes::new(context, Growth::Ends), Vec::new());
-    for (key, row) in request.keys.iter().zip(rows) {
+    let mut changes = Changes::new(context, Growth::Ends);
+    let mut locks = Vec::new();
+    for row in &progress.rows {
         let mut response = CheckSecondaryLocksResponse::default();
         match versions.own_lock(row, start_ts)? {
             Some(lock) if lock.kind != Kind::Pessimistic => {
-                let info = lock_info(key, &lock);
+                let info = lock_info(&plain(row)?, &lock);
                 context.turn.take_room(prost::Message::encoded_len(&info))?;
                 locks.push(info);
                 continue;
@@ -140,5 +145,8 @@ pub(super) fn check_secondaries(
         }
         return Ok(changes.answer(response));
     }
-    Ok(Step::Answer(CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() }))
+    progress.locks.extend(locks);
+    let locks = progress.later.is_empty().then(|| std::mem::take(&mut progress.locks));
+    let response = locks.map(|locks| CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() });
+    Ok(progress.write_part(changes, Vec::new(), response))
 }
