@@ -84,3 +84,29 @@ fn what_is_proposed_in_one_round_leaves_in_messages_of_bounded_size() {
     cluster.pass(1, 3);
     assert_eq!(cluster.member(3).apply_state(), cluster.member(1).apply_state(), "the follower has them all");
 }
+
+#[test]
+fn a_refusal_behind_the_answer_to_a_heartbeat_gets_an_append_that_the_follower_takes() {
+    let mut cluster = one_away();
+    let write = |cluster: &mut Cluster, key| {
+        let write = cluster.proposal(cluster.header(), key);
+        cluster.round(1, vec![write]);
+    };
+    write(&mut cluster, "lost");
+    cluster.deliver_until_quiet();
+    cluster.cut.clear();
+    (0..cluster.config.heartbeat_ticks).for_each(|_| cluster.tick(1));
+    write(&mut cluster, "refused");
+    let mut answers = Vec::new();
+    while let Some(message) = cluster.network.pop_front() {
+        if message.from.id.0 == 3 { answers.push(message) } else { cluster.deliver(message) }
+    }
+    assert_eq!(answers.iter().map(|answer| answer.raft.reject).collect::<Vec<_>>(), [false, true]);
+
+    cluster.run_round(1, answers.into_iter().map(|answer| Input::Message(Box::new(answer))).collect());
+    let append = &sent(&cluster)[0].raft;
+    assert_eq!((append.index + 1, append.entries.len()), (append.entries[0].index, 2));
+    cluster.deliver_until_quiet();
+    cluster.pass(1, 2);
+    assert_eq!(cluster.member(3).apply_state(), cluster.member(1).apply_state());
+}

@@ -236,6 +236,7 @@ fn raft_config(config: &RegionConfig, peer: Peer, apply_state: ApplyState) -> Co
         // Halves the messages of a write. An idle follower learns of the last commit with the next heartbeat. No client
         // waits for that, because a read at a follower brings the commit with it.
         skip_bcast_commit: true,
+        // Can make an append whose entries do not follow its index: see `Core::align_append`.
         batch_append: true,
         // The region checks the limit before it proposes, because raft would drop the entry of a whole round.
         max_uncommitted_size: (config.max_uncommitted_bytes + config.max_entry_bytes).max(config.max_message_bytes),

@@ -60,6 +60,25 @@ impl Core {
         }
     }
 
+    /// Lets an append name the entry before its first entry. False if that is no longer possible, and the append must be dropped.
+    ///
+    /// Raft 0.7 adds entries to a waiting append without entries, and does not look at its index. After a refusal in the same round,
+    /// these entries begin earlier. A member drops such an append, because raft would acknowledge entries that the member lacks.
+    pub(crate) fn align_append(&self, message: &mut Message) -> bool {
+        let before = message.entries.first().map_or(message.index, |first| first.index.saturating_sub(1));
+        if message.get_msg_type() != MessageType::MsgAppend || before == message.index {
+            return true;
+        }
+        let raft = &self.node.raft;
+        // In a later term, the log may have another entry at this index.
+        let Some(term) = raft.raft_log.term(before).ok().filter(|term| *term > 0 && raft.term == message.term) else {
+            return false;
+        };
+        message.index = before;
+        message.log_term = term;
+        true
+    }
+
     /// Takes the entries out of a large probe: an append to a member of which raft does not know where its log ends.
     ///
     /// Raft repeats a probe at each answer to a heartbeat, and heartbeats overtake appends. On a slow network the copies of a large

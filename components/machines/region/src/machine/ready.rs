@@ -188,6 +188,10 @@ impl Region {
 
     /// Sends a message of raft. An append with more entries than a message may hold is sent in parts.
     fn send(&mut self, mut message: Message, effects: &mut Vec<Effect>) {
+        let is_aligned = self.core.align_append(&mut message);
+        if !is_aligned {
+            return;
+        }
         // Decided now, and not when raft made the message: the message may have waited for a write since.
         let is_spared =
             self.leader.as_ref().is_some_and(|leader| !leader.health.spare_full_disk(&self.core, &mut message));
