@@ -1,9 +1,15 @@
 //! Iterators over one column family.
 
 use engine::{EngineError, IterRange, Result, StateIterator};
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{DBRawIterator, ErrorKind, ReadOptions};
 
 use super::{options, read_error};
+
+thread_local! {
+    /// RocksDB's counters of this thread.
+    static COUNTERS: PerfContext = PerfContext::default();
+}
 
 /// How an iterator over the range reads.
 pub(super) fn read_options(range: &IterRange) -> ReadOptions {
@@ -43,6 +49,27 @@ impl<'a> RocksIterator<'a> {
             _ => read_error(error),
         })
     }
+
+    /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated forwards, so that
+    /// RocksDB sees them, and flushes the memtable.
+    fn move_back(&mut self, step: impl FnOnce(&mut DBRawIterator<'a>)) -> Result<bool> {
+        let steps_in_memtables = || COUNTERS.with(|counters| counters.metric(PerfMetric::PrevOnMemtableCount));
+        let before = steps_in_memtables();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        step(&mut self.iter);
+        set_perf_stats(PerfStatsLevel::Disable);
+        let is_placed = self.placed()?;
+        if steps_in_memtables() - before < u64::from(options::MEMTABLE_DEAD_ENTRIES) {
+            return Ok(is_placed);
+        }
+        let Some(key) = self.iter.key().map(<[u8]>::to_vec) else {
+            self.iter.seek_to_first();
+            return Ok(false);
+        };
+        self.iter.next();
+        self.iter.seek(&key);
+        self.placed()
+    }
 }
 
 const ON_KEY: &str = "the iterator stands on a key";
@@ -54,8 +81,7 @@ impl StateIterator for RocksIterator<'_> {
     }
 
     fn seek_to_last(&mut self) -> Result<bool> {
-        self.iter.seek_to_last();
-        self.placed()
+        self.move_back(DBRawIterator::seek_to_last)
     }
 
     fn seek(&mut self, key: &[u8]) -> Result<bool> {
@@ -64,8 +90,7 @@ impl StateIterator for RocksIterator<'_> {
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
-        self.iter.seek_for_prev(key);
-        self.placed()
+        self.move_back(|iter| iter.seek_for_prev(key))
     }
 
     fn next(&mut self) -> Result<bool> {
@@ -76,8 +101,7 @@ impl StateIterator for RocksIterator<'_> {
 
     fn prev(&mut self) -> Result<bool> {
         assert!(self.iter.valid(), "{ON_KEY}");
-        self.iter.prev();
-        self.placed()
+        self.move_back(DBRawIterator::prev)
     }
 
     fn key(&self) -> &[u8] {

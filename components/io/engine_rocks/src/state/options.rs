@@ -24,7 +24,7 @@ const FILTER_BITS_PER_KEY: f64 = 10.0;
 const MEMTABLE_RANGE_DELETIONS: u32 = 2_000;
 
 /// A memtable is flushed when one move of an iterator passes so many deleted or overwritten entries in it. A small memtable holds
-/// about as many in all, so a large one makes no scan much slower.
+/// about as many in all, so a large one makes no scan much slower. RocksDB counts only forwards: `iterator` has the other direction.
 pub(super) const MEMTABLE_DEAD_ENTRIES: u32 = 200_000;
 
 /// A file is compacted soon when so many of so many neighbours in it are deletions: a scan passes over each of them.

@@ -83,7 +83,7 @@ mod tests {
     use std::path::Path;
 
     use engine::conformance::sample::{batch, noise};
-    use engine::{IterRange, StateEngine, StateRead};
+    use engine::{IterRange, StateEngine, StateIterator, StateRead};
     use rocksdb::WaitForCompactOptions;
     use slog::{Discard, o};
     use types::{ColumnFamily, KeyRange};
@@ -171,14 +171,17 @@ mod tests {
         assert_eq!(open(directory.path(), 0).start_compaction_bytes(), 0);
     }
 
-    #[test]
-    fn a_scan_over_many_deletions_ends_a_large_memtable() {
+    /// Lets a scan pass a memtable's deletions between the keys `a` and `z`, and demands a flush.
+    fn ends_a_large_memtable(scan: impl FnOnce(&mut dyn StateIterator)) {
         let directory = tempfile::tempdir().unwrap();
         let config = StateEngineConfig { memtable_bytes: 128 << 20, ..StateEngineConfig::default() };
         let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
-        let keys = (0..=MEMTABLE_DEAD_ENTRIES).map(|number| number.to_be_bytes().to_vec());
-        batch(&engine, |batch| keys.for_each(|key| batch.delete(ColumnFamily::Default, key)));
-        assert!(!engine.iter(ColumnFamily::Default.into(), IterRange::default()).unwrap().seek_to_first().unwrap());
+        let keys = (0..=MEMTABLE_DEAD_ENTRIES).map(|number| [&b"m"[..], &number.to_be_bytes()].concat());
+        batch(&engine, |batch| {
+            keys.for_each(|key| batch.delete(ColumnFamily::Default, key));
+            ["a", "z"].into_iter().for_each(|key| batch.put(ColumnFamily::Default, key, ""));
+        });
+        scan(&mut *engine.iter(ColumnFamily::Default.into(), IterRange::default()).unwrap());
         for key in ["one write asks for the flush", "the next one begins it"] {
             batch(&engine, |batch| {
                 batch.put(ColumnFamily::Default, key, "");
@@ -187,5 +190,19 @@ mod tests {
         }
         engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
         assert_eq!(engine.persisted_round(engine::WriterId::Apply(0)).unwrap().0, 7, "all families are flushed (D2)");
+    }
+
+    #[test]
+    fn a_scan_over_many_deletions_ends_a_large_memtable() {
+        ends_a_large_memtable(|keys| assert!(keys.seek(b"b").unwrap() && keys.key() == b"z"));
+    }
+
+    #[test]
+    fn a_reverse_scan_over_many_deletions_ends_a_large_memtable() {
+        ends_a_large_memtable(|keys| {
+            assert!(keys.seek_to_last().unwrap() && keys.prev().unwrap());
+            assert_eq!(keys.key(), b"a");
+            assert!(!keys.prev().unwrap());
+        });
     }
 }
