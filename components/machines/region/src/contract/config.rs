@@ -16,7 +16,7 @@ pub struct RegionConfig {
     pub max_message_bytes: u64,
     /// Most append messages on their way to one follower.
     pub max_inflight_messages: usize,
-    /// Largest entry, in bytes; a command that exceeds it by itself is refused.
+    /// Largest entry, in bytes; a client's command that exceeds it by itself is refused.
     pub max_entry_bytes: u64,
     /// Most bytes of committed entries handed to apply at once; bounds a replay's memory.
     pub max_apply_bytes: u64,
@@ -51,6 +51,14 @@ pub struct RegionConfig {
     pub capacities: Capacities,
     /// The source of the peers' random values.
     pub seed: Seed,
+}
+
+impl RegionConfig {
+    /// Largest entry of work that no client can make smaller, such as a split or the end of locks. A low setting must not stop
+    /// that work for ever.
+    pub(crate) fn max_upkeep_entry_bytes(&self) -> u64 {
+        self.max_entry_bytes.max(limits::MAX_ENTRY_BYTES as u64)
+    }
 }
 
 impl Default for RegionConfig {

@@ -42,7 +42,7 @@ pub(super) struct FullDisk {
 }
 
 /// Whether a command makes the data grow. Replacing a value does, because the old value frees its space much later.
-fn grows(command: &Command) -> bool {
+pub(crate) fn grows(command: &Command) -> bool {
     let is_put = |operation: &proto::log::Operation| matches!(operation.kind, Some(operation::Kind::Put(_)));
     match &command.kind {
         Some(command::Kind::Write(batch)) => batch.operations.iter().any(is_put),

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use types::{LogIndex, Peer, PeerId, PeerRole};
 
 use self::disks::FullDisk;
+pub(crate) use self::disks::grows;
 pub(crate) use self::entry_space::EntrySpace;
 use crate::core::Core;
 

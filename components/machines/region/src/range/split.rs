@@ -29,7 +29,8 @@ pub(crate) fn check_split(core: &Core, plan: &SplitPlan) -> Result<(), RequestEr
     if let Some(long) = regions.iter().map(|new| new.key.len()).find(|length| *length > MAX_KEY_BYTES) {
         return invalid(format!("a split key of {long} bytes is longer than the limit of {MAX_KEY_BYTES}"));
     }
-    let (size, limit) = (proto::log::Split::from(plan.clone()).encoded_len() as u64, core.config().max_entry_bytes);
+    let size = proto::log::Split::from(plan.clone()).encoded_len() as u64;
+    let limit = core.config().max_upkeep_entry_bytes();
     if size > limit {
         return Err(RequestError::EntryTooLarge { region: core.region(), size, limit });
     }

@@ -3,11 +3,12 @@
 use engine::Entry;
 use prost::Message as _;
 use proto::log::{Command, command};
-use types::{CommandKind, LogIndex, RequestError, Term, WriteResponder, planted};
+use types::{CommandKind, Growth, LogIndex, RequestError, Term, WriteResponder, planted};
 
 use super::{LeaderRequests, Requests};
 use crate::contract::{Answer, Effect, Proposal, RegionError, Tenure};
 use crate::core::Core;
+use crate::health::grows;
 
 /// Most bytes that an `EntryBatch` takes beside its commands: two tags and two numbers.
 const BATCH_OVERHEAD_BYTES: u64 = 24;
@@ -81,7 +82,7 @@ impl Gathered {
 
 /// Checks a write's keys and size, and that raft would take it. Returns the bytes that the write takes in an entry.
 pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, RequestError> {
-    let Proposal { header, command, keys, tenure, .. } = proposal;
+    let Proposal { header, command, keys, tenure, growth, .. } = proposal;
     let (region, range) = (core.region(), &core.descriptor().range);
     let has_records = matches!(command.kind, Some(command::Kind::Records(_)));
     // The system region takes only records, and no other region takes them (C1).
@@ -101,7 +102,10 @@ pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, Reque
         return Err(RequestError::KeyNotInRegion { key, region, range: range.clone() });
     }
     let bytes = command.encoded_len() as u64 + COMMAND_OVERHEAD_BYTES;
-    let (size, limit) = (bytes + BATCH_OVERHEAD_BYTES, core.config().max_entry_bytes);
+    let size = bytes + BATCH_OVERHEAD_BYTES;
+    // Only the writes of a layer have a tenure (T8).
+    let is_upkeep = has_records || tenure.is_some() && (*growth == Growth::Ends || !grows(command));
+    let limit = if is_upkeep { core.config().max_upkeep_entry_bytes() } else { core.config().max_entry_bytes };
     if size > limit {
         return Err(RequestError::EntryTooLarge { region, size, limit });
     }
