@@ -33,6 +33,8 @@ pub(super) struct Sweep {
     /// Whether the garbage is complete for a batch, so that the next evaluation has its latches.
     is_full: bool,
     batches: usize,
+    /// The keys of the batch that is being written.
+    unconfirmed_keys: u64,
     is_over: bool,
 }
 
@@ -73,8 +75,15 @@ impl Sweep {
     }
 
     pub(super) fn evaluate(&mut self, context: Context<'_>, request: &SweepRequest) -> Evaluated<SweepResponse> {
-        if std::mem::take(&mut self.is_full) {
-            return Ok(self.delete(context));
+        // The store evaluates again only after it has applied the batch.
+        let deleted_keys = std::mem::take(&mut self.unconfirmed_keys);
+        self.response.deleted_keys += deleted_keys;
+        context.mvcc.metrics().swept_keys.inc_by(deleted_keys);
+        if self.is_full {
+            return Ok(self.delete());
+        }
+        if self.is_over {
+            return Ok(Step::Answer(self.response.clone()));
         }
         if self.position.is_none() {
             // One safe point for the whole request: under a newer one, the versions before the position would have been judged differently.
@@ -157,11 +166,11 @@ impl Sweep {
         }
     }
 
-    fn delete(&mut self, context: Context<'_>) -> Step<SweepResponse> {
+    fn delete(&mut self) -> Step<SweepResponse> {
         let batch = std::mem::take(&mut self.garbage).batch;
+        self.is_full = false;
         self.batches += 1;
-        self.response.deleted_keys += batch.mutations.len() as u64;
-        context.mvcc.metrics().swept_keys.inc_by(batch.mutations.len() as u64);
-        Step::Write(batch, self.is_over.then(|| self.response.clone()))
+        self.unconfirmed_keys = batch.mutations.len() as u64;
+        Step::Write(batch, None)
     }
 }

@@ -4,6 +4,7 @@ mod formats;
 mod locking;
 mod model;
 mod status;
+mod sweeps;
 mod writes;
 
 use std::sync::Arc;
