@@ -46,11 +46,13 @@ impl MetaUpdate<'_> {
         if target > present.max(old) && !self.is_raw() {
             return Err(CoordinatorError::SafePointAhead { target, present });
         }
+        // A transaction at the safe point may not lock (T18), and programs set a barrier at their own start.
+        let limit = |barrier: &Barrier| Timestamp(barrier.at.get().saturating_sub(u64::from(!self.is_raw())));
         let blocker = self
             .meta
             .oldest_barrier(self.barrier_time_ms(at))
-            .filter(|(_, barrier)| barrier.at < target && old < target);
-        let new = blocker.map_or(target, |(_, barrier)| barrier.at).max(old);
+            .filter(|(_, barrier)| limit(barrier) < target && old < target);
+        let new = blocker.map_or(target, |(_, barrier)| limit(barrier)).max(old);
         Ok(TxnAdvance { old, new, blocker: blocker.map(|(name, _)| name.clone()) })
     }
 

@@ -161,7 +161,7 @@ async fn barriers_are_set_shown_and_deleted() {
 
     let request = DeleteGcBarrierRequest { header: header(), barrier_id: "late".to_owned(), keyspace_scope: None };
     assert_eq!(soon(client.delete_gc_barrier(request)).await.unwrap().into_inner().deleted_barrier_info, Some(late));
-    assert_eq!(update_gc(&mut client, 100).await, 70);
+    assert_eq!(update_gc(&mut client, 100).await, 69);
     for status in [200, 404] {
         assert_eq!(call(&port, "DELETE", "/gc/safepoint/export", "").await.0, status);
     }
