@@ -17,6 +17,7 @@ pub(crate) fn set_gauges(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
     metrics.regions_waiting.set(placement.map_or(0, |placement| placement.waiting() as i64));
     metrics.hot_regions.set(placement.map_or(0, |placement| placement.table().hot().count() as i64));
     metrics.regions_unplaced.set(placement.map_or(0, |placement| placement.unplaced().values().sum::<u64>() as i64));
+    metrics.timestamp_lead.set(view.map_or(0, |view| view.timestamp_lead().as_secs() as i64));
     count_stores(metrics, view);
     show_schedulers(metrics, view);
     show_safe_points(metrics, view);

@@ -23,7 +23,7 @@ use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
 use crate::scheduling::Scheduling;
 use crate::store_info::{DISCONNECTED_AFTER, Heard, SplitSize, StoreRecord, StoreStats};
-use crate::timestamp::{MAX_TIMESTAMPS, TimestampOracle};
+use crate::timestamp::{FAR_AHEAD, MAX_TIMESTAMPS, TimestampOracle};
 
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
@@ -84,6 +84,8 @@ pub(crate) struct Leader {
     /// When that was told last of each store that leaves.
     stall_told: BTreeMap<StoreId, Instant>,
     pub(crate) oracle: TimestampOracle,
+    /// Whether the timestamps were far ahead of the clock at the last tick.
+    is_far_ahead: bool,
     ids: IdAllocator,
     changes: VecDeque<(Moment, Change)>,
     most_changes: usize,
@@ -137,6 +139,7 @@ impl Leader {
             merges: StoreMerges::default(),
             stall_told: BTreeMap::new(),
             oracle: TimestampOracle::resume(meta.timestamp_bound_ms),
+            is_far_ahead: false,
             ids: IdAllocator::resume(meta.id_bound),
             changes: VecDeque::new(),
             most_changes: config.capacities.coordinator_queue,
@@ -144,9 +147,7 @@ impl Leader {
             meta,
         };
         let kind = leader.meta.cluster.kind;
-        if kind != ClusterKind::Raw {
-            leader.oracle.keep_pace(at);
-        }
+        leader.follow_clock(at);
         if !kind.fits(config.kind) {
             leader.notices.push(Notice::KindKept { kind, configured: config.kind });
         }
@@ -222,6 +223,18 @@ impl Leader {
         for store in distrusted {
             self.follow_slowness(now, store);
         }
+    }
+
+    /// Sets the pace of the timestamps, and tells when they have come far ahead of the clock (T17).
+    pub(crate) fn follow_clock(&mut self, at: Moment) {
+        if self.meta.cluster.kind != ClusterKind::Raw {
+            self.oracle.keep_pace(at);
+        }
+        let lead = self.oracle.lead(at);
+        if lead > FAR_AHEAD && !self.is_far_ahead {
+            self.notices.push(Notice::TimestampsAhead(lead));
+        }
+        self.is_far_ahead = lead > FAR_AHEAD;
     }
 
     /// Notes a change in how far a store is trusted (B7).
@@ -416,7 +429,7 @@ impl Leader {
     /// Works out the next write, if something waits for one, a bound is near, or the record of a pause is due.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
-        let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(bound_ms);
+        let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(latest, bound_ms);
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;

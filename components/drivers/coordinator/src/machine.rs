@@ -398,6 +398,7 @@ impl Machine {
     fn tick(&mut self, at: Moment, effects: &mut Vec<Effect>) {
         self.latest = at;
         if let Phase::Serving(leader) = &mut self.phase {
+            leader.follow_clock(at);
             leader.tick(at.now);
             effects.extend(leader.commands.drain(..).map(Effect::Command));
             self.write_next(effects);

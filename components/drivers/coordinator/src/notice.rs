@@ -1,4 +1,6 @@
-//! Changes in scheduling and of the kind that belong in the log.
+//! Changes in scheduling, of the kind and of the time that belong in the log.
+
+use std::time::Duration;
 
 use placement::{Rule, Scheduler, Slowness};
 use slog::{Logger, info, warn};
@@ -6,7 +8,7 @@ use types::{ClusterKind, StoreId};
 
 use crate::pause::Pause;
 
-/// A change in scheduling, or of the cluster's kind. A new leadership also tells of the pauses, evictions and rules that it has loaded.
+/// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and rules that it has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A store has become slow, or less so (B7).
@@ -25,6 +27,8 @@ pub enum Notice {
     RuleRemoved(String),
     /// All regions of a new cluster have had their voters.
     Founded,
+    /// The timestamps are far ahead of the clock, by this time (T17).
+    TimestampsAhead(Duration),
     /// The open cluster has got its kind (T21).
     KindDecided(ClusterKind),
     /// The configuration asks for another kind than the cluster has.
@@ -64,6 +68,10 @@ impl Notice {
             }
             Self::RuleRemoved(id) => info!(logger, "rule is removed"; "rule" => id),
             Self::Founded => info!(logger, "all regions have their voters: the new cluster serves clients"),
+            Self::TimestampsAhead(lead) => {
+                warn!(logger, "timestamps are far ahead of the clock, and never go back: a clock was ahead, or is behind now";
+                    "ahead_seconds" => lead.as_secs());
+            }
             Self::KindDecided(kind) => info!(logger, "the cluster has got its kind, for life"; "kind" => %kind),
             Self::KindKept { kind, configured } => {
                 warn!(logger, "the cluster keeps its kind: coordinator.api counts only for a new or open cluster";

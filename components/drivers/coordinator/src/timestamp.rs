@@ -6,7 +6,10 @@
 //! forward. The logical part counts within a millisecond, and overflows into the physical part.
 //!
 //! Locks expire by the physical part. So while the wall clock is behind, the physical part goes on at half the speed of the
-//! monotonic clock, and the wall clock catches up in the end (T17). A raw cluster has no locks, and waits for the wall clock.
+//! monotonic clock, and the wall clock catches up in the end (T17). When that would take too long, it goes on at full speed.
+//! A raw cluster has no locks, and waits for the wall clock.
+
+use std::time::Duration;
 
 use types::{Instant, Timestamp, planted};
 
@@ -19,8 +22,11 @@ pub const MAX_TIMESTAMPS: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
 /// How far ahead of the clock the durable bound is set, in milliseconds.
 pub const BOUND_AHEAD_MS: u64 = 3000;
 
-/// The bound is moved when less than this is left below it, in milliseconds.
-const BOUND_LOW_MS: u64 = BOUND_AHEAD_MS / 2;
+/// How far ahead of the timestamps the bound is set at least, in milliseconds.
+const LEAST_BOUND_AHEAD_MS: u64 = 50;
+
+/// Timestamps are *far ahead* when they lead the wall clock by more than this. No change of the leader and no recovery goes so far.
+pub const FAR_AHEAD: Duration = Duration::from_secs(300);
 
 /// Largest physical part; larger ones would make a timestamp negative for clients that keep it signed.
 const MAX_PHYSICAL_MS: u64 = (1 << 45) - 1;
@@ -42,34 +48,45 @@ pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimestampOracle {
     newest: Timestamp,
+    /// The bound at which this leadership has begun.
+    resumed_ms: u64,
     /// `None` for an oracle that waits for the wall clock.
     pace: Option<Pace>,
 }
 
-/// A physical part, and the moment from which it goes on at half speed.
+/// A physical part, and the moment from which it goes on by the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
     physical_ms: u64,
     since: Instant,
+    is_full_speed: bool,
 }
 
 impl Pace {
     fn physical_ms(self, now: Instant) -> u64 {
-        self.physical_ms + (now.since(self.since) / 2).as_millis() as u64
+        let passed = now.since(self.since);
+        self.physical_ms + if self.is_full_speed { passed } else { passed / 2 }.as_millis() as u64
     }
 }
 
 impl TimestampOracle {
     /// Goes on at a durable bound. Nothing can be given away before a larger one is durable.
     pub(crate) fn resume(bound_ms: u64) -> Self {
-        Self { newest: Timestamp::from_parts(bound_ms, 0), pace: None }
+        Self { newest: Timestamp::from_parts(bound_ms, 0), resumed_ms: bound_ms, pace: None }
     }
 
-    /// From now on, goes on at half speed while the wall clock is behind.
+    /// From now on, goes on while the wall clock is behind, at the speed that fits the present lead.
     pub(crate) fn keep_pace(&mut self, at: Moment) {
-        if !planted!("time-stands-still") {
-            self.pace = Some(Pace { physical_ms: self.physical_ms(at), since: at.now });
+        let is_full_speed = self.lead(at) > FAR_AHEAD;
+        // A new beginning at each call would lose the parts of milliseconds.
+        if self.pace.is_none_or(|pace| pace.is_full_speed != is_full_speed) && !planted!("time-stands-still") {
+            self.pace = Some(Pace { physical_ms: self.physical_ms(at), since: at.now, is_full_speed });
         }
+    }
+
+    /// How far the timestamps are ahead of the wall clock.
+    pub(crate) fn lead(&self, at: Moment) -> Duration {
+        Duration::from_millis(self.physical_ms(at) - believed(at.unix_ms))
     }
 
     fn physical_ms(&self, at: Moment) -> u64 {
@@ -115,19 +132,27 @@ impl TimestampOracle {
         self.newest = next;
         // Only when the pace is behind: a new beginning at each request would lose the parts of milliseconds.
         if let Some(pace) = self.pace.as_mut().filter(|pace| pace.physical_ms(at.now) < physical_ms) {
-            *pace = Pace { physical_ms, since: at.now };
+            *pace = Pace { physical_ms, since: at.now, ..*pace };
         }
         Ok(Some(next))
     }
 
     /// A bound that is far enough ahead for the next timestamps.
     pub(crate) fn bound_ahead(&self, at: Moment) -> u64 {
-        bound_behind(self.physical_ms(at), BOUND_AHEAD_MS)
+        bound_behind(self.physical_ms(at), self.window_ms(at))
+    }
+
+    /// How far ahead of the timestamps the bound is set. The next leader skips what is left of this window. So timestamps that lead
+    /// the clock get no larger window than this leadership has used up, and changes of the leader do not add to their lead.
+    fn window_ms(&self, at: Moment) -> u64 {
+        let used_ms = self.physical_ms(at) - self.resumed_ms;
+        let by_clock_ms = BOUND_AHEAD_MS.saturating_sub(self.lead(at).as_millis() as u64);
+        used_ms.clamp(LEAST_BOUND_AHEAD_MS, BOUND_AHEAD_MS).max(by_clock_ms)
     }
 
     /// Whether the bound is near enough to be moved now, while there are still timestamps below it.
-    pub(crate) fn bound_is_low(&self, bound_ms: u64) -> bool {
-        bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms() + BOUND_LOW_MS >= bound_ms
+    pub(crate) fn bound_is_low(&self, at: Moment, bound_ms: u64) -> bool {
+        bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms() + self.window_ms(at) / 2 >= bound_ms
     }
 }
 
@@ -174,7 +199,7 @@ mod tests {
         let mut oracle = oracle(10);
         let newest = oracle.take(1, at(u64::MAX), FAR).expect("not exhausted").expect("below the bound");
         assert_eq!(newest.physical_ms(), 10);
-        assert_eq!(oracle.bound_ahead(at(u64::MAX)), 10 + BOUND_AHEAD_MS);
+        assert_eq!(oracle.bound_ahead(at(u64::MAX)), BOUND_AHEAD_MS);
     }
 
     #[test]

@@ -315,6 +315,11 @@ impl<'a> View<'a> {
         self.leader.meta.safe_points
     }
 
+    /// How far the timestamps are ahead of the coordinator's clock (T17).
+    pub fn timestamp_lead(&self) -> std::time::Duration {
+        self.leader.oracle.lead(Moment { now: self.now, unix_ms: self.unix_ms })
+    }
+
     /// The barriers that have not expired, by name.
     pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.unix_ms, self.present()))

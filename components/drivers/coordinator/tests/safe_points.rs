@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::safe_point::MAX_BARRIERS;
-use coordinator::{Barrier, Change, CoordinatorError, Request, TxnAdvance};
+use coordinator::timestamp::{BOUND_AHEAD_MS, FAR_AHEAD};
+use coordinator::{Barrier, Change, CoordinatorError, Notice, Request, TxnAdvance};
 use types::{ClusterKind, SafePoints, Timestamp};
 
 use crate::common::{Bench, End, Outcomes, reply};
@@ -79,7 +80,16 @@ fn the_collector_of_an_application_leaves_no_barrier() {
         answer.unwrap().min_safe_point.get()
     };
     assert_eq!([hold("backup", 40), hold("export", 30), hold("gc_worker", 10)], [40, 30, 10]);
-    assert_eq!(advance_txn(&mut bench, 50).unwrap().new, Timestamp(30));
+    assert_eq!(advance_txn(&mut bench, 50).unwrap().new, Timestamp(29));
+}
+
+#[test]
+fn the_safe_points_stay_below_a_transaction_with_a_barrier_at_its_start() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    set_barrier(&mut bench, "job", 20).unwrap();
+    let held = TxnAdvance { old: Timestamp::ZERO, new: Timestamp(19), blocker: Some("job".into()) };
+    assert_eq!(advance_txn(&mut bench, 20), Ok(held));
+    assert_eq!((advance_gc(&mut bench, 30), safe_points(&mut bench)), (Ok(19), Ok((19, 19))));
 }
 
 #[test]
@@ -133,7 +143,7 @@ fn only_a_coordinator_that_serves_gives_safe_points() {
 fn locks_expire_while_the_clock_is_behind() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
     let first = timestamp(&mut bench);
-    bench.at.unix_ms -= 3_600_000;
+    bench.at.unix_ms -= 240_000;
     bench.pass(MINUTE);
     assert_eq!(timestamp(&mut bench).since(first), MINUTE / 2);
     bench.restart();
@@ -143,14 +153,72 @@ fn locks_expire_while_the_clock_is_behind() {
 }
 
 #[test]
+fn timestamps_that_are_far_ahead_run_at_full_speed_and_are_told_of_once() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    let year = Duration::from_secs(365 * 86_400);
+    bench.at.unix_ms += year.as_millis() as u64;
+    timestamp(&mut bench);
+    bench.at.unix_ms -= year.as_millis() as u64;
+    let minute = |bench: &mut Bench| {
+        bench.tick();
+        let before = timestamp(bench);
+        bench.pass(MINUTE);
+        timestamp(bench).since(before)
+    };
+    assert_eq!([minute(&mut bench), minute(&mut bench)], [MINUTE; 2]);
+    assert_eq!((&bench.notices[..], bench.view().timestamp_lead()), (&[Notice::TimestampsAhead(year)][..], year));
+    bench.restart();
+    assert_eq!(minute(&mut bench), MINUTE);
+    bench.at.unix_ms += (year - FAR_AHEAD / 2).as_millis() as u64;
+    assert_eq!(minute(&mut bench), MINUTE / 2, "the clock can catch up now");
+}
+
+#[test]
+fn changes_of_the_leader_do_not_drive_timestamps_ahead() {
+    for kind in [ClusterKind::Raw, ClusterKind::TXN] {
+        for steps in [2, 15, 100] {
+            let mut bench = Bench::of_kind(kind);
+            let mut newest = Timestamp::ZERO;
+            for _ in 0..50 {
+                bench.restart();
+                for _ in 0..steps {
+                    let next = timestamp(&mut bench);
+                    let lead_ms = next.physical_ms() - bench.at.unix_ms;
+                    assert!(next > newest && lead_ms <= BOUND_AHEAD_MS + 100, "{kind}, {steps} steps: {lead_ms} ms");
+                    newest = next;
+                    bench.pass(Duration::from_millis(50));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_is_ahead_soon_writes_as_few_bounds_as_any_other() {
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    bench.at.unix_ms -= 3_600_000;
+    bench.restart();
+    let mut writes_in_ten_seconds = || {
+        let before = bench.writes;
+        for _ in 0..1000 {
+            bench.pass(Duration::from_millis(10));
+            timestamp(&mut bench);
+        }
+        bench.writes - before
+    };
+    assert!(writes_in_ten_seconds() <= 20);
+    assert!(writes_in_ten_seconds() <= 7);
+}
+
+#[test]
 fn barriers_hold_and_expire_while_the_clock_is_behind() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
     timestamp(&mut bench);
     set_barrier(&mut bench, "before", 10).unwrap();
-    bench.at.unix_ms -= 3_600_000;
+    bench.at.unix_ms -= 240_000;
     bench.pass(MINUTE);
     set_barrier(&mut bench, "after", 20).unwrap();
-    for held in [10, 20, 30] {
+    for held in [9, 19, 30] {
         assert_eq!(advance_gc(&mut bench, 30), Ok(held));
         bench.pass(MINUTE + Duration::from_secs(1));
     }

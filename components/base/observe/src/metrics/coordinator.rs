@@ -199,6 +199,8 @@ pub struct CoordinatorMetrics {
     pub timestamps: IntCounter,
     /// Writes of the bound that timestamps stay below (D16).
     pub timestamp_windows: IntCounter,
+    /// Seconds by which the timestamps are ahead of the clock.
+    pub timestamp_lead: IntGauge,
     /// Seconds from the GC safe point to the present; zero while there is none.
     pub gc_safe_point_age: IntGauge,
     /// The same of the transaction safe point.
@@ -261,6 +263,10 @@ impl CoordinatorMetrics {
             failures: scope.counters("pd_request_fail_total", "Requests to the coordinator that failed."),
             timestamps: scope.counter("pd_timestamp_total", "Timestamps handed out."),
             timestamp_windows: scope.counter("pd_timestamp_window_total", "Extensions of the bound of timestamps."),
+            timestamp_lead: scope.gauge(
+                "pd_timestamp_lead_seconds",
+                "How far timestamps are ahead of the clock. More than a minute means that a clock is wrong, or was.",
+            ),
             gc_safe_point_age: scope
                 .gauge("pd_gc_safe_point_age_seconds", "Age of the GC safe point; zero while there is none."),
             txn_safe_point_age: scope
