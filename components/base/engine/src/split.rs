@@ -59,6 +59,14 @@ pub fn middle_key(state: &dyn StateEngine, range: &KeyRange) -> Result<Option<By
     Ok(nearest.map(|(_, key)| key))
 }
 
+/// The first key of a range, in any user column family.
+///
+/// # Errors
+/// The engine's.
+pub fn first_key(state: &dyn StateEngine, range: &KeyRange) -> Result<Option<Bytes>> {
+    Keys { state }.first(range)
+}
+
 /// A run of keys and about how many bytes it takes.
 struct Piece {
     /// Its first key.

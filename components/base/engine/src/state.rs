@@ -340,6 +340,11 @@ pub trait StateEngine: StateRead + 'static {
     /// About how many bytes the keys of a range take in all user column families, memtables included.
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64>;
 
+    /// The part of these bytes that lies in one column family. An engine that cannot tell gives all of them.
+    fn approximate_bytes_in(&self, _: ColumnFamily, range: &KeyRange) -> Result<u64> {
+        self.approximate_bytes(range)
+    }
+
     /// About how many keys a range holds in all user column families, memtables included. A key that was written
     /// again counts once for each value that no compaction has dropped yet.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64>;

@@ -4,14 +4,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::Reserve;
+use engine::{Reserve, StateBatch};
 use layer::{Access, Call, Layer, ReadError, Step, Turn, Waker, Wire, WireError, WriteBatch};
-use store::{LayerHandle, Stepper, StoreConfig, StoreState};
+use store::{LayerHandle, SplitConfig, Stepper, StoreConfig, StoreState};
 use types::{
     ClusterKind, ColumnFamily, Growth, NewRegion, PeerId, RegionDescriptor, RegionId, RequestError, Responder,
     SplitPlan, StoreId, Term,
 };
 
+use crate::splits::Ids;
 use crate::support::{Answer, Cluster, SECOND};
 
 /// A row is the first two bytes of a key.
@@ -28,6 +29,8 @@ enum Request {
     Await(u64),
     /// Writes 4 KiB under a new key of the row.
     Fill(Growth),
+    /// Deletes a thousand keys of the row.
+    Clear,
     WriteElsewhere,
     Panic,
 }
@@ -98,6 +101,10 @@ impl Layer for Counters {
             Request::Fill(growth) => {
                 batch.growth = growth;
                 batch.put(ColumnFamily::Default, format!("aa{count}"), vec![7; 4 << 10]);
+            }
+            Request::Clear => {
+                batch.mutations.clear();
+                (0..1000).for_each(|number| batch.delete(ColumnFamily::Default, format!("aa{number}")));
             }
             Request::WriteElsewhere => batch.put(ColumnFamily::Default, "ab", ""),
             Request::Panic => panic!("a bug of the layer"),
@@ -251,6 +258,34 @@ fn a_store_with_a_layer_refuses_other_keys_other_borders_and_raw_requests() {
     assert_eq!(store.get_leased(ColumnFamily::Default, &ROW), None);
 }
 
+/// The borders after the split checker has cut a region with these rows, of so many stored keys each.
+fn borders(split: SplitConfig, rows: &[(&str, u32)]) -> Vec<String> {
+    let mut layered = Layered::new(1, StoreConfig { split, ..StoreConfig::default() });
+    let store = layered.cluster.handle(0).clone();
+    store.attach_split_ids(Arc::new(Ids(Arc::new(5000.into()))));
+    let mut batch = StateBatch::default();
+    for (row, keys) in rows {
+        (0..*keys).for_each(|number| batch.put(ColumnFamily::Write, format!("{row}{number:08}"), vec![7; 90]));
+    }
+    store.engines().state.write(&batch).unwrap();
+    for _ in 0..5 {
+        layered.cluster.nodes[0].stepper.as_mut().unwrap().run_split_check();
+        layered.cluster.settle();
+        layered.cluster.tick();
+    }
+    store.regions().iter().skip(1).map(|view| view.descriptor.range.start.escape_ascii().to_string()).collect()
+}
+
+#[test]
+fn a_row_that_outgrows_a_region_is_cut_off_from_its_neighbours() {
+    let never = || SplitConfig::default().never();
+    for split in [never().with_region_bytes(10_000), never().with_region_keys(100)] {
+        assert_eq!(borders(split, &[("aa", 1), ("mm", 3000), ("nn", 1)]), ["mm", "nn"]);
+        assert_eq!(borders(split, &[("mm", 3000), ("nn", 120), ("oo", 120)]), ["mm", "nn", "oo"]);
+        assert_eq!(borders(split, &[("aa", 1), ("mm", 3000)]), ["mm"]);
+    }
+}
+
 #[test]
 fn a_panic_of_the_layer_stops_the_store_and_answers_all_callers() {
     let mut layered = Layered::new(1, StoreConfig::default());
@@ -269,6 +304,19 @@ fn the_number_of_waiting_requests_has_a_bound() {
     assert!(matches!(layered.call(Request::Read), Err(RequestError::ServerIsBusy { .. })));
     layered.cluster.tick_until("the deadline", |_| waiting[1].lock().unwrap().is_some());
     assert_eq!(layered.call(Request::Read), Ok(Count(0)));
+}
+
+#[test]
+fn a_low_bound_of_entries_stops_no_delete_and_no_end_of_work() {
+    let mut config = StoreConfig::default();
+    config.region.max_entry_bytes = 16;
+    let mut layered = Layered::new(3, config);
+    for growth in [Growth::Grows, Growth::Frees] {
+        assert!(matches!(layered.call(Request::Fill(growth)), Err(RequestError::EntryTooLarge { limit: 16, .. })));
+    }
+    layered.call(Request::Fill(Growth::Ends)).unwrap();
+    layered.call(Request::Clear).unwrap();
+    layered.split("mm").unwrap();
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::support::{Answer, Cluster, SECOND};
 
 /// Ids that all stores of a cluster share.
 #[derive(Clone)]
-struct Ids(Arc<AtomicU64>);
+pub struct Ids(pub Arc<AtomicU64>);
 
 impl SplitIds for Ids {
     fn ask(&self, region: &RegionDescriptor, count: usize, responder: Responder<Option<SplitIdsAnswer>>) {

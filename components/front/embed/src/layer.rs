@@ -17,6 +17,6 @@ pub use types::codec::DecodeError;
 pub use types::{ColumnFamily, Growth, Instant, KeyRange, RegionDescriptor, RequestError, Term};
 
 pub use ::layer::{
-    Access, BoxFuture, Cursor, Executor, Host, Layer, Led, Mutation, ReadError, Step, Target, Turn, Waker, Wire,
+    Access, BoxFuture, Cursor, Executor, Host, Layer, Led, Mutation, ReadError, Space, Step, Target, Turn, Waker, Wire,
     WireError, WriteBatch,
 };

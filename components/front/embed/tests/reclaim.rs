@@ -56,6 +56,17 @@ fn leaders_and_followers_free_the_space_of_deleted_keys() {
 }
 
 #[test]
+fn deleted_values_free_their_space_beside_many_small_keys() {
+    let data = tempfile::tempdir().unwrap();
+    let config = Config::new(StoreId(1), data.path(), Arc::new(LocalNetwork::new())).members([StoreId(1)]);
+    let stores = [Store::open(hurried(config).split_keys(["m"]).first_start(true)).unwrap()];
+    let flag = |batch: WriteBatch, number| batch.put(ColumnFamily::Write, format!("seen {number}"), "");
+    stores[0].batch((0..50 * PHOTOS).fold(WriteBatch::new(), flag)).wait().unwrap();
+    write_and_delete(&stores);
+    wait_for_room(&stores[0]);
+}
+
+#[test]
 fn a_restart_does_not_forget_deleted_keys() {
     let data = tempfile::tempdir().unwrap();
     let config =

@@ -7,8 +7,8 @@ use engine::meta::apply_state_key;
 use engine::{ApplyState, Change, Entry, Family, StateEngine, StateOp, WriterId};
 use proto::log::Command;
 use types::{
-    Capacities, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError, Round, WriteResponder,
-    WriteResult, planted,
+    Capacities, ColumnFamily, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, RequestError, Round,
+    WriteResponder, WriteResult, planted,
 };
 
 use crate::applier::{ApplyError, RegionApplier, check_apply_state};
@@ -68,6 +68,8 @@ pub struct Written {
     pub bytes: u64,
     /// How many of the keys were deleted. A delete-range counts as more than a region has.
     pub deleted_keys: u64,
+    /// How many of the deleted keys lay in `default`, where a layer keeps its long values.
+    pub deleted_values: u64,
 }
 
 /// More keys than a region has: a delete-range does not say how many were there.
@@ -291,6 +293,8 @@ impl ApplyRound {
         let changes = &self.pending.batch.ops()[changes..];
         written.keys += changes.len() as u64;
         written.deleted_keys += changes.iter().map(deleted_keys).sum::<u64>();
+        let is_value = |change: &&StateOp| matches!(change, StateOp::Delete(Family::User(ColumnFamily::Default), _));
+        written.deleted_values += changes.iter().filter(is_value).count() as u64;
         written.bytes += (self.pending.batch.bytes() - bytes) as u64;
         Ok(())
     }

@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 use parking_lot::RwLock;
 use routes::{RegionCache, Route, Seek};
 use types::backoff::Backoff;
-use types::{Instant, Peer, RegionDescriptor, RequestError, StoreId, Term};
+use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 
@@ -45,6 +45,10 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
     fn led(&self, _from: &[u8], _limit: usize) -> Vec<Led> {
         Vec::new()
     }
+    /// See [`Host::space`].
+    fn space(&self, _region: RegionId) -> Space {
+        Space::default()
+    }
 }
 
 /// A region that this store leads.
@@ -58,6 +62,17 @@ pub struct Led {
     pub keys: u64,
     /// Keys that this store has put or deleted in the region, as leader or as follower. The count begins at zero with the peer's start.
     pub written_keys: u64,
+}
+
+/// The space that a led region takes at this store. The sizes are estimates, and zero before the first measurement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Space {
+    /// The region's bytes on disk.
+    pub bytes: u64,
+    /// Those of them that lie in the column family `default`.
+    pub default_bytes: u64,
+    /// Whether less than a tenth of the store's disk is free.
+    pub is_disk_short: bool,
 }
 
 /// Which region a call is for, and the caller's conditions.
@@ -157,6 +172,11 @@ impl<L: Layer> Host<L> {
     /// `from`. Empty outside of a store.
     pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         self.links.led(from, limit)
+    }
+
+    /// The space of a region that this store leads. All zero outside of a store.
+    pub fn space(&self, region: RegionId) -> Space {
+        self.links.space(region)
     }
 
     /// Time, tasks and chance.

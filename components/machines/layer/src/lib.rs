@@ -25,6 +25,6 @@ mod turn;
 pub use batch::{Mutation, WriteBatch};
 pub use check::RowOf;
 pub use contract::{Access, Call, Layer, Step, Wire, WireError};
-pub use host::{BoxFuture, Executor, Host, Led, Links, Reply, Target};
+pub use host::{BoxFuture, Executor, Host, Led, Links, Reply, Space, Target};
 pub use sandbox::Sandbox;
 pub use turn::{Alarm, Caller, Cursor, ReadError, Turn, Waker};

@@ -193,6 +193,10 @@ impl StateEngine for WatchedState {
         self.inner.approximate_bytes(range)
     }
 
+    fn approximate_bytes_in(&self, family: types::ColumnFamily, range: &KeyRange) -> Result<u64> {
+        self.inner.approximate_bytes_in(family, range)
+    }
+
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
         self.inner.approximate_keys(range)
     }

@@ -495,6 +495,8 @@ fn approximate_bytes(state: &dyn StateEngine, _: &Path) {
     assert!(half < all && half > all / 4, "one half is reported as {half} of {all} bytes");
     assert!(bytes(&range("c", "d")) < all / 10);
     assert_eq!(bytes(&range("b", "a")), 0, "an empty range");
+    let bytes_in = |family| state.approximate_bytes_in(family, &KeyRange::all()).unwrap();
+    assert_eq!([ColumnFamily::Default, ColumnFamily::Write].map(bytes_in), [all, 0]);
 }
 
 fn approximate_keys(state: &dyn StateEngine, _: &Path) {

@@ -143,6 +143,11 @@ impl StateEngine for MemStateEngine {
         Ok(self.lock(FaultPoint::StateRead)?.current.user_amount_in(range).bytes)
     }
 
+    fn approximate_bytes_in(&self, family: ColumnFamily, range: &KeyRange) -> Result<u64> {
+        refuse_on_poller(family.into());
+        Ok(self.lock(FaultPoint::StateRead)?.current.family(family.into()).amount_in(range).bytes)
+    }
+
     fn is_crowded(&self) -> bool {
         self.process.shared.is_crowded.load(Ordering::Acquire)
     }

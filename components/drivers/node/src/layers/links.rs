@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
-use layer::{Call, Executor, Layer, Led, Links, Reply, Wire};
+use layer::{Call, Executor, Layer, Led, Links, Reply, Space, Wire};
 use routes::Seek;
 use store::{LayerHandle, StoreHandle, StoreState, WeakStoreHandle};
 use types::{Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
@@ -107,6 +107,10 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
 
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         self.store.upgrade().map_or_else(Vec::new, |store| store.led(from, limit))
+    }
+
+    fn space(&self, region: RegionId) -> Space {
+        self.store.upgrade().map(|store| store.space(region)).unwrap_or_default()
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use layer::{Call, Layer, Led, Wire};
-use types::{ClusterKind, RequestError, Responder};
+use layer::{Call, Layer, Led, Space, Wire};
+use types::{ClusterKind, RegionId, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
 use crate::env::{RegionView, catch};
@@ -105,6 +105,16 @@ impl StoreHandle {
             region,
         };
         self.shared.regions.table().led_from(from, limit).into_iter().map(led).collect()
+    }
+
+    /// See [`Host::space`](layer::Host::space).
+    pub fn space(&self, region: RegionId) -> Space {
+        let disk = self.disk();
+        Space {
+            bytes: self.region_size(region).unwrap_or_default().bytes,
+            default_bytes: self.shared.regions.flows().get(region).map_or(0, |counters| counters.value_bytes()),
+            is_disk_short: disk.available < disk.capacity / 10,
+        }
     }
 
     fn call_layer(&self, kind: &str, call: Call<Box<dyn Work>>, budget: Option<Arc<dyn MemoryBudget>>) {

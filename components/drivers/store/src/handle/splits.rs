@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use engine::EngineError;
 use region::SplitResponder;
 use slog::{debug, warn};
 use types::reserved::{BEHIND_RESERVED, RESERVED_FAMILY, RESERVED_KEY};
@@ -43,6 +44,48 @@ impl StoreHandle {
     /// A key inside a region, near this one, at which the region may be split: it parts no row (T7) and no group.
     pub fn border_within(&self, key: &Bytes, region: &KeyRange) -> Option<Bytes> {
         self.groups().border_near(self.border(key)?, region)
+    }
+
+    /// Rounds ascending keys to at most `most` borders inside a region (T7). A key becomes the start of its row or group. If a
+    /// part begins there already, the key becomes the end. So a large row or group gets a region of its own, and stays whole.
+    ///
+    /// # Errors
+    /// The engine's.
+    pub fn borders_near(
+        &self,
+        keys: impl IntoIterator<Item = Bytes>,
+        region: &KeyRange,
+        most: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let mut borders = Vec::new();
+        let mut rest = region.clone();
+        for key in keys {
+            if borders.len() == most {
+                break;
+            }
+            if key <= rest.start {
+                continue;
+            }
+            let border = match self.border(&key) {
+                Some(row) if row == rest.start => self.row_behind(&row, &rest)?,
+                _ => self.border_within(&key, &rest),
+            };
+            if let Some(border) = border {
+                rest.start = border.clone();
+                borders.push(border);
+            }
+        }
+        Ok(borders)
+    }
+
+    /// The next row of a range that has data. Only the layer can make a row, so the store must find one.
+    fn row_behind(&self, row: &Bytes, range: &KeyRange) -> Result<Option<Bytes>, EngineError> {
+        let behind = KeyRange::new(KeyRange::prefix(row).end, range.end.clone());
+        if behind.start.is_empty() || behind.is_empty() {
+            return Ok(None);
+        }
+        let next = engine::split::first_key(&*self.engines().state, &behind)?;
+        Ok(next.and_then(|key| self.border_within(&key, range)))
     }
 
     pub(super) fn check_border(&self, key: &Bytes) -> Result<(), RequestError> {

@@ -70,6 +70,40 @@ const READERS: usize = 3;
 
 type News = [Mutex<BTreeSet<RegionId>>; READERS];
 
+/// A count of deleted keys.
+#[derive(Default)]
+pub(crate) struct Deletes {
+    keys: AtomicU64,
+    /// `keys` when a count last found too many living keys for a compaction.
+    counted_at: AtomicU64,
+}
+
+impl Deletes {
+    pub(crate) fn get(&self) -> u64 {
+        self.keys.load(Ordering::Relaxed)
+    }
+
+    fn add(&self, keys: u64) {
+        self.keys.fetch_add(keys, Ordering::Relaxed);
+    }
+
+    /// Whether the deleted keys have grown by a quarter since the last count of the living keys. So the cost of all counts stays
+    /// in proportion to the deletes.
+    pub(crate) fn is_worth_counting(&self) -> bool {
+        let counted_at = self.counted_at.load(Ordering::Relaxed);
+        self.get() > counted_at.saturating_add(counted_at / 4)
+    }
+
+    pub(crate) fn note_counted(&self, deleted_keys: u64) {
+        self.counted_at.store(deleted_keys, Ordering::Relaxed);
+    }
+
+    fn forget(&self) {
+        self.keys.store(0, Ordering::Relaxed);
+        self.note_counted(0);
+    }
+}
+
 /// The counters of one region. Approximate values are enough for their readers, so they need no memory ordering.
 pub(crate) struct Counters {
     region: RegionId,
@@ -83,12 +117,14 @@ pub(crate) struct Counters {
     read_bytes: AtomicU64,
     requests: AtomicU64,
     /// Keys that were deleted and may still take space on this store's disk.
-    deleted_keys: AtomicU64,
+    pub(crate) deleted_keys: Deletes,
+    /// Those of them that lay in `default`, where a layer keeps its long values.
+    pub(crate) deleted_values: Deletes,
     has_new_deletes: AtomicBool,
-    /// `deleted_keys` when a count last found too many living keys for a compaction.
-    counted_at: AtomicU64,
     samples: Mutex<Samples>,
     size: Mutex<Option<RegionSize>>,
+    /// The part of the size that lies in `default`.
+    value_bytes: AtomicU64,
     /// Since when a split that the store began is under way.
     splitting: Mutex<Option<Instant>>,
     /// Whether a split that the store began has ended since this was asked last.
@@ -107,11 +143,12 @@ impl Counters {
             read_keys: AtomicU64::default(),
             read_bytes: AtomicU64::default(),
             requests: AtomicU64::default(),
-            deleted_keys: AtomicU64::default(),
+            deleted_keys: Deletes::default(),
+            deleted_values: Deletes::default(),
             has_new_deletes: AtomicBool::default(),
-            counted_at: AtomicU64::default(),
             samples: Mutex::new(Samples::new(seed)),
             size: Mutex::new(None),
+            value_bytes: AtomicU64::default(),
             splitting: Mutex::new(None),
             ended: AtomicBool::default(),
         }
@@ -169,7 +206,7 @@ impl Counters {
     /// Counts deleted keys.
     pub(crate) fn note_deleted(&self, keys: u64) {
         if keys > 0 {
-            self.deleted_keys.fetch_add(keys, Ordering::Relaxed);
+            self.deleted_keys.add(keys);
             self.has_new_deletes.store(true, Ordering::SeqCst);
         }
     }
@@ -179,25 +216,10 @@ impl Counters {
         self.has_new_deletes.swap(false, Ordering::SeqCst)
     }
 
-    pub(crate) fn deleted_keys(&self) -> u64 {
-        self.deleted_keys.load(Ordering::Relaxed)
-    }
-
-    /// Whether the deleted keys have grown by a quarter since the last count of the living keys. So the cost of all counts stays
-    /// in proportion to the deletes.
-    pub(crate) fn is_worth_counting(&self) -> bool {
-        let counted_at = self.counted_at.load(Ordering::Relaxed);
-        self.deleted_keys() > counted_at.saturating_add(counted_at / 4)
-    }
-
-    pub(crate) fn note_counted(&self, deleted_keys: u64) {
-        self.counted_at.store(deleted_keys, Ordering::Relaxed);
-    }
-
     /// What was deleted is about to leave the disk.
     pub(crate) fn forget_deleted(&self) {
-        self.deleted_keys.store(0, Ordering::Relaxed);
-        self.note_counted(0);
+        self.deleted_keys.forget();
+        self.deleted_values.forget();
     }
 
     pub(crate) fn size(&self) -> Option<RegionSize> {
@@ -206,6 +228,14 @@ impl Counters {
 
     pub(crate) fn set_size(&self, size: RegionSize) {
         *self.size.lock() = Some(size);
+    }
+
+    pub(crate) fn value_bytes(&self) -> u64 {
+        self.value_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_value_bytes(&self, bytes: u64) {
+        self.value_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether a split that the store began is under way. One whose answer has not come for long counts as ended.
@@ -286,6 +316,7 @@ impl Flows {
             let counters = self.open(region);
             counters.written_keys.fetch_add(written.keys, Ordering::Relaxed);
             counters.written_bytes.fetch_add(written.bytes, Ordering::Relaxed);
+            counters.deleted_values.add(written.deleted_values);
             counters.note_deleted(written.deleted_keys);
             counters.announce();
         }
@@ -315,7 +346,8 @@ mod tests {
     #[test]
     fn what_passes_is_counted_by_region() {
         let flows = Flows::new(Seed(1));
-        flows.wrote(BTreeMap::from([(RegionId(1), Written { keys: 2, bytes: 30, deleted_keys: 1 })]));
+        flows
+            .wrote(BTreeMap::from([(RegionId(1), Written { keys: 2, bytes: 30, deleted_keys: 1, deleted_values: 0 })]));
         flows.note_write(RegionId(1), None, &KeyRange::new("a", "b"));
         flows.note_read(RegionId(1), &KeyRange::new("c", "d"), 5, 70);
         let counters = flows.get(RegionId(1)).unwrap();

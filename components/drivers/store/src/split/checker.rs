@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use observe::metrics::store::SplitCause;
 use region::{Input, Role, StoreInput};
-use slog::{debug, info, warn};
-use types::{Instant, RegionDescriptor, RegionId, RequestError, Responder};
+use slog::{Logger, debug, info, warn};
+use types::range::HexKey;
+use types::{ColumnFamily, Instant, RegionDescriptor, RegionId, RequestError, Responder};
 
 use super::load;
 use super::quiet::QuietRegions;
@@ -37,6 +38,8 @@ struct Watch {
     due: Option<u64>,
     /// How many times one after the other it was busy.
     busy: u32,
+    /// Whether the log has said that the region is too large, and cannot be cut.
+    has_warned: bool,
 }
 
 /// A measurement of a region's size.
@@ -168,8 +171,13 @@ impl SplitChecker {
         let counters = self.regions.flows().open(region.id);
         let (config, flow, samples) = (&self.env.config.split, counters.flow(), counters.take_samples());
         let pass = self.pass;
-        let watch =
-            self.watches.entry(region.id).or_insert(Watch { measured: None, seen: (pass, flow), due: None, busy: 0 });
+        let watch = self.watches.entry(region.id).or_insert(Watch {
+            measured: None,
+            seen: (pass, flow),
+            due: None,
+            busy: 0,
+            has_warned: false,
+        });
         // The passes that left the region out have seen no traffic.
         let (time, passed) = (now.since(self.previous), flow.since(watch.seen.1));
         if watch.seen.0 + 1 < pass {
@@ -190,6 +198,8 @@ impl SplitChecker {
             self.cursor = region.id;
             let size = measure(&self.env, region)?;
             counters.set_size(size);
+            counters
+                .set_value_bytes(self.env.engines.state.approximate_bytes_in(ColumnFamily::Default, &region.range)?);
             let measured = StoreInput::Measured { bytes: size.bytes };
             self.router.force_send(region.id, Input::Store(measured));
             let part_bytes = ids.as_ref().and_then(|_| config.part_bytes(size));
@@ -201,24 +211,26 @@ impl SplitChecker {
             watch.measured = Some(Measurement { flow, is_quiet, pass });
             if let (Some(part_bytes), Some(ids)) = (part_bytes, &ids) {
                 budget.cuts -= 1;
-                let most = config.keys_per_split.max(1);
-                let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, most)?;
-                let group = keys.first().and_then(|key| self.store.groups().parted_by(key));
-                let keys = borders(&self.store, region, keys);
-                if !keys.is_empty() {
-                    self.begin(&**ids, counters, region, keys, SplitCause::Size);
+                // All keys, and not only the lowest ones: these may lie in one row.
+                let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, usize::MAX)?;
+                let first = keys.first().cloned();
+                let borders = self.store.borders_near(keys, &region.range, config.keys_per_split.max(1))?;
+                if !borders.is_empty() {
+                    self.begin(&**ids, counters, region, borders, SplitCause::Size);
                     return Ok(());
                 }
-                if let Some(group) = group {
-                    warn!(self.env.logger, "keys that are kept together have outgrown a region: choose smaller groups";
-                        "region_id" => region.id.0, "group" => ?group, "bytes" => size.bytes);
+                if let Some(key) = first.filter(|_| !watch.has_warned) {
+                    watch.has_warned = true;
+                    warn_of_outgrown(&self.store, &self.env.logger, region.id, &key, size);
                 }
+            } else {
+                watch.has_warned = false;
             }
         }
         watch.busy = if config.is_busy(passed, time) && !time.is_zero() { watch.busy + 1 } else { 0 };
         if let Some(ids) = ids
             && watch.busy >= config.busy_checks.max(1)
-            && let keys = borders(&self.store, region, load::split_key(&region.range, &samples))
+            && let keys = self.store.borders_near(load::split_key(&region.range, &samples), &region.range, 1)?
             && !keys.is_empty()
         {
             self.begin(&*ids, counters, region, keys, SplitCause::Load);
@@ -251,11 +263,15 @@ impl SplitChecker {
     }
 }
 
-/// Rounds ascending keys to borders inside the region (T7). A region of one row or one group stays whole.
-fn borders(store: &StoreHandle, region: &RegionDescriptor, keys: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
-    let mut borders: Vec<Bytes> = keys.into_iter().filter_map(|key| store.border_within(&key, &region.range)).collect();
-    borders.dedup();
-    borders
+/// Says why a region cannot be cut at a key.
+fn warn_of_outgrown(store: &StoreHandle, logger: &Logger, region: RegionId, key: &Bytes, size: RegionSize) {
+    if let Some(group) = store.groups().parted_by(key) {
+        warn!(logger, "keys that are kept together have outgrown a region: choose smaller groups";
+            "region_id" => region.0, "group" => ?group, "bytes" => size.bytes);
+    } else if let Some(row) = store.border(key) {
+        warn!(logger, "one key with its versions has outgrown a region: write it less often, or keep old versions for a shorter time";
+            "region_id" => region.0, "row" => %HexKey(&row), "bytes" => size.bytes, "stored_keys" => size.keys);
+    }
 }
 
 pub(super) fn measure(env: &Env, region: &RegionDescriptor) -> Result<RegionSize, StoreError> {

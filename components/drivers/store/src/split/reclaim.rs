@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use engine::{IterRange, StateRead};
+use engine::{IterRange, StateEngine, StateRead};
 use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
 use super::checker::PASSES_BETWEEN_CHECKS;
@@ -16,7 +16,7 @@ use crate::disk::DiskWatch;
 use crate::env::Env;
 use crate::error::StoreError;
 use crate::regions::Regions;
-use crate::regions::flow::{Counters, RegionFlow, RegionSize};
+use crate::regions::flow::{Counters, Deletes, RegionFlow, RegionSize};
 
 /// Most regions that one pass measures, and most that it asks about after a start.
 const MAX_CHECKS: usize = 256;
@@ -99,7 +99,7 @@ impl Reclaimer {
             if deletions > 0 {
                 let counters = self.regions.flows().open(view.descriptor.id);
                 // The deletes since the start may be in the files too.
-                counters.note_deleted(deletions.saturating_sub(counters.deleted_keys()));
+                counters.note_deleted(deletions.saturating_sub(counters.deleted_keys.get()));
                 self.note_traffic(view.descriptor.id, pass);
             }
         }
@@ -137,22 +137,10 @@ impl Reclaimer {
                 break;
             }
             let plan = self.take(region).expect("each planned check has its plan");
-            let (range, deleted) = (&plan.range, plan.counters.deleted_keys());
+            let range = &plan.range;
             let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
-            if !HOLLOW_BYTES.contains(&size.bytes) {
+            if !HOLLOW_BYTES.contains(&size.bytes) || !is_hollow(&*state, &plan, size, &mut bytes)? {
                 continue;
-            }
-            // The estimate may be far too high: a file that spans several regions gives most of its keys to the largest one.
-            let most_left = deleted.saturating_mul(LIVING_PER_DELETED);
-            if size.keys >= most_left {
-                if !plan.counters.is_worth_counting() {
-                    continue;
-                }
-                bytes += size.bytes / size.keys.max(1) * most_left;
-                if has_keys(&*state, range, most_left)? {
-                    plan.counters.note_counted(deleted);
-                    continue;
-                }
             }
             if self.disk.fits_temporary_file(size.bytes) {
                 // First, so that a delete which comes meanwhile counts for the next time.
@@ -180,15 +168,50 @@ impl Reclaimer {
     }
 }
 
-/// Whether a range has so many keys, or more. Reads no further than that.
-fn has_keys(state: &dyn StateRead, range: &KeyRange, count: u64) -> Result<bool, StoreError> {
+/// Whether a third of a region's keys are gone, or a third of the values that take most of its space. Adds the bytes that it reads
+/// to `read_bytes`.
+fn is_hollow(state: &dyn StateEngine, plan: &Plan, size: RegionSize, read_bytes: &mut u64) -> Result<bool, StoreError> {
+    let Plan { range, counters, .. } = plan;
+    if size.keys < counters.deleted_keys.get().saturating_mul(LIVING_PER_DELETED) {
+        return Ok(true);
+    }
+    // The estimate may be far too high: a file that spans several regions gives most of its keys to the largest one.
+    let mut has_lost_a_third = |deletes: &Deletes, families: &[ColumnFamily]| -> Result<bool, StoreError> {
+        if !deletes.is_worth_counting() {
+            return Ok(false);
+        }
+        let deleted = deletes.get();
+        let has_many = has_keys(state, families, range, deleted.saturating_mul(LIVING_PER_DELETED), read_bytes)?;
+        if has_many {
+            deletes.note_counted(deleted);
+        }
+        Ok(!has_many)
+    };
+    if has_lost_a_third(&counters.deleted_keys, &ColumnFamily::ALL)? {
+        return Ok(true);
+    }
+    // If `default` has all bytes, its keys have just been counted.
+    let has_most_bytes =
+        (size.bytes / 2..size.bytes).contains(&state.approximate_bytes_in(ColumnFamily::Default, range)?);
+    Ok(has_most_bytes && has_lost_a_third(&counters.deleted_values, &[ColumnFamily::Default])?)
+}
+
+/// Whether some families of a range have so many keys, or more. Reads no further than that, and adds the bytes to `read_bytes`.
+fn has_keys(
+    state: &dyn StateRead,
+    families: &[ColumnFamily],
+    range: &KeyRange,
+    count: u64,
+    read_bytes: &mut u64,
+) -> Result<bool, StoreError> {
     let mut missing = count;
-    for family in ColumnFamily::ALL {
-        let keys = IterRange { key_only: true, skip_cache: true, ..IterRange::new(range.clone()) };
+    for &family in families {
+        let keys = IterRange { skip_cache: true, ..IterRange::new(range.clone()) };
         let mut iter = state.iter(family.into(), keys)?;
         let mut is_valid = missing > 0 && iter.seek_to_first()?;
         while is_valid {
             missing -= 1;
+            *read_bytes += (iter.key().len() + iter.value().len()) as u64;
             is_valid = missing > 0 && iter.next()?;
         }
     }
@@ -199,8 +222,8 @@ fn has_keys(state: &dyn StateRead, range: &KeyRange, count: u64) -> Result<bool,
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use engine::StateBatch;
     use engine::memory::MemDisk;
-    use engine::{StateBatch, StateEngine};
 
     use super::*;
 
@@ -211,7 +234,7 @@ mod tests {
             ["a", "b", "c"].into_iter().for_each(|key| batch.put(family, key, "value"));
         }
         state.write(&batch).unwrap();
-        let has = |count| has_keys(&state, &KeyRange::new("b", ""), count).unwrap();
+        let has = |count| has_keys(&state, &ColumnFamily::ALL, &KeyRange::new("b", ""), count, &mut 0).unwrap();
         assert_eq!([0, 1, 6, 7].map(has), [true, true, true, false]);
     }
 }

@@ -254,6 +254,11 @@ impl StateEngine for RocksStateEngine {
         types::ColumnFamily::ALL.iter().map(|of| files::approximate_bytes(&self.db, (*of).into(), range)).sum()
     }
 
+    fn approximate_bytes_in(&self, of: types::ColumnFamily, range: &KeyRange) -> Result<u64> {
+        user_read(of.into());
+        if range.is_empty() { Ok(0) } else { files::approximate_bytes(&self.db, of.into(), range) }
+    }
+
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
         user_read(types::ColumnFamily::Default.into());
         if range.is_empty() { Ok(0) } else { files::approximate_keys(&self.db, &self.file_list, range) }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use layer::{Call, Executor, Led, Links, Reply};
+use layer::{Call, Executor, Led, Links, Reply, Space};
 use mvcc::{Answer, Mvcc, Request};
 use parking_lot::Mutex;
 use routes::Seek;
@@ -201,6 +201,11 @@ impl Links<Mvcc> for Port {
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let store = self.store.as_ref().and_then(|(_, store)| store.upgrade());
         store.map_or_else(Vec::new, |store| store.led(from, limit))
+    }
+
+    fn space(&self, region: types::RegionId) -> Space {
+        let store = self.store.as_ref().and_then(|(_, store)| store.upgrade());
+        store.map(|store| store.space(region)).unwrap_or_default()
     }
 }
 

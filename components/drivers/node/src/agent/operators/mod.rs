@@ -318,7 +318,7 @@ fn find_middle(around: &Surroundings, region: Arc<RegionDescriptor>) -> Output {
     });
     Output::job(move || {
         let found = engine::split::middle_key(&*state, &region.range).map_err(|error| error.to_string());
-        let border = |key: Bytes| store.upgrade()?.border_within(&key, &region.range);
+        let border = |key: Bytes| store.upgrade()?.borders_near([key], &region.range, 1).ok()?.pop();
         let too_small = || "the region has too little data for a middle".to_owned();
         done.respond(Some(found.and_then(|key| key.and_then(border).ok_or_else(too_small))));
     })

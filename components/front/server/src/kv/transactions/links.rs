@@ -3,12 +3,12 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use layer::{Call, Led, Links, Reply};
+use layer::{Call, Led, Links, Reply, Space};
 use mvcc::{Answer, Mvcc, Request};
 use region::Role;
 use routes::Seek;
 use store::{LayerHandle, StoreHandle};
-use types::{Peer, RegionDescriptor, StoreId};
+use types::{Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::moves::ask;
 
@@ -41,5 +41,9 @@ impl Links<Mvcc> for StoreLinks {
 
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         self.store.led(from, limit)
+    }
+
+    fn space(&self, region: RegionId) -> Space {
+        self.store.space(region)
     }
 }
