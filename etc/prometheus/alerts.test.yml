@@ -278,6 +278,14 @@ tests:
       - {eval_time: 55m, expr: *firing, exp_samples: []}
       - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSafePointStandsStill"}', value: 2}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardSweepsFail
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="sweeps-fail"}', values: 0x29 1x59 0x150}
+    promql_expr_test:
+      - {eval_time: 55m, expr: *firing, exp_samples: []}
+      - {eval_time: 80m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardSweepsFail"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardStaleLocks
     interval: 1m
     input_series:

@@ -274,6 +274,14 @@ groups:
           summary: "Run `raftyard ctl health`, and remove what holds the GC safe point: old versions fill the disks."
           runbook: docs/alerts.md#old-versions-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#old-versions-stay"
+      - alert: RaftyardSweepsFail
+        expr: sum by (cluster) (raftyard_health_problems{kind="sweeps-fail"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, and remove the cause that it names: old versions fill the disks."
+          runbook: docs/alerts.md#sweeps-fail
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#sweeps-fail"
       - alert: RaftyardStaleLocks
         expr: sum by (cluster) (raftyard_health_problems{kind="stale-locks"}) > 0
         for: 5m

@@ -143,7 +143,7 @@ pub enum CtlCommand {
         /// The store's id.
         store: u64,
     },
-    /// Compact the data of stores, and wait for the end.
+    /// Compact the data of stores, and wait for the end. Old versions below the GC safe point are deleted first.
     Compact {
         /// The stores' ids; all stores when none is given.
         #[arg(value_name = "STORE")]

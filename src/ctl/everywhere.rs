@@ -47,6 +47,11 @@ pub async fn compact(cluster: &Cluster, output: Output, stores: &[u64], range: &
     let answer = json!(signed.collect::<Vec<_>>());
     let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;
     output.show(&answer, || compacted(&compactions))?;
+    for store in answer.as_array().into_iter().flatten() {
+        if let Some(trouble) = store["sweep_trouble"].as_str() {
+            eprintln!("warning: store {} keeps some old versions: {trouble}", store["store_id"]);
+        }
+    }
     Ok(gathered.check()?)
 }
 

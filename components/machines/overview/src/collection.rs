@@ -22,6 +22,8 @@ pub struct Collection {
     pub walks: bool,
     /// Why old versions stay, if the store sees a reason.
     pub trouble: Option<String>,
+    /// Which sweeps fail again and again, and why.
+    pub sweep_trouble: Option<String>,
     pub stale_locks: StaleLocks,
 }
 

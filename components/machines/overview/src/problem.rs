@@ -110,6 +110,8 @@ kinds! {
     SchedulersWait = "schedulers-wait",
     /// Old versions are not collected.
     SafePointStill = "safe-point-still",
+    /// A store cannot delete the old versions of some regions.
+    SweepsFail = "sweeps-fail",
     /// A certificate ends soon, or has ended.
     CertificateExpires = "certificate-expires",
     /// Leaders have not heard of members for long.

@@ -1,4 +1,4 @@
-//! Knows which of a store's regions may have garbage, from the numbers of written keys alone (T20).
+//! Knows which of a store's regions may have garbage, from the numbers of written keys and from their sizes (T20).
 //!
 //! A write is *ripe* when the GC safe point has passed it. Only then can a sweep delete the version that the write has replaced.
 
@@ -7,11 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use layer::Led;
+use layer::{Led, Space};
 use types::{RegionDescriptor, RegionId, Timestamp};
+
+use crate::error::Error;
 
 /// A region with few writes waits one life time for so many keys between two sweeps: a day for a million keys, by default.
 const KEYS_PER_LIFE: f64 = 7000.0;
+/// So many failed sweeps of a region in a row are trouble. One may fail in an election.
+const FAILURES_TOLD: u32 = 2;
 /// After so many life times under other leaders, a region counts as unknown again.
 const LIVES_REMEMBERED: u32 = 16;
 
@@ -50,6 +54,8 @@ struct Account {
     swept_writes: u64,
     swept_at: Option<Timestamp>,
     tried_at: Option<Timestamp>,
+    /// How many sweeps in a row have failed, and the last reason.
+    failures: Option<(u32, String)>,
 }
 
 impl Ledger {
@@ -69,9 +75,9 @@ impl Ledger {
         }
     }
 
-    /// The due regions among those that were noted at `now`. Urgent ones come first, and a region that fails does not stay in front.
+    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last sweep has failed.
     /// Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
-    pub fn due(&mut self, now: Timestamp, safe_point: Timestamp) -> Vec<Due> {
+    pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
         let life_time = self.life_time;
         self.accounts.retain(|_, account| now.since(account.seen_at) <= life_time.saturating_mul(LIVES_REMEMBERED));
         let mut due = Vec::new();
@@ -81,24 +87,48 @@ impl Ledger {
             let is_urgent = writes.saturating_mul(4) >= account.keys;
             let rest = account.keys as f64 / KEYS_PER_LIFE * life_time.as_secs_f64();
             let has_rested = account.swept_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
-            if writes > 0 && (is_urgent || has_rested) {
-                due.push((account.tried_at, Due { region: Arc::clone(&account.led.region), is_urgent }));
+            let region = &account.led.region;
+            let has_failed = account.failures.is_some();
+            if writes > 0 && (is_urgent || has_rested || has_failed || needs_no_rest(space(region.id))) {
+                let order = (!is_urgent || has_failed, account.tried_at, Reverse(region.id));
+                due.push((order, Due { region: Arc::clone(region), is_urgent }));
             }
         }
-        due.sort_by_key(|(tried_at, due)| (!due.is_urgent, *tried_at, Reverse(due.region.id)));
+        due.sort_by_key(|(order, _)| *order);
         due.into_iter().map(|(_, due)| due).collect()
     }
 
-    /// Notes a sweep of a due region, which may have stopped before the region's end.
-    pub fn note_sweep(&mut self, region: RegionId, deleted_keys: u64, is_complete: bool) {
+    /// Notes a sweep of a due region. The result says whether the sweep has reached the region's end.
+    pub fn note_sweep(&mut self, region: RegionId, deleted_keys: u64, result: Result<bool, Error>) {
         let Some(account) = self.accounts.get_mut(&region) else { return };
         account.own_writes += deleted_keys;
         account.keys = account.keys.saturating_sub(deleted_keys);
         account.tried_at = Some(account.seen_at);
-        if is_complete {
+        if result == Ok(true) {
             (account.swept_writes, account.swept_at) = (account.ripe_writes, account.tried_at);
         }
+        let failures = account.failures.as_ref().map_or(0, |(count, _)| *count);
+        account.failures = result.err().map(|error| (failures.saturating_add(1), error.to_string()));
     }
+
+    /// A sentence about the regions that were noted at `now`, and whose sweeps fail again and again.
+    pub fn trouble(&self, now: Timestamp) -> Option<String> {
+        let led = self.accounts.iter().filter(|(_, account)| account.seen_at == now);
+        let failed = led.filter_map(|(region, account)| Some((region, account.failures.as_ref()?)));
+        let mut failing = failed.filter(|(_, (count, _))| *count >= FAILURES_TOLD);
+        let (region, (count, reason)) = failing.next()?;
+        let others = match failing.count() {
+            0 => String::new(),
+            others => format!(", and those of {others} more fail too"),
+        };
+        Some(format!("the last {count} sweeps of region {region} have failed{others}: {reason}"))
+    }
+}
+
+/// Whether even a few writes are worth a sweep. A write does not show the size of the value that it replaces. So where long values
+/// take a quarter of the bytes, a few writes may free that quarter. A sweep does not read these values.
+fn needs_no_rest(space: Space) -> bool {
+    space.is_disk_short || space.default_bytes > space.bytes / 4
 }
 
 impl Account {
@@ -116,6 +146,7 @@ impl Account {
             swept_writes: 0,
             swept_at: None,
             tried_at: None,
+            failures: None,
         }
     }
 
@@ -167,6 +198,7 @@ mod tests {
         term: Term,
         version: u64,
         written_keys: u64,
+        space: Space,
     }
 
     impl Rounds {
@@ -178,6 +210,7 @@ mod tests {
                 term: Term(6),
                 version: 1,
                 written_keys: 0,
+                space: Space { bytes: 100 << 20, ..Space::default() },
             };
             assert_eq!(rounds.until_due(0), Some((2, false)));
             rounds
@@ -192,8 +225,8 @@ mod tests {
                 let led =
                     Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
                 self.ledger.note(vec![led], self.now);
-                let due = self.ledger.due(self.now, self.now.minus(LIFE)).pop()?;
-                self.ledger.note_sweep(due.region.id, 0, true);
+                let due = self.ledger.due(self.now, self.now.minus(LIFE), |_| self.space).pop()?;
+                self.ledger.note_sweep(due.region.id, 0, Ok(true));
                 Some((round, due.is_urgent))
             })
         }
@@ -209,7 +242,7 @@ mod tests {
     #[test]
     fn the_deletes_of_a_sweep_make_no_region_due() {
         let mut rounds = Rounds::new();
-        rounds.ledger.note_sweep(RegionId(1), KEYS / 2, true);
+        rounds.ledger.note_sweep(RegionId(1), KEYS / 2, Ok(true));
         rounds.written_keys += KEYS / 2;
         assert_eq!(rounds.until_due(0), None);
         // The region's size has not been measured again, but it has only half of its keys.
@@ -229,5 +262,44 @@ mod tests {
         let mut rounds = Rounds::new();
         rounds.version += 1;
         assert_eq!(rounds.until_due(0), Some((2, true)));
+    }
+
+    #[test]
+    fn a_few_writes_do_not_wait_beside_long_values_or_on_a_short_disk() {
+        let space = Rounds::new().space;
+        for space in [Space { default_bytes: 26 << 20, ..space }, Space { is_disk_short: true, ..space }] {
+            let mut rounds = Rounds { space, ..Rounds::new() };
+            assert_eq!(rounds.until_due(0), None);
+            rounds.written_keys += 1;
+            assert_eq!(rounds.until_due(0), Some((2, false)));
+            rounds.term = Term(8);
+            assert_eq!(rounds.until_due(0), Some((2, false)));
+        }
+        let mut rounds = Rounds { space: Space { default_bytes: 24 << 20, ..space }, ..Rounds::new() };
+        assert_eq!(rounds.until_due(1), Some((143, false)));
+    }
+
+    #[test]
+    fn an_urgent_region_that_fails_lets_the_others_pass_and_is_told_of() {
+        let (mut ledger, now) = (Ledger::new(LIFE), Timestamp(1).plus(LIFE));
+        let led = |id, keys| {
+            let region = RegionDescriptor { id: RegionId(id), ..RegionDescriptor::default() };
+            Led { region: Arc::new(region), term: Term(6), keys, written_keys: 0 }
+        };
+        let order = |ledger: &mut Ledger| -> Vec<u64> {
+            ledger.due(now, now, |_| Space::default()).iter().map(|due| due.region.id.0).collect()
+        };
+        ledger.note(vec![led(1, 0), led(2, KEYS)], now);
+        assert_eq!(order(&mut ledger), [1, 2]);
+        ledger.note_sweep(RegionId(1), 0, Err(Error::aborted("damage")));
+        assert_eq!((order(&mut ledger), ledger.trouble(now)), (vec![2, 1], None));
+        ledger.note_sweep(RegionId(1), 0, Err(Error::aborted("damage")));
+        assert_eq!(
+            ledger.trouble(now).unwrap(),
+            "the last 2 sweeps of region 1 have failed: transaction aborted: damage"
+        );
+        assert_eq!(ledger.trouble(now.next()), None, "another store leads the region");
+        ledger.note_sweep(RegionId(1), 0, Ok(true));
+        assert_eq!((order(&mut ledger), ledger.trouble(now)), (vec![2], None));
     }
 }

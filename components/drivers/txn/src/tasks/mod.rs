@@ -15,12 +15,13 @@ use std::sync::Arc;
 
 use mvcc::{Chores, Mvcc};
 use slog::Logger;
-use types::{StoreId, Timestamp};
+use types::{KeyRange, StoreId, Timestamp};
 
 pub use self::config::GcConfig;
 pub use self::status::GcStatus;
-use self::status::Reports;
+use self::status::{Reports, Task};
 use crate::client::Client;
+use crate::error::Error;
 use crate::gate::Gate;
 
 /// The running tasks of a store. Dropping this handle does not stop them.
@@ -49,6 +50,26 @@ impl Tasks {
     /// The gate for requests from outside. The tasks keep its time fresh.
     pub fn gate(&self) -> &Gate {
         &self.gate
+    }
+
+    /// Asks for the safe points now. Without an answer, the store keeps the ones that it knows.
+    pub async fn renew_safe_points(&self) {
+        if let Ok(safe_points) = self.client.safe_points().await {
+            self.mvcc.learn(safe_points);
+        }
+    }
+
+    /// Sweeps a range of stored keys now, at the leaders of its regions (T20).
+    ///
+    /// # Errors
+    /// When a region does not answer in time, or refuses. The rest of the range is not swept then.
+    pub async fn sweep(&self, range: &KeyRange) -> Result<(), Error> {
+        sweeps::sweep_now(&self.client.cluster().in_background(), range).await
+    }
+
+    /// A sentence about the regions whose sweeps fail again and again, if there are any.
+    pub fn sweep_trouble(&self) -> Option<String> {
+        self.reports.trouble_of(Task::Sweep)
     }
 
     /// What the store knows of the collection of old versions.

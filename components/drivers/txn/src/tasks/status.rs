@@ -49,6 +49,10 @@ impl Reports {
         }
     }
 
+    pub fn trouble_of(&self, task: Task) -> Option<String> {
+        self.troubles.lock()[task as usize].clone()
+    }
+
     pub fn trouble(&self) -> Option<String> {
         self.troubles.lock().iter().flatten().next().cloned()
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use layer::Led;
 use mvcc::Mvcc;
 use proto::txn::SweepRequest;
-use types::{Timestamp, successor};
+use types::{KeyRange, Timestamp, successor};
 
 use super::config::GcConfig;
-use super::ledger::{Due, Ledger};
+use super::ledger::Ledger;
 use super::status::{Reports, Task};
 use crate::cluster::{Cluster, Doubt};
 use crate::error::Error;
@@ -17,10 +17,12 @@ use crate::error::Error;
 /// The regions are listed in pages, with a pause between them.
 const PAGE_REGIONS: usize = 1024;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
-/// How fast a sweep reads, in bytes per second, while it expects or finds garbage.
+/// How fast a sweep reads, in bytes per second, while it expects or finds much garbage.
 const FAST_RATE: f64 = (64 << 20) as f64;
 /// Otherwise it reads at this rate, or faster if the life time is shorter than the default.
 const SLOW_RATE: f64 = (4 << 20) as f64;
+/// Garbage is much when a sweep deletes a key for so many bytes that it reads.
+const BYTES_PER_DELETE: u64 = 4 << 10;
 
 pub async fn run(cluster: Cluster, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
     let (host, mut ledger) = (cluster.host(), Ledger::new(config.lives(1)));
@@ -34,19 +36,18 @@ pub async fn run(cluster: Cluster, mvcc: Mvcc, config: GcConfig, reports: Arc<Re
         next_round = host.now() + config.look_period();
         let Ok(now) = now else { continue };
         ledger.note(regions, now);
-        let (safe_point, mut trouble) = (mvcc.safe_points().gc, None);
-        for due in ledger.due(now, safe_point) {
-            let (id, mut deleted_keys) = (due.region.id, 0);
+        let safe_point = mvcc.safe_points().gc;
+        for due in ledger.due(now, safe_point, |region| host.space(region)) {
             let rate = if due.is_urgent { FAST_RATE } else { slow_rate };
-            let result = sweep(&cluster, &due, safe_point, rate, &mut deleted_keys).await;
-            ledger.note_sweep(id, deleted_keys, matches!(result, Ok(true)));
-            trouble = trouble.or(result.err().map(|error| format!("the sweep of region {id} has stopped: {error}")));
+            let mut deleted_keys = 0;
+            let result = sweep(&cluster, &due.region.range, safe_point, rate, &mut deleted_keys).await;
+            ledger.note_sweep(due.region.id, deleted_keys, result);
             // A long list of slow sweeps must not keep an urgent one waiting.
             if host.now() >= next_round {
                 break;
             }
         }
-        reports.report(Task::Sweep, trouble);
+        reports.report(Task::Sweep, ledger.trouble(now));
     }
 }
 
@@ -64,16 +65,20 @@ async fn led(cluster: &Cluster) -> Vec<Led> {
     }
 }
 
-/// Sweeps the range that a region had when it was listed, also across a split or a change of leader. False if a new leader knows
-/// only an older safe point.
+/// Sweeps a range of stored keys at full speed, by the newest safe point that each leader knows.
+pub async fn sweep_now(cluster: &Cluster, range: &KeyRange) -> Result<(), Error> {
+    sweep(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
+}
+
+/// Sweeps a range of stored keys, also across a split or a change of leader. False if a leader knows only an older safe point.
 async fn sweep(
     cluster: &Cluster,
-    due: &Due,
+    range: &KeyRange,
     safe_point: Timestamp,
     rate: f64,
     deleted_keys: &mut u64,
 ) -> Result<bool, Error> {
-    let (range, doubt) = (&due.region.range, Doubt::default());
+    let doubt = Doubt::default();
     let mut row = range.start.clone();
     loop {
         let (region, response) = cluster.call_stored(row.clone(), &doubt, SweepRequest { start_row: row }).await?;
@@ -81,7 +86,7 @@ async fn sweep(
         if response.safe_point < safe_point.get() {
             return Ok(false);
         }
-        let rate = if response.deleted_keys > 0 { FAST_RATE } else { rate };
+        let rate = if response.deleted_keys * BYTES_PER_DELETE > response.read_bytes { FAST_RATE } else { rate };
         cluster.host().sleep(Duration::from_secs_f64(response.read_bytes as f64 / rate)).await;
         row = response.next_row.unwrap_or_else(|| region.range.end.clone());
         if row.is_empty() || !range.is_below_end(&row) {

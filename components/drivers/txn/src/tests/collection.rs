@@ -76,3 +76,51 @@ fn a_region_that_stops_walks_shows_in_the_status() {
     world.pass(2 * SECOND);
     assert_eq!(world.tasks.gc_status().trouble, None);
 }
+
+#[test]
+fn a_restart_ends_no_reader_that_reads_once_in_each_life_time() {
+    let life_time = 20 * SECOND;
+    let config = || GcConfig { life_time, walks: true };
+    // The first read comes at once or later. The restart comes right after a read, or after a poll has seen the read.
+    for (first, restart_after, pause) in [(0, 1, 0), (0, 3, 0), (0, 3, 9), (5, 0, 3)] {
+        let mut world = World::with(&[], config());
+        world.put(&["a"], "1");
+        let reader = world.begin(Protocol::OnePhase).start_ts().unwrap();
+        world.put(&["a"], "2");
+        world.pass(first * SECOND);
+        for read in 0..6 {
+            let snapshot = world.client.snapshot(reader);
+            assert_eq!(world.run(snapshot.get("a")), Ok(Some("1".into())), "read {read} of {first}, {restart_after}");
+            world.pass(pause * SECOND);
+            if read == restart_after {
+                world.restart(config());
+            }
+            // A short transaction makes the store set a barrier, and an application collects as early as it may.
+            world.data();
+            world.pass((19 - pause) * SECOND);
+            let client = world.client.clone();
+            world.run(async { client.collect(client.timestamp().await?.minus(life_time)).await }).unwrap();
+        }
+        world.pass(4 * life_time);
+        assert_eq!(world.mvcc.metrics().swept_keys.get(), 1, "no barrier stays");
+    }
+}
+
+#[test]
+fn sweeps_that_fail_again_and_again_show_while_the_safe_point_moves() {
+    let mut world = world();
+    world.put(&["a"], "1");
+    world.put(&["a"], "2");
+    world.rule(|request| match request {
+        Request::Sweep(sweep) if sweep.start_row.is_empty() => Fate::TooLarge,
+        _ => Fate::Serve,
+    });
+    world.put(&["c"], "1");
+    world.put(&["c"], "2");
+    world.pass(5 * SECOND);
+    assert!(world.tasks.sweep_trouble().unwrap().contains("sweeps of region 1 have failed"));
+    assert_eq!(world.mvcc.metrics().swept_keys.get(), 1, "the other region is swept");
+    world.rule(|_| Fate::Serve);
+    world.pass(SECOND);
+    assert_eq!((world.tasks.sweep_trouble(), world.mvcc.metrics().swept_keys.get()), (None, 2));
+}

@@ -89,6 +89,20 @@ impl World {
         Self { client: shared.client(), shared, tasks, mvcc, running: FuturesUnordered::new() }
     }
 
+    /// Ends the store's tasks, and starts new ones. The store forgets its uses of timestamps.
+    pub fn restart(&mut self, config: GcConfig) {
+        self.running.clear();
+        self.shared.spawned.lock().clear();
+        let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), PEER.store_id));
+        for region in self.shared.regions.lock().iter_mut() {
+            *region = Arc::new(Sandbox::on(mvcc.clone(), region.region().clone(), Arc::clone(region.state())));
+            region.pass(self.shared.now().since(Instant::ORIGIN));
+        }
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        self.tasks = crate::start(&self.shared.client(), PEER.store_id, mvcc.clone(), chores, config, &logger);
+        self.mvcc = mvcc;
+    }
+
     /// Runs all tasks until the future ends.
     pub fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
         let (mut future, mut result) = (Box::pin(future), None);

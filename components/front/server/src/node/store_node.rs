@@ -280,7 +280,7 @@ async fn start(
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
     let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
-    let kv = TikvService::new(handle.clone(), splits.clone(), transactions, config.kv_config(), metrics);
+    let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
     let forwarder = Forwarder::new(security.clone(), {
         let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
         move |address| match hosted.roster() {
@@ -307,7 +307,7 @@ async fn start(
     process::register(registry);
     let version = env!("CARGO_PKG_VERSION");
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
-    let operations = StoreOperations::new(handle, splits, logger.clone()).routes();
+    let operations = StoreOperations::new(handle, splits, logger.clone()).with_transactions(transactions).routes();
     runtime.spawn(readiness.clone().watch());
     if let Some(collection) = collection.clone() {
         runtime.spawn(collection.watch(logger.clone()));

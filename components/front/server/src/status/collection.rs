@@ -73,6 +73,7 @@ impl CollectionStatus {
             life_time_seconds: config.life_time.as_secs(),
             walks: config.walks,
             trouble: status.trouble,
+            sweep_trouble: self.transactions.tasks()?.sweep_trouble(),
             stale_locks: seen.stale_locks.clone(),
         })
     }

@@ -1,6 +1,7 @@
 //! The commands of a store's status port. `raftyard ctl` sends them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::region::Role;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
@@ -11,23 +12,28 @@ use axum::{Json, Router};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use slog::{Logger, info};
-use store::{RegionView, StoreHandle};
+use slog::{Logger, info, warn};
+use store::{Query as Read, ReadRequest, RegionView, StoreHandle};
 use tokio::sync::Semaphore;
-use types::{KeyRange, RequestError, StoreId};
+use types::{KeyRange, RequestError, RequestHeader, StoreId};
 
 use super::parse_region;
 use super::refused::{Answer, Refused, from_hex, refuse};
 use crate::http::region::{descriptor, peer};
+use crate::kv::Transactions;
 use crate::moves::{Splits, ask, inspect};
 
 /// Largest body that is read.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
+/// How long a compaction waits until a replica has applied the deletes of a sweep.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Does what people ask of a store.
 pub struct StoreOperations {
     store: StoreHandle,
     splits: Splits,
+    transactions: Option<Transactions>,
     logger: Logger,
     /// One compaction at a time: each reads and writes as fast as the disk can.
     compaction: Arc<Semaphore>,
@@ -36,7 +42,13 @@ pub struct StoreOperations {
 impl StoreOperations {
     /// Does it with `store`.
     pub fn new(store: StoreHandle, splits: Splits, logger: Logger) -> Self {
-        Self { store, splits, logger, compaction: Arc::new(Semaphore::new(1)) }
+        Self { store, splits, transactions: None, logger, compaction: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// With transactions, a compaction sweeps first.
+    #[must_use]
+    pub fn with_transactions(self, transactions: Option<Transactions>) -> Self {
+        Self { transactions, ..self }
     }
 
     /// The paths of the status port.
@@ -62,6 +74,28 @@ impl StoreOperations {
             return Err(RequestError::NotLeader { region, leader: view.leader }.into());
         }
         Ok(view)
+    }
+
+    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failure: each may take a timeout.
+    async fn sweep(&self, range: &KeyRange) -> Result<(), String> {
+        let Some(tasks) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
+        tasks.renew_safe_points().await;
+        for region in self.store.regions().into_iter().map(|view| view.descriptor) {
+            let part = region.range.intersect(range);
+            if region.is_system() || part.is_empty() {
+                continue;
+            }
+            tasks
+                .sweep(&part)
+                .await
+                .map_err(|error| format!("the sweep of region {} has failed: {error}", region.id))?;
+            // A read waits until this replica has applied the deletes. If the read fails, a later compaction frees their space.
+            let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
+            let deadline = Some(self.store.now() + APPLY_TIMEOUT);
+            let read = ReadRequest { deadline, replica_read: true, ..ReadRequest::new(header, Read::Snapshot) };
+            let _ = ask(|responder| self.store.query(read, responder)).await;
+        }
+        Ok(())
     }
 }
 
@@ -138,6 +172,10 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     let state = Arc::clone(&store.store.engines().state);
     info!(store.logger, "compaction begins on request"; "range" => %range);
     let before = state.statistics().disk_bytes;
+    let sweep_trouble = store.sweep(&range).await.err();
+    if let Some(reason) = &sweep_trouble {
+        warn!(store.logger, "the compaction keeps some old versions"; "reason" => reason);
+    }
     let compacting = tokio::task::spawn_blocking(move || {
         // It goes on when the caller has stopped waiting, and keeps others out until its end.
         let _permit = permit;
@@ -146,5 +184,5 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     });
     let after = compacting.await.map_err(|error| refuse(StatusCode::INTERNAL_SERVER_ERROR, error))?;
     info!(store.logger, "compaction ended"; "disk_bytes_before" => before, "disk_bytes_after" => after);
-    Ok(Json(json!({ "disk_bytes_before": before, "disk_bytes_after": after })))
+    Ok(Json(json!({ "disk_bytes_before": before, "disk_bytes_after": after, "sweep_trouble": sweep_trouble })))
 }

@@ -7,9 +7,9 @@ use client::{PdClient, PdConfig};
 use server::config::{Api, Config};
 use server::node::StoreNode;
 use testkit::wait::{eventually_within, until};
-use types::{ClusterKind, KeyRange, SafePoints, Timestamp};
+use types::{ClusterKind, ColumnFamily, KeyRange, SafePoints, Timestamp};
 
-use super::cluster::{Cluster, logger};
+use super::cluster::{Cluster, http_post, logger};
 
 const KEYS: [&str; 3] = ["apple", "kiwi", "quince"];
 
@@ -79,6 +79,30 @@ fn the_first_raw_write_shuts_transactions_out() {
 }
 
 #[test]
+fn a_compaction_sweeps_first() {
+    let cluster = Cluster::with(open);
+    let (_, client) = connect(&cluster);
+    cluster.runtime.block_on(async {
+        put_all(&client, "old").await.unwrap();
+        put_all(&client, "new").await.unwrap();
+        client.collect(client.timestamp().await.unwrap()).await.unwrap();
+    });
+    let compact = |store: &StoreNode| http_post(store.status_address(), "/compact", "");
+    // Each leader learns the safe point with its own compaction.
+    cluster.stores.iter().flatten().map(compact).for_each(drop);
+    for store in cluster.stores.iter().flatten() {
+        let answer = compact(store);
+        assert!(answer.contains(r#""sweep_trouble":null"#), "{answer}");
+        let state = &store.handle().engines().state;
+        let rows = engine::IterRange::new(KeyRange::new(mvcc::key::encode(b"a"), ""));
+        let mut keys = state.iter(ColumnFamily::Write.into(), rows).unwrap();
+        let first = keys.seek_to_first().unwrap().then_some(());
+        assert!(std::iter::successors(first, |()| keys.next().unwrap().then_some(())).count() <= KEYS.len());
+    }
+    assert_eq!(cluster.runtime.block_on(values(&client)), ["new"; 3]);
+}
+
+#[test]
 fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
     let cluster = Cluster::with(|config| {
         open(config);
@@ -91,7 +115,7 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
         pd.set_barrier(&name, Timestamp(1), hour).await.unwrap();
         put_all(&client, "old").await.unwrap();
         let held = client.timestamp().await.unwrap();
-        pd.set_barrier(&name, held, hour).await.unwrap();
+        pd.set_barrier(&name, held.next(), hour).await.unwrap();
         put_all(&client, "new").await.unwrap();
         let walked = async || pd.safe_points().await.unwrap().gc >= held;
         eventually_within(Duration::from_secs(60), "a walk", walked).await;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use types::StoreId;
+
 use super::{Kind, Problem, agree, capital, count, name};
 use crate::census::Census;
 use crate::collection::{Barrier, SafePointsRow};
@@ -11,11 +13,11 @@ use crate::poll::Poll;
 const LIFE_TIMES: u64 = 3;
 const SLACK_SECONDS: u64 = 5;
 
-/// The barriers of stores have this name, with the store's id behind it.
+/// The barriers of stores have this name, with the store's id behind it, and then a number for the store's start.
 const STORE_BARRIER: &str = "raftyard-store-";
 
 pub(super) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
-    standstill(poll, census, unix_ms).into_iter().chain(stale_locks(poll)).collect()
+    standstill(poll, census, unix_ms).into_iter().chain(failing_sweeps(poll)).chain(stale_locks(poll)).collect()
 }
 
 /// A sentence for a cluster whose stores leave the safe points to others.
@@ -47,7 +49,10 @@ fn standstill(poll: &Poll, census: &Census, unix_ms: u64) -> Option<Problem> {
 
 /// At least one sentence.
 fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_ms: u64) -> Vec<String> {
-    let holds = |barrier: &&Barrier| barrier.safe_point <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64;
+    // Our coordinator stops just below a barrier.
+    let holds = |barrier: &&Barrier| {
+        barrier.safe_point.saturating_sub(1) <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64
+    };
     let oldest = poll.barriers.iter().filter(holds).min_by_key(|barrier| barrier.safe_point);
     let mut causes = Vec::from_iter(oldest.map(held_by));
     if !unavailable.is_empty() {
@@ -74,7 +79,7 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
 }
 
 fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
-    match name.strip_prefix(STORE_BARRIER) {
+    match name.strip_prefix(STORE_BARRIER).and_then(|rest| rest.split('-').next()) {
         Some(store) => {
             format!("A transaction with the timestamp {safe_point} still uses store {store}: end its client.")
         }
@@ -82,6 +87,13 @@ fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
             format!("The barrier {name:?} holds it at {safe_point}: end the program that has set it, or remove it.")
         }
     }
+}
+
+fn failing_sweeps(poll: &Poll) -> impl Iterator<Item = Problem> {
+    poll.collections().filter_map(|(store, collection)| {
+        let text = format!("Store {store} cannot delete old versions: {}.", collection.sweep_trouble.as_ref()?);
+        Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
+    })
 }
 
 fn stale_locks(poll: &Poll) -> Option<Problem> {

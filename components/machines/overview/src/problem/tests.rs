@@ -530,6 +530,13 @@ fn a_safe_point_stands_still_only_after_stores_had_time_to_move_it() {
 }
 
 #[test]
+fn sweeps_that_fail_are_a_problem_while_the_safe_point_moves() {
+    let found = find(&collecting(|store, now| now.sweep_trouble = (store == 2).then(|| "damage".to_owned())));
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    assert_eq!(found, [(Kind::SweepsFail, "Store 2 cannot delete old versions: damage.")]);
+}
+
+#[test]
 fn a_safe_point_that_stands_still_names_the_cause() {
     let text = |poll: &Poll| find(poll).into_iter().find(|problem| problem.kind == Kind::SafePointStill).unwrap().text;
     let still = collecting(|store, now| {
@@ -537,12 +544,13 @@ fn a_safe_point_that_stands_still_names_the_cause() {
         now.trouble = (store == 2).then(|| "no answer".to_owned());
     });
     let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
-    let harmless = vec![barrier("later", 51, i64::MAX), barrier("expired", 50, 1)];
+    let harmless = vec![barrier("later", 52, i64::MAX), barrier("expired", 50, 1)];
     let said = text(&Poll { barriers: harmless, ..still.clone() });
     assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: no answer."), "{said}");
-    for (name, expected) in [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3", "still uses store 3")]
+    for (name, expected) in
+        [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3-77", "still uses store 3:")]
     {
-        let said = text(&Poll { barriers: vec![barrier(name, 50, i64::MAX)], ..still.clone() });
+        let said = text(&Poll { barriers: vec![barrier(name, 51, i64::MAX)], ..still.clone() });
         assert!(said.contains(expected) && !said.contains("says"), "{said}");
     }
     let mut frozen = still.clone();

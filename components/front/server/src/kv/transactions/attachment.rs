@@ -81,6 +81,11 @@ impl Transactions {
         self.0.tasks.get().map(|(_, tasks)| tasks.gc_status())
     }
 
+    /// The store's tasks, once they have started.
+    pub(crate) fn tasks(&self) -> Option<&Tasks> {
+        self.0.tasks.get().map(|(_, tasks)| tasks)
+    }
+
     /// The store's own client.
     pub(super) fn client(&self) -> &txn::Client {
         &self.0.client
