@@ -6,6 +6,7 @@ mod model;
 mod parts;
 mod status;
 mod steps;
+mod sweeps;
 mod writes;
 
 use std::sync::Arc;
