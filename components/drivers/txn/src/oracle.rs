@@ -34,6 +34,7 @@ pub trait Oracle: Send + Sync + 'static {
     fn advance(&self, to: SafePoints) -> Reply<SafePoints>;
 
     /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays where it is.
+    /// A time of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
 }
 

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::channel::mpsc;
 use observe::TxnMetrics;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use types::{SafePoints, Timestamp};
 
 use crate::chores::{Chore, Chores};
+use crate::range_deletes::RangeDeletes;
 
 /// Most chores that wait. A further one fails, and its request asks again.
 const MAX_CHORES: usize = 16 << 10;
@@ -22,6 +23,7 @@ struct Shared {
     txn_safe_point: AtomicU64,
     oldest_used: AtomicU64,
     chores: Mutex<mpsc::Sender<Chore>>,
+    range_deletes: Mutex<RangeDeletes>,
     metrics: TxnMetrics,
 }
 
@@ -30,8 +32,14 @@ impl Mvcc {
     pub fn new(metrics: TxnMetrics) -> (Self, Chores) {
         let (sender, chores) = mpsc::channel(MAX_CHORES);
         let (gc_safe_point, txn_safe_point) = Default::default();
-        let shared =
-            Shared { gc_safe_point, txn_safe_point, oldest_used: u64::MAX.into(), chores: Mutex::new(sender), metrics };
+        let shared = Shared {
+            gc_safe_point,
+            txn_safe_point,
+            oldest_used: u64::MAX.into(),
+            chores: Mutex::new(sender),
+            range_deletes: Mutex::default(),
+            metrics,
+        };
         (Self(Arc::new(shared)), chores)
     }
 
@@ -63,6 +71,10 @@ impl Mvcc {
         if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) {
             self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn range_deletes(&self) -> MutexGuard<'_, RangeDeletes> {
+        self.0.range_deletes.lock()
     }
 
     /// Queues a chore. A chore that finds no place is dropped, which tells its responder.

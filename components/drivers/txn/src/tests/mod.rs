@@ -3,6 +3,7 @@
 mod collection;
 mod commits;
 mod locks;
+mod long_reads;
 mod reads;
 mod timestamps;
 mod world;

@@ -171,6 +171,11 @@ impl Shared {
         Client::new(Host::new(Arc::clone(self) as _, Arc::clone(&wire) as _), wire)
     }
 
+    /// Drops the tasks that have not run yet, as the end of their process would.
+    pub fn forget_new_tasks(&self) {
+        self.spawned.lock().clear();
+    }
+
     pub fn split(&self, plain: &str) {
         let (border, mut regions) = (key::encode(plain.as_bytes()), self.regions.lock());
         let at = regions.iter().position(|region| region.region().range.contains(&border)).unwrap();

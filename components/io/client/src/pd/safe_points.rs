@@ -50,7 +50,11 @@ impl PdClient {
     }
 
     /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point where it is.
+    /// A time of zero removes the barrier.
     pub async fn set_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), PdError> {
+        if ttl.is_zero() {
+            return self.update_service(name, at, 0).await.map(drop);
+        }
         let ttl_seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX).max(1);
         if !self.lacks_gc_state() {
             match self.set_gc_barrier(name, at, ttl_seconds).await {

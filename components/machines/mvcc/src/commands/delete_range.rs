@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use engine::IterRange;
 use layer::{ReadError, Step, Turn, WriteBatch};
-use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
-use types::{ColumnFamily, KeyRange};
+use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse, ScanRequest};
+use types::{ColumnFamily, KeyRange, Timestamp};
 
-use crate::context::{Context, Evaluated};
+use super::access::scan_range;
+use crate::context::{Context, Evaluated, Stop};
+use crate::errors::abort;
 use crate::key;
+use crate::range_deletes::BACKUP_SOURCE;
 
 /// Up to so many stored keys and bytes are deleted one by one. Some applications delete many small ranges, and each range tombstone
 /// slows all reads until a compaction removes it.
@@ -30,8 +33,29 @@ pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -
         }
         Err(error) => return Err(error.into()),
     };
+    if !batch.mutations.is_empty() {
+        context.mvcc.range_deletes().note(&range, context.memory.max_ts());
+    }
     context.memory.waiters.wake_all();
     Ok(Step::Write(batch, Some(DeleteRangeResponse::default())))
+}
+
+/// Aborts a backup's scan of a range that has lost keys since the backup's timestamp (K10).
+pub(super) fn check_backup(context: Context<'_>, scan: &ScanRequest) -> Result<(), Stop> {
+    if scan.context.as_ref().is_none_or(|sent| sent.request_source != BACKUP_SOURCE) {
+        return Ok(());
+    }
+    let at = Timestamp(scan.version);
+    let mut deletes = context.mvcc.range_deletes();
+    deletes.watch(at);
+    if !deletes.has_any(&scan_range(scan), at) {
+        return Ok(());
+    }
+    let text = format!(
+        "a range delete has removed keys after timestamp {at}, so the copy would have parts of transactions; \
+         begin again, or allow range deletes"
+    );
+    Err(abort(text).into())
 }
 
 /// A delete for each stored key of a range; `None` if there are too many.

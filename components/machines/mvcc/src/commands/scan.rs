@@ -116,6 +116,7 @@ fn read_chunk(
 pub(super) fn scan(context: Context<'_>, request: &ScanRequest, progress: &mut Progress) -> Evaluated<ScanResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), false);
     context.check_read(reader.at)?;
+    super::delete_range::check_backup(context, request)?;
     let (limit, direction) =
         (request.limit as usize, if request.reverse { Direction::Reverse } else { Direction::Forward });
     let (rest, pairs) = (progress.rest.get_or_insert_with(|| scan_range(request)), &mut progress.pairs);

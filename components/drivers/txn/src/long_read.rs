@@ -1,0 +1,99 @@
+//! Protects the timestamp of a backup or an export: from the collection (K9), and from range deletes that pass unseen (K10).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::oneshot;
+use proto::kvrpcpb::{Context, ScanRequest};
+use types::{KeyRange, Timestamp};
+
+use crate::client::Client;
+use crate::cluster::{Cluster, Direction};
+use crate::error::Error;
+
+/// The barrier of a dead process goes after this time.
+const BARRIER_TTL: Duration = Duration::from_secs(60);
+const RENEWAL_PERIOD: Duration = Duration::from_secs(5);
+/// The barrier is renewed no longer, or one forgotten reader would fill the disks.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
+
+/// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends or is dropped.
+pub struct LongRead {
+    cluster: Cluster,
+    timestamp: Timestamp,
+    /// The task ends when this is dropped.
+    stop: oneshot::Sender<()>,
+    has_ended: oneshot::Receiver<()>,
+}
+
+impl LongRead {
+    /// Takes a new timestamp. If the oracle takes no barrier, only the stores' barriers protect the reads (T19).
+    ///
+    /// # Errors
+    /// When the oracle gives no timestamp within the timeout.
+    pub async fn begin(client: &Client) -> Result<Self, Error> {
+        let cluster = client.cluster().clone();
+        let first = cluster.timestamp().await?;
+        let name = Bytes::from(format!("raftyard-backup-{first}"));
+        drop(cluster.oracle().barrier(&name, first, BARRIER_TTL).await);
+        // After the barrier: an application may have advanced the safe point past the first timestamp.
+        let timestamp = cluster.timestamp().await?;
+        let (stop, is_stopped) = oneshot::channel();
+        let (end, has_ended) = oneshot::channel::<()>();
+        let held = hold(cluster.clone(), name, timestamp, is_stopped);
+        cluster.host().spawn(async move {
+            held.await;
+            drop(end);
+        });
+        Ok(Self { cluster, timestamp, stop, has_ended })
+    }
+
+    /// The timestamp for the reads.
+    pub fn timestamp(&self) -> Timestamp {
+        self.timestamp
+    }
+
+    /// Asks the leaders of a range whether a range delete has removed keys since the timestamp. They are sure to notice the deletes
+    /// that follow this call. So call it for the whole range at the start, and for each page after its read.
+    ///
+    /// # Errors
+    /// `Aborted` after such a delete; `Request` when a region does not answer within the timeout.
+    pub async fn check_range_deletes(&self, range: KeyRange) -> Result<(), Error> {
+        let request = |part: KeyRange| ScanRequest {
+            context: Some(Context { request_source: mvcc::BACKUP_SOURCE.to_owned(), ..Default::default() }),
+            start_key: part.start,
+            end_key: part.end,
+            version: self.timestamp.get(),
+            limit: 0,
+            ..Default::default()
+        };
+        let mut rest = Some(range).filter(|range| !range.is_empty());
+        while let Some(range) = rest {
+            let (response, beyond) =
+                self.cluster.call_range::<ScanRequest>(&range, Direction::Forward, &request).await?;
+            Error::check(response.error)?;
+            rest = beyond;
+        }
+        Ok(())
+    }
+
+    /// Removes the barrier. If the oracle does not answer within seconds, the barrier expires by itself.
+    pub async fn end(self) {
+        drop(self.stop);
+        let _ = self.has_ended.await;
+    }
+}
+
+async fn hold(cluster: Cluster, name: Bytes, at: Timestamp, mut is_stopped: oneshot::Receiver<()>) {
+    let host = cluster.host();
+    let last = host.now() + MAX_AGE;
+    while host.now() < last {
+        let stopped = host.before(host.now() + RENEWAL_PERIOD, &mut is_stopped).await;
+        if stopped.is_some() {
+            break;
+        }
+        // A later renewal may succeed. If the safe point passes in between, the reads fail (T18).
+        drop(cluster.oracle().barrier(&name, at, BARRIER_TTL).await);
+    }
+    drop(cluster.oracle().barrier(&name, at, Duration::ZERO).await);
+}

@@ -1,0 +1,68 @@
+//! The timestamp of a backup (K9, K10).
+
+use types::{KeyRange, Timestamp};
+
+use super::world::{SECOND, World};
+use crate::{Error, GcConfig, LongRead};
+
+fn begin() -> (World, LongRead) {
+    let mut world = World::with(&["b", "m"], GcConfig { life_time: 4 * SECOND, walks: true });
+    world.put(&["a", "c", "x"], "1");
+    let client = world.client.clone();
+    let read = world.run(LongRead::begin(&client)).unwrap();
+    (world, read)
+}
+
+fn safe_point(world: &World) -> Timestamp {
+    world.shared.safe_points.lock().txn
+}
+
+#[test]
+fn the_barrier_stays_without_reads_and_goes_at_the_end() {
+    for is_dropped in [false, true] {
+        let (mut world, read) = begin();
+        let at = read.timestamp();
+        world.pass(90 * SECOND);
+        assert!(safe_point(&world) <= at);
+        if is_dropped {
+            drop(read)
+        } else {
+            world.run(read.end())
+        }
+        world.pass(2 * SECOND);
+        assert!(safe_point(&world) > at);
+    }
+}
+
+#[test]
+fn the_barrier_of_a_dead_process_expires() {
+    let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: true });
+    let client = world.client.clone();
+    let read = world.run(LongRead::begin(&client)).unwrap();
+    // The task that renews the barrier has not run yet, and never does.
+    world.shared.forget_new_tasks();
+    world.pass(55 * SECOND);
+    assert!(safe_point(&world) <= read.timestamp());
+    world.pass(10 * SECOND);
+    assert!(safe_point(&world) > read.timestamp());
+}
+
+#[test]
+fn only_a_later_range_delete_that_removes_keys_of_the_range_is_noticed() {
+    let (mut world, read) = begin();
+    let client = world.client.clone();
+    world.run(read.check_range_deletes(KeyRange::all())).unwrap();
+    world.run(client.destroy_range(KeyRange::new("d", "e"))).unwrap();
+    world.run(read.check_range_deletes(KeyRange::all())).unwrap();
+
+    // The delete is the first request of a new tenure.
+    world.shared.split("w");
+    world.run(client.destroy_range(KeyRange::new("x", "y"))).unwrap();
+    world.run(read.check_range_deletes(KeyRange::new("", "x"))).unwrap();
+    let noticed = world.run(read.check_range_deletes(KeyRange::all()));
+    assert!(matches!(&noticed, Err(Error::Aborted { reason }) if reason.contains("range delete")), "{noticed:?}");
+    assert_eq!(world.run(client.snapshot(read.timestamp()).scan(KeyRange::all(), 9)).unwrap().len(), 2);
+
+    let later = world.run(LongRead::begin(&client)).unwrap();
+    world.run(later.check_range_deletes(KeyRange::all())).unwrap();
+}
