@@ -23,6 +23,10 @@ impl Directory {
     /// Does the work on a thread of its own, because a sync may take seconds.
     fn work<T: Send + 'static>(&self, work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Stored<'_, T> {
         Box::pin(async move {
+            // The files would be those of the working directory.
+            if self.0.as_os_str().is_empty() {
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, "the directory has no name: give a path"));
+            }
             let (path, (sender, receiver)) = (self.0.clone(), oneshot::channel());
             // The caller may have left.
             ThreadSpawner.spawn("backup-io", Box::new(move || drop(sender.send(work(&path)))))?;
@@ -136,6 +140,11 @@ pub(crate) mod tests {
         assert_eq!(path.read_dir().unwrap().count(), 1);
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&path.join("a-1.zst"))), (0o700, 0o600));
+    }
+
+    #[test]
+    fn an_empty_path_is_not_the_working_directory() {
+        assert_eq!(block_on(Directory::new("").size("Cargo.toml")).unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub struct S3Options {
     pub instance_role: bool,
     /// Settings with the names of environment variables, such as `AWS_ENDPOINT_URL`. They win over the environment.
     pub settings: Vec<(String, String)>,
+    /// Gets a sentence when a request has failed and is repeated, at most once in ten seconds. It must not block.
+    pub on_trouble: Option<fn(&str)>,
 }
 
 /// The folder that a person has named: `s3://bucket/prefix`, or the path of a directory.
@@ -28,6 +30,9 @@ pub struct S3Options {
 pub fn open(place: &str, options: &S3Options) -> Result<Box<dyn backup::Folder>, backup::BackupError> {
     let refusal = match place.split_once("://") {
         None if place.is_empty() => "the folder has no name: give a directory, or s3://bucket/prefix".to_owned(),
+        None if is_mistyped_url(place) => {
+            format!("{place:?} looks like a mistyped URL: give s3://bucket/prefix, or ./{place} for a directory")
+        }
         None => return Ok(Box::new(Directory::new(place))),
         #[cfg(feature = "s3")]
         Some(("s3", _)) => return Ok(Box::new(S3::new(place, options)?)),
@@ -39,4 +44,26 @@ pub fn open(place: &str, options: &S3Options) -> Result<Box<dyn backup::Folder>,
         Some((scheme, _)) => format!("{scheme:?} is no known kind of folder: give a directory, or s3://bucket/prefix"),
     };
     Err(backup::BackupError::Usage(refusal))
+}
+
+/// A backup that was meant for a bucket must not land on the machine's own disk.
+fn is_mistyped_url(place: &str) -> bool {
+    let Some((scheme, rest)) = place.split_once(':').or_else(|| place.split_once("//")) else { return false };
+    let is_scheme = !scheme.is_empty() && scheme.chars().all(|letter| letter.is_ascii_alphanumeric());
+    scheme.eq_ignore_ascii_case("s3") || (is_scheme && rest.starts_with('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_url_is_no_directory() {
+        for place in ["", "s3:/bucket/x", "s3:bucket/x", "S3:/bucket", "s3//bucket/x", "gs:/bucket", "S3://bucket/x"] {
+            assert!(matches!(open(place, &S3Options::default()), Err(backup::BackupError::Usage(_))), "{place}");
+        }
+        for place in ["./s3:/bucket", "s3/monday", "/backups//monday", "2024-01-01T12:00", "backups/12:/a"] {
+            assert!(open(place, &S3Options::default()).is_ok_and(|folder| folder.name() == place), "{place}");
+        }
+    }
 }

@@ -1,32 +1,41 @@
 //! A backup's folder in S3.
 
+mod repeats;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 
-use std::io;
-use std::time::Duration;
+use std::ffi::OsString;
+use std::sync::Arc;
 
 use backup::{BackupError, Folder, Stored};
 use bytes::Bytes;
 use futures::StreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt, PutMode, RetryConfig};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
 
+use self::repeats::{Repeats, Times, Trouble};
 use crate::S3Options;
 
-/// The time for one request, unless `AWS_TIMEOUT` gives another. A chunk may have 32 MiB.
-const REQUEST_TIMEOUT: &str = "5m";
-/// A failed request is repeated for so long.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The environment and the options may change these settings.
+const DEFAULTS: [(Key, &str); 2] = [
+    // The longest try. A chunk may have 32 MiB.
+    (Key::Client(ClientConfigKey::Timeout), "5m"),
+    // A bucket with Object Lock refuses an upload without a checksum.
+    (Key::Checksum, "sha256"),
+];
+/// The checksum for a service that knows none.
+const NO_CHECKSUM: &str = "none";
 
 /// A prefix in a bucket of S3, or of a service with its protocol. The service must support conditional writes.
 pub struct S3 {
     url: String,
     store: AmazonS3,
     prefix: Path,
+    repeats: Arc<Repeats>,
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
 }
@@ -38,10 +47,18 @@ impl S3 {
     /// # Errors
     /// `Usage` for a wrong URL or setting, and when there are no credentials.
     pub fn new(url: &str, options: &S3Options) -> Result<Self, BackupError> {
-        Self::with(AmazonS3Builder::from_env(), url, options)
+        let text = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+        let environment: Vec<_> =
+            std::env::vars_os().filter_map(text).filter(|(name, _)| name.starts_with("AWS_")).collect();
+        Self::with(&environment, url, options, Times::REAL)
     }
 
-    fn with(mut builder: AmazonS3Builder, url: &str, options: &S3Options) -> Result<Self, BackupError> {
+    fn with(
+        environment: &[(String, String)],
+        url: &str,
+        options: &S3Options,
+        times: Times,
+    ) -> Result<Self, BackupError> {
         let usage = |cause: &dyn std::fmt::Display| BackupError::Usage(format!("{url}: {cause}"));
         let place = url.strip_prefix("s3://").unwrap_or_default();
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
@@ -49,50 +66,64 @@ impl S3 {
             return Err(usage(&"give s3://bucket/prefix"));
         }
         let prefix = Path::parse(prefix).map_err(|error| usage(&error))?;
-        if std::env::var_os("AWS_TIMEOUT").is_none() {
-            builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT);
-        }
-        for (name, value) in &options.settings {
-            builder = builder.with_config(name.to_ascii_lowercase().parse().map_err(|error| usage(&error))?, value);
-        }
+        let builder = builder(environment, &options.settings).map_err(|error| usage(&error))?;
         if !options.instance_role && !has_credentials(&builder) {
-            return Err(usage(
-                &"there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or allow the instance role",
-            ));
+            let way_out = match builder.get_config_value(&Key::ContainerCredentialsFullUri) {
+                Some(_) => {
+                    "write the container's token into a file, and name it in AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
+                }
+                None => "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or allow the instance role",
+            };
+            return Err(usage(&format!("there are no credentials: {way_out}")));
         }
         // The HTTP client takes the process's provider. A program may have chosen one already.
         #[expect(deprecated, reason = "the stores' connections have this provider too; the other one needs more tools")]
         let provider = rustls::crypto::ring::default_provider();
         drop(provider.install_default());
-        let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+        let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
         let store = builder.with_bucket_name(bucket).with_retry(retry).build().map_err(|error| usage(&error))?;
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("backup-s3").enable_all().build();
         let runtime = runtime.map_err(|error| BackupError::Io { file: url.to_owned(), cause: error.to_string() })?;
-        Ok(Self { url: url.to_owned(), store, prefix, runtime: Some(runtime) })
+        let repeats = Arc::new(Repeats::new(times, options.on_trouble));
+        Ok(Self { url: url.to_owned(), store, prefix, repeats, runtime: Some(runtime) })
     }
 
-    /// Runs a request for a file on the folder's own runtime.
-    fn request<T, F>(&self, file: Option<&str>, request: impl FnOnce(AmazonS3, Path) -> F) -> Stored<'_, T>
+    /// Runs a request that moves so many bytes, with its repeats, on the folder's own runtime.
+    fn request<T, F, R>(&self, file: Option<&str>, bytes: usize, request: R) -> Stored<'_, T>
     where
         T: Send + 'static,
-        F: Future<Output = object_store::Result<T>> + Send + 'static,
+        F: Future<Output = Result<T, Trouble>> + Send + 'static,
+        R: Fn(AmazonS3, Path) -> F + Send + 'static,
     {
         let path = file.iter().fold(self.prefix.clone(), |prefix, file| prefix.join(*file));
-        let request = request(self.store.clone(), path);
+        let (store, repeats) = (self.store.clone(), Arc::clone(&self.repeats));
+        let tries = async move { repeats.insist(bytes, move || request(store.clone(), path.clone())).await };
         Box::pin(async move {
             let runtime = self.runtime.as_ref().expect("it is there until the folder is dropped");
-            runtime.spawn(request).await?.map_err(|error| match error {
-                object_store::Error::NotFound { .. } => io::Error::new(io::ErrorKind::NotFound, error),
-                object_store::Error::AlreadyExists { .. } => io::Error::new(io::ErrorKind::AlreadyExists, error),
-                _ => io::Error::other(error),
-            })
+            // The set ends the repeats when the caller leaves.
+            let mut task = JoinSet::new();
+            task.spawn_on(tries, runtime.handle());
+            task.join_next().await.expect("the set has a task")?
         })
     }
 }
 
+/// The client's settings. Unknown names are refused, except in the environment, which other programs share.
+fn builder(environment: &[(String, String)], settings: &[(String, String)]) -> object_store::Result<AmazonS3Builder> {
+    let key = |name: &String| name.to_ascii_lowercase().parse::<Key>();
+    let mut all = Vec::from(DEFAULTS);
+    all.extend(environment.iter().filter_map(|(name, value)| Some((key(name).ok()?, value.as_str()))));
+    for (name, value) in settings {
+        all.push((key(name)?, value));
+    }
+    if all.iter().rfind(|(key, _)| *key == Key::Checksum) == Some(&(Key::Checksum, NO_CHECKSUM)) {
+        all.retain(|(key, _)| *key != Key::Checksum);
+    }
+    Ok(all.into_iter().fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value)))
+}
+
 /// Without one of these sets, the client would ask the machine's metadata service.
 fn has_credentials(builder: &AmazonS3Builder) -> bool {
-    use AmazonS3ConfigKey as Key;
     let sets: [&[Key]; 4] = [
         &[Key::AccessKeyId],
         &[Key::WebIdentityTokenFile, Key::RoleArn],
@@ -108,7 +139,7 @@ impl Folder for S3 {
     }
 
     fn is_empty(&self) -> Stored<'_, bool> {
-        self.request(None, async |store, prefix| {
+        self.request(None, 0, |store, prefix| async move {
             let mut files = store.list(Some(&prefix));
             while let Some(file) = files.next().await.transpose()? {
                 // Consoles make a folder as an object with the folder's own name.
@@ -121,28 +152,34 @@ impl Folder for S3 {
     }
 
     fn size<'a>(&'a self, file: &'a str) -> Stored<'a, u64> {
-        self.request(Some(file), async |store, path| Ok(store.head(&path).await?.size))
+        self.request(Some(file), 0, |store, path| async move { Ok(store.head(&path).await?.size) })
     }
 
     fn get<'a>(&'a self, file: &'a str, bytes: usize) -> Stored<'a, Bytes> {
-        self.request(Some(file), async move |store, path| store.get_range(&path, 0..bytes as u64).await)
+        self.request(
+            Some(file),
+            bytes,
+            move |store, path| async move { Ok(store.get_range(&path, 0..bytes as u64).await?) },
+        )
     }
 
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
-        self.request(Some(file), async move |store, path| {
-            match store.put_opts(&path, content.clone().into(), PutMode::Create.into()).await {
-                // The client repeats a request whose answer is lost, and then meets its own file.
-                Err(object_store::Error::AlreadyExists { .. })
-                    if store
-                        .get_range(&path, 0..content.len() as u64 + 1)
-                        .await
-                        .is_ok_and(|found| found == content) =>
-                {
-                    Ok(())
-                }
-                outcome => outcome.map(drop),
-            }
-        })
+        self.request(Some(file), content.len(), move |store, path| put(store, path, content.clone()))
+    }
+}
+
+/// May be repeated: a try whose answer was lost has left the same content.
+async fn put(store: AmazonS3, path: Path, content: Bytes) -> Result<(), Trouble> {
+    let refusal = match store.put_opts(&path, content.clone().into(), PutMode::Create.into()).await {
+        Err(refusal @ object_store::Error::AlreadyExists { .. }) => refusal,
+        outcome => return Ok(outcome.map(drop)?),
+    };
+    match store.get_range(&path, 0..content.len() as u64 + 1).await {
+        Ok(found) if found == content => Ok(()),
+        Ok(_) => Err(refusal.into()),
+        // The service still works on an earlier try.
+        Err(object_store::Error::NotFound { .. }) => Err(Trouble::Passing(refusal.to_string())),
+        Err(error) => Err(error.into()),
     }
 }
 
