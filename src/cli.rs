@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -33,7 +34,14 @@ enum Command {
 
 /// Does what the command line asks for. Each error is one line on standard error.
 pub fn run() -> ExitCode {
-    let done = match Cli::parse().command {
+    let cli = Cli::try_parse().unwrap_or_else(|error| {
+        if error.use_stderr() && names_export(std::env::args_os()) {
+            ctl::mark_failed_export();
+        }
+        error.exit()
+    });
+    let is_export = matches!(&cli.command, Command::Ctl(args) if ctl::exports_to_standard_output(args));
+    let done = match cli.command {
         Command::Server(args) => server::run(&args),
         Command::Coordinator(args) => coordinator::run(&args),
         Command::Playground(args) => playground::run(&args).map_err(Into::into),
@@ -44,10 +52,21 @@ pub fn run() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
+            if is_export {
+                ctl::mark_failed_export();
+            }
             eprintln!("raftyard: {failure}");
             failure.exit_code()
         }
     }
+}
+
+/// Whether a command line that cannot be parsed was meant as `ctl export`.
+fn names_export(words: impl Iterator<Item = OsString>) -> bool {
+    let cli = Cli::command();
+    let is_command =
+        |word: &OsString| cli.find_subcommand("ctl").is_some_and(|ctl| ctl.find_subcommand(word).is_some());
+    words.skip_while(|word| word != "ctl").find(is_command).is_some_and(|command| command == "export")
 }
 
 #[cfg(test)]

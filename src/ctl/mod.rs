@@ -40,6 +40,7 @@ use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
 use types::{ClusterKind, RegionId};
 
+pub use self::backup::{exports_to_standard_output, mark_failed_export};
 use answers::Region;
 pub use args::CtlArgs;
 use args::{CtlCommand, DEFAULT_PD};
@@ -55,7 +56,11 @@ use output::{Output, Side, table, tell_decision};
 /// # Errors
 /// [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = match args.command {
+        // These commands block on pipes, and a task must renew their barrier meanwhile (K9).
+        CtlCommand::Bulk(_) => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
+        _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+    };
     let security = args.security.open()?;
     let cluster =
         |pd: &[String]| Cluster::new(pd.to_vec(), Duration::from_secs(args.timeout)).secured(security.clone());

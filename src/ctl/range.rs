@@ -26,6 +26,16 @@ impl RangeArgs {
         [&self.prefix, &self.from, &self.to].into_iter().flatten()
     }
 
+    /// Refuses an empty key, for a command that deletes. It would mean no bound, and an unset variable of a script gives one.
+    ///
+    /// # Errors
+    /// `Usage`, with the flag.
+    pub fn refuse_empty_keys(&self) -> Result<(), CtlError> {
+        let flags = [("prefix", &self.prefix), ("from", &self.from), ("to", &self.to)];
+        let Some((flag, _)) = flags.iter().find(|(_, key)| key.as_deref() == Some("")) else { return Ok(()) };
+        Err(CtlError::Usage(format!("--{flag} is empty, and would be no bound: give a key, or leave the flag out")))
+    }
+
     /// The range; all keys without a flag.
     ///
     /// # Errors

@@ -5,10 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raftyard::backup::{BackupError, BackupOptions, Directory, MemoryFolder, Record, RestoreOptions};
+use futures::future::join;
+use mvcc::{Answer, Mvcc, Request};
+use proto::kvrpcpb::{CommitRequest, DeleteRangeRequest, Mutation, PrewriteRequest, TxnHeartBeatRequest};
+use raftyard::backup::{
+    BackupError, BackupOptions, Directory, Folder, MemoryFolder, OnProgress, Progress, Record, RestoreOptions, Stage,
+    Stored,
+};
+use raftyard::layer::{Host, Target};
 use raftyard::testing::{Cluster, Node, Profile, Scenario};
 use raftyard::{
     Bytes, ColumnFamily, Config, KeyRange, LocalNetwork, ScanOptions, Store, StoreId, Transaction, TxnError, WriteBatch,
@@ -187,6 +194,153 @@ fn the_sum_of_a_bank_holds_in_a_transactional_backup() {
         }
         restore_under_faults(&five_or_one(seed + 1).transactions().split_keys(["k"]), made.pop().unwrap());
     }
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs a program at a transactional store that has a region for each account, and a value in it. Old versions stay for 30 s.
+fn with_accounts<F: Future<Output = ()> + 'static>(program: fn(Node) -> F) {
+    let play = |cluster: &mut Cluster<'_, '_>| {
+        cluster.serve()?;
+        cluster.on(StoreId(1), |node| async move {
+            node.store().import(ACCOUNTS.map(|account| Record::new(account, "old"))).await?;
+            program(node).await;
+            Ok::<_, BackupError>(())
+        })
+    };
+    Scenario::new(1).stores(1).transactions().split_keys(["d", "h", "m", "r", "w"]).run(play).unwrap();
+}
+
+/// Sends a request as a foreign client would.
+async fn send(node: &Node, key: &str, request: impl Into<Request>) -> Answer {
+    let (host, request) = (node.store().host::<Mvcc>().unwrap(), request.into());
+    let target = Target::at(mvcc::key::encode(key.as_bytes()), host.now() + 10 * SECOND);
+    host.call(target, &|_| Some(request.clone())).await.unwrap().1.unwrap()
+}
+
+async fn timestamp(node: &Node) -> u64 {
+    node.store().begin(Default::default()).await.unwrap().start_ts().unwrap().get()
+}
+
+/// The values of the accounts in a backup.
+fn values(folder: &MemoryFolder) -> String {
+    let pairs = &pairs(folder)["default"];
+    ACCOUNTS.map(|account| pairs.get(account.as_bytes()).map_or("-", |value| str::from_utf8(value).unwrap())).join(" ")
+}
+
+#[test]
+fn a_backup_copies_the_other_ranges_and_waits_for_a_running_transaction() {
+    with_accounts(|node| async move {
+        // More regions than a backup copies at a time. A lock without min_commit_ts cannot be pushed.
+        let (locked, start_version) = (&ACCOUNTS[..4], timestamp(&node).await);
+        node.store().import([Record::new("a", "before the first lock")]).await.unwrap();
+        for key in locked {
+            let mutations = vec![Mutation { key: (*key).into(), value: "new".into(), ..Default::default() }];
+            let primary_lock = locked[0].into();
+            send(
+                &node,
+                key,
+                PrewriteRequest { mutations, primary_lock, start_version, lock_ttl: 600_000, ..Default::default() },
+            )
+            .await;
+        }
+        let (commit_version, told) = (timestamp(&node).await, Arc::new(Mutex::new(None)));
+        let listener = Arc::clone(&told);
+        let progress: OnProgress = Arc::new(move |progress| *listener.lock().unwrap() = Some(progress));
+        let (folder, options) =
+            (MemoryFolder::default(), BackupOptions { progress: Some(progress), ..Default::default() });
+        let commit = async {
+            // Longer than three timeouts. The heartbeats keep the walks away from the transaction.
+            for _ in 0..10 {
+                node.sleep(5 * SECOND).await;
+                send(&node, "b", TxnHeartBeatRequest { primary_lock: "b".into(), start_version, ..Default::default() })
+                    .await;
+            }
+            let Progress { stage, done, total, .. } = told.lock().unwrap().unwrap();
+            assert!(matches!(stage, Stage::Waiting(transaction) if transaction.get() == start_version), "{stage:?}");
+            assert_eq!(total - done, 4);
+            send(
+                &node,
+                "b",
+                CommitRequest { keys: vec!["b".into()], start_version, commit_version, ..Default::default() },
+            )
+            .await;
+        };
+        join(node.store().backup(&folder, options), commit).await.0.unwrap();
+        assert_eq!(values(&folder), "new new new new old old");
+        assert!(pairs(&folder)["default"].contains_key(&b"a"[..]));
+    });
+}
+
+/// Takes no file before a moment.
+struct Late(MemoryFolder, Host<Mvcc>, raftyard::layer::Instant);
+
+impl Late {
+    fn new(node: &Node, time: Duration) -> Self {
+        let host = node.store().host::<Mvcc>().unwrap();
+        Self(MemoryFolder::default(), host.clone(), host.now() + time)
+    }
+}
+
+impl Folder for Late {
+    fn name(&self) -> String {
+        self.0.name()
+    }
+
+    fn is_empty(&self) -> Stored<'_, bool> {
+        self.0.is_empty()
+    }
+
+    fn size<'a>(&'a self, file: &'a str) -> Stored<'a, u64> {
+        self.0.size(file)
+    }
+
+    fn get<'a>(&'a self, file: &'a str, bytes: usize) -> Stored<'a, Bytes> {
+        self.0.get(file, bytes)
+    }
+
+    fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
+        Box::pin(async move {
+            self.1.executor().sleep_until(self.2).await;
+            self.0.put(file, content).await
+        })
+    }
+}
+
+#[test]
+fn a_backup_keeps_its_versions_while_it_waits_for_its_folder() {
+    with_accounts(|node| async move {
+        let folder = Late::new(&node, 150 * SECOND);
+        let overwrite = async {
+            node.sleep(SECOND).await;
+            node.store().import(ACCOUNTS.map(|account| Record::new(account, "new"))).await.unwrap();
+        };
+        let backup = join(node.store().backup(&folder, BackupOptions::default()), overwrite).await.0.unwrap();
+        assert_eq!(values(&folder.0), "old old old old old old");
+        node.sleep(20 * SECOND).await;
+        assert!(Some(node.store().gc_status().unwrap().safe_points.txn) > backup.header().timestamp);
+    });
+}
+
+#[test]
+fn a_range_delete_of_keys_that_are_not_copied_yet_ends_a_backup() {
+    with_accounts(|node| async move {
+        for (key, allow_range_deletes, wanted) in
+            [("b", false, Some("old old old old old old")), ("y", false, None), ("t", true, Some("- old old old - -"))]
+        {
+            let folder = Late::new(&node, 2 * SECOND);
+            let delete = async {
+                node.sleep(SECOND).await;
+                let end_key = format!("{key}0").into();
+                send(&node, key, DeleteRangeRequest { start_key: key.into(), end_key, ..Default::default() }).await;
+            };
+            let options = BackupOptions { allow_range_deletes, ..Default::default() };
+            match join(node.store().backup(&folder, options), delete).await.0 {
+                Ok(_) => assert_eq!(Some(&*values(&folder.0)), wanted),
+                Err(error) => assert!(wanted.is_none() && error.to_string().contains("range delete"), "{error}"),
+            }
+        }
+    });
 }
 
 fn members(data: &Path, count: u64) -> Vec<Store> {

@@ -97,7 +97,12 @@ fn raw_keys_are_saved_under_load_and_restored_into_other_clusters() {
             );
             cluster.ctl(&["put", "b-0007", "changed"]).unwrap();
             assert!(matches!(refusal(&cluster, &["restore", &folder]), (4, said) if said.contains("RY-BACKUP-008")));
-            cluster.ctl(&["restore", &folder, "--replace", "--to", "c"]).unwrap();
+            for flag in ["--prefix", "--from", "--to"] {
+                assert_eq!(refusal(&cluster, &["restore", &folder, "--replace", flag, ""]).0, 2);
+            }
+            assert!(cluster.ctl(&["get", "b-0007"]).unwrap().starts_with("changed"));
+            let said = cluster.ctl(&["restore", &folder, "--replace", "--to", "c"]).unwrap();
+            assert!(said.contains("the keys are (first) to c"), "{said}");
             assert!(cluster.ctl(&["get", "b-0007"]).unwrap().starts_with("00070007"));
 
             let file = directory.path().join("bad.jsonl");
@@ -107,9 +112,37 @@ fn raw_keys_are_saved_under_load_and_restored_into_other_clusters() {
                 status == 2 && said.contains("line 2: it has no value") && said.contains("nothing was written"),
                 "{said}"
             );
+            // The key and the value are allowed, but together they do not fit an entry.
+            let large = format!("{},{}", "k".repeat(2000), "v".repeat(types::limits::MAX_VALUE_BYTES));
+            fs::write(&file, format!("key,value\nnew,1\n{large}\n")).unwrap();
+            assert!(
+                matches!(refusal(&cluster, &["import", file.to_str().unwrap()]), (2, said) if said.contains("line 3"))
+            );
             assert_eq!(refusal(&cluster, &["get", "new"]).0, 5);
+
+            assert!(matches!(refusal(&cluster, &["import", "-"]), (2, said) if said.contains("the input is empty")));
+            cluster.ctl(&["import", "-", "--allow-empty"]).unwrap();
         }
     });
+}
+
+#[test]
+fn an_export_that_cannot_begin_writes_the_line_that_an_import_refuses() {
+    let is_marked = |words: &[&str]| {
+        let (status, said) = program::run(&[&["ctl", "--pd", "127.0.0.1:0"], words].concat(), "");
+        assert_ne!(status, Some(0), "{said}");
+        said.contains(backup::FAILED_EXPORT)
+    };
+    for words in [
+        &["--timeout", "1", "export"][..],
+        &["--timeout", "0", "export"],
+        &["export", "--prefx", "a"],
+        &["export", "-", "--from", "b", "--to", "a"],
+        &["export", "--ca-path", "missing.pem"],
+    ] {
+        assert!(is_marked(words), "{words:?}");
+    }
+    assert!(!is_marked(&["get", "export", "--prefx"]) && !is_marked(&["export", "file", "--from", "b", "--to", "a"]));
 }
 
 fn number(text: &[u8]) -> i64 {

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use backup::{Notation, TextOptions};
 use clap::{Args, Subcommand};
 
 use crate::ctl::range::RangeArgs;
@@ -27,23 +28,57 @@ pub enum BulkCommand {
     },
     /// Write the pairs of a file of JSON lines or CSV into the cluster, over the values that it has.
     #[command(after_help = FILES)]
-    Import {
-        /// The file; - for standard input. A file is checked to its end before the first write.
-        file: PathBuf,
-        /// The CSV file has no header, and two columns: keys and values.
-        #[arg(long)]
-        no_header: bool,
-        /// The kind that an open cluster takes. A cluster of the other kind is refused.
-        #[arg(long, value_parser = ["raw", "txn"])]
-        api: Option<String>,
-    },
+    Import(ImportArgs),
     /// Write the cluster's pairs as JSON lines, which `import` reads.
     Export {
         /// A new file; without it, standard output.
         file: Option<PathBuf>,
         #[command(flatten)]
         range: RangeArgs,
+        #[command(flatten)]
+        deletes: RangeDeleteArgs,
     },
+}
+
+/// The input of an import.
+#[derive(Clone, Debug, Args)]
+pub struct ImportArgs {
+    /// The file; - for standard input. A file is checked to its end before the first write.
+    pub file: PathBuf,
+    /// The CSV file has no header, and two columns: keys and values.
+    #[arg(long)]
+    no_header: bool,
+    /// The separator of the CSV file: one character, or `tab`. Without it, the first row must leave no doubt.
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    separator: Option<char>,
+    /// Leave out this column, or this field of JSON lines. May be repeated.
+    #[arg(long, value_name = "NAME", conflicts_with = "no_header")]
+    ignore_column: Vec<String>,
+    /// Accept a pipe that brings nothing. A killed export leaves such a pipe, and so does an export of no keys.
+    #[arg(long)]
+    pub allow_empty: bool,
+    /// The kind that an open cluster takes. A cluster of the other kind is refused.
+    #[arg(long, value_parser = ["raw", "txn"])]
+    pub api: Option<String>,
+}
+
+impl ImportArgs {
+    pub fn text_options(&self, notation: Notation) -> TextOptions {
+        TextOptions {
+            notation,
+            no_header: self.no_header,
+            separator: self.separator,
+            ignored: self.ignore_column.clone(),
+        }
+    }
+}
+
+/// What a copy of a transactional cluster does after a client's range delete.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct RangeDeleteArgs {
+    /// Go on when a client deletes a range outside of transactions. The copy may then have parts of transactions.
+    #[arg(long)]
+    pub allow_range_deletes: bool,
 }
 
 const FILES: &str = r#"JSON lines:                       CSV:
@@ -64,6 +99,8 @@ pub enum BackupCommand {
         /// The most bytes that are read in a second, such as 100MB; 0 for no limit.
         #[arg(long, value_name = "SIZE", default_value_t = backup::DEFAULT_RATE, value_parser = size)]
         rate: u64,
+        #[command(flatten)]
+        deletes: RangeDeleteArgs,
     },
     /// Read and check every file of a backup. Needs no cluster.
     Verify {
@@ -85,4 +122,9 @@ pub struct FolderArgs {
 
 fn size(text: &str) -> Result<u64, &'static str> {
     types::units::size(text.trim_end_matches("/s")).ok_or("give a size, such as 100MB, or 0 for no limit")
+}
+
+fn separator(text: &str) -> Result<char, &'static str> {
+    let separator = if matches!(text, "tab" | r"\t") { Some('\t') } else { text.parse().ok() };
+    separator.filter(|letter| !matches!(letter, '"' | '\r' | '\n')).ok_or("give one character, such as ';', or tab")
 }

@@ -1,31 +1,40 @@
 //! `raftyard ctl backup`, `restore`, `import` and `export`. This program moves the data; the crate `backup` does the work.
 
 mod args;
-mod files;
+mod input;
 mod progress;
 mod regions;
+mod sink;
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::{Backup, BackupError, BackupOptions, Cluster, Contents, Folder, RestoreOptions, Run};
+use backup::{
+    Backup, BackupError, BackupOptions, Cluster, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
+};
 use folders::S3Options;
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
-use types::ClusterKind;
 use types::range::HexKey;
+use types::{ClusterKind, KeyRange, Timestamp};
 
 pub use self::args::BulkCommand;
-use self::args::{BackupCommand, FolderArgs};
+use self::args::{BackupCommand, FolderArgs, ImportArgs, RangeDeleteArgs};
+use self::input::Input;
 use self::regions::ClusterRegions;
-use super::args::CtlArgs;
+pub use self::sink::mark_failed_export;
+use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
 use super::error::CtlError;
 use super::keys::Notation;
-use super::output::{Output, bytes, card, duration};
+use super::output::{Output, bytes, card, duration, tell_decision};
 use super::range::RangeArgs;
+
+const BUFFER_BYTES: usize = 256 << 10;
+const STANDARD_STREAM: &str = "-";
 
 /// One of these commands, with the flags of all commands.
 struct Bulk<'a> {
@@ -33,6 +42,14 @@ struct Bulk<'a> {
     admin: &'a client::admin::Cluster,
     output: Output,
     began: Instant,
+}
+
+/// The cluster of a command.
+struct Connected {
+    cluster: Cluster,
+    /// Names the cluster.
+    output: Output,
+    was_open: bool,
 }
 
 pub async fn run(
@@ -43,28 +60,64 @@ pub async fn run(
 ) -> Result<(), CtlError> {
     let bulk = Bulk { args, admin, output, began: Instant::now() };
     match command {
-        BulkCommand::Backup(BackupCommand::Create { folder, range, rate }) => bulk.create(folder, range, *rate).await,
+        BulkCommand::Backup(BackupCommand::Create { folder, range, rate, deletes }) => {
+            bulk.create(folder, range, *rate, *deletes).await
+        }
         BulkCommand::Backup(BackupCommand::Verify { folder }) => bulk.verify(folder).await,
         BulkCommand::Restore { folder, range, replace, rate } => bulk.restore(folder, range, *replace, *rate).await,
-        BulkCommand::Import { file, no_header, api } => bulk.import(file, !no_header, api.as_deref()).await,
-        BulkCommand::Export { file, range } => bulk.export(file.as_deref(), range).await,
+        BulkCommand::Import(input) => bulk.import(input).await,
+        BulkCommand::Export { file, range, deletes } => bulk.export(file.as_deref(), range, *deletes).await,
     }
 }
 
+/// Whether a command writes an export to standard output.
+pub fn exports_to_standard_output(args: &CtlArgs) -> bool {
+    let CtlCommand::Bulk(BulkCommand::Export { file, .. }) = &args.command else { return false };
+    sink::named_file(file.as_deref()).is_none()
+}
+
+fn failed(file: &Path) -> impl Fn(io::Error) -> BackupError {
+    move |error| BackupError::Io { file: file.display().to_string(), cause: error.to_string() }
+}
+
 fn open(FolderArgs { folder, instance_role }: &FolderArgs) -> Result<Box<dyn Folder>, BackupError> {
-    folders::open(folder, &S3Options { instance_role: *instance_role, ..S3Options::default() })
+    folders::open(
+        folder,
+        &S3Options { instance_role: *instance_role, on_trouble: Some(progress::tell), ..S3Options::default() },
+    )
 }
 
 fn limit(rate: u64) -> Option<u64> {
     (rate > 0).then_some(rate)
 }
 
+/// Applications store timestamps in their values, and expect later ones from the cluster.
+fn clock_warning(header: &Header, now: Option<Timestamp>) -> Option<String> {
+    let (saved, now) = header.timestamp.zip(now).filter(|(saved, now)| saved > now)?;
+    Some(format!(
+        "warning: this cluster's timestamps are {} behind the backup's: check its clocks; if an application stores timestamps, \
+         keep it away for that time",
+        duration(saved.since(now))
+    ))
+}
+
 impl Bulk<'_> {
-    async fn create(&self, folder: &FolderArgs, range: &RangeArgs, rate: u64) -> Result<(), CtlError> {
+    async fn create(
+        &self,
+        folder: &FolderArgs,
+        range: &RangeArgs,
+        rate: u64,
+        deletes: RangeDeleteArgs,
+    ) -> Result<(), CtlError> {
         let (folder, range) = (open(folder)?, range.parse(self.output.keys)?);
-        let (cluster, output) = self.connect(ClusterKind::Raw).await?;
+        let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
         let run = Run { id: entropy_seed(), began_ms: SystemWallClock.unix_ms() };
-        let options = BackupOptions { range, rate: limit(rate), progress: Some(progress::listener()) };
+        let options = BackupOptions {
+            range,
+            rate: limit(rate),
+            allow_range_deletes: deletes.allow_range_deletes,
+            progress: Some(progress::listener()),
+        };
         let backup = backup::create(&cluster, &*folder, &options, run).await?;
         drop(options);
         self.show_backup(output, "made and verified", &*folder, &backup)
@@ -78,59 +131,107 @@ impl Bulk<'_> {
     }
 
     async fn restore(&self, folder: &FolderArgs, range: &RangeArgs, replace: bool, rate: u64) -> Result<(), CtlError> {
-        let (folder, range) = (open(folder)?, range.parse(self.output.keys)?);
-        let backup = Backup::open(&*folder).await?;
-        let (cluster, output) = self.connect(backup.header().kind).await?;
         if replace {
-            let (keys, id) =
-                (output.keys.range(&range.intersect(&backup.header().range)), output.cluster.unwrap_or_default());
+            range.refuse_empty_keys()?;
+        }
+        let (folder, wanted) = (open(folder)?, range.parse(self.output.keys)?);
+        let backup = Backup::open(&*folder).await?;
+        let range = self.restored_range(backup.header(), &wanted)?;
+        let keys = self.output.keys.range(&range);
+        let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
+        if let Some(warning) = clock_warning(backup.header(), cluster.timestamp().await?) {
+            progress::tell(&warning);
+        }
+        if replace {
+            let id = output.cluster.unwrap_or_default();
             confirm(self.args.yes, &format!("The backup replaces all data of cluster {id} in the range {keys}."))?;
         }
         let options = RestoreOptions { range, replace, rate: limit(rate), progress: Some(progress::listener()) };
         let contents = backup::restore(&cluster, &backup, &options).await?;
+        let mut answer = self.amounts(contents);
+        answer["start_key"] = json!(HexKey(&options.range.start).to_string());
+        answer["end_key"] = json!(HexKey(&options.range.end).to_string());
         drop(options);
-        Ok(output.show(&self.amounts(contents), || format!("restored and compared {}", self.summary(contents)))?)
+        Ok(output.show(&answer, || format!("restored and compared {}; the keys are {keys}", self.summary(contents)))?)
     }
 
-    async fn import(&self, file: &Path, has_header: bool, api: Option<&str>) -> Result<(), CtlError> {
-        let wanted = api.and_then(ClusterKind::from_name);
-        let (cluster, output) = self.connect(wanted.unwrap_or_default()).await?;
+    fn restored_range(&self, header: &Header, wanted: &KeyRange) -> Result<KeyRange, CtlError> {
+        let [saved, asked] = [&header.range, wanted].map(|range| self.output.keys.range(range));
+        let range = header.part(wanted).ok_or_else(|| {
+            BackupError::Usage(format!(
+                "the backup has only the keys from {saved}, and not all from {asked}: give a range within the backup's, and \
+                 restore the rest from another backup"
+            ))
+        })?;
+        if range != *wanted {
+            progress::tell(&format!("the backup has only the keys from {saved}: all other keys stay as they are"));
+        }
+        Ok(range)
+    }
+
+    async fn import(&self, args: &ImportArgs) -> Result<(), CtlError> {
+        let wanted = args.api.as_deref().and_then(ClusterKind::from_name);
+        let Connected { cluster, output, was_open } = self.connect(wanted.unwrap_or_default()).await?;
         if wanted.is_some_and(|wanted| wanted != cluster.kind()) {
             return Err(CtlError::Usage(format!("the cluster is of the kind {}: leave --api out", cluster.kind())));
         }
-        let contents = files::import(&cluster, file, self.notation(), has_header).await.map_err(|failure| {
-            let state = if failure.has_begun {
-                "some pairs may be written, and the import may be repeated"
-            } else {
-                "nothing was written"
-            };
-            eprintln!("{state}");
-            failure.error
-        })?;
+        let options = args.text_options(self.notation());
+        let input = Input::open(args, &options, self.admin, cluster.kind()).await;
+        let mut input = input.inspect_err(|_| progress::tell("nothing was written"))?;
+        let total = input.total;
+        let imported = backup::import(&cluster, &mut input, total, Some(&progress::listener())).await;
+        // A failed import may have decided the kind too.
+        if was_open && wanted.is_none() && matches!(self.admin.kind().await, Ok(ClusterKind::Raw)) {
+            tell_decision(ClusterKind::Open);
+        }
+        let contents =
+            imported.inspect_err(|_| progress::tell("some pairs may be written, and the import may be repeated"))?;
+        if input.may_be_cut() {
+            progress::tell("the last line has no line end: if the input was cut, its last value is wrong");
+        }
         Ok(output.show(&self.amounts(contents), || format!("imported {}", self.summary(contents)))?)
     }
 
-    async fn export(&self, file: Option<&Path>, range: &RangeArgs) -> Result<(), CtlError> {
+    async fn export(&self, file: Option<&Path>, range: &RangeArgs, deletes: RangeDeleteArgs) -> Result<(), CtlError> {
+        let file = sink::named_file(file);
         let range = range.parse(self.output.keys)?;
-        let (cluster, output) = self.connect(ClusterKind::Raw).await?;
-        let contents = files::export(&cluster, &range, file, self.notation()).await?;
-        let summary = format!("exported {}", self.summary(contents));
-        if files::is_standard_output(file) {
-            eprintln!("{summary}");
+        let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
+        // A bar would stand between the lines on a terminal.
+        let progress =
+            if file.is_none() && io::stdout().is_terminal() { progress::waits() } else { progress::listener() };
+        let options = ExportOptions {
+            range,
+            notation: self.notation(),
+            allow_range_deletes: deletes.allow_range_deletes,
+            progress: Some(progress),
+        };
+        let contents = match file {
+            Some(file) => sink::to_file(&cluster, &options, file).await?,
+            None => sink::to_standard_output(&cluster, &options).await?,
+        };
+        drop(options);
+        let hint =
+            if cluster.kind() == ClusterKind::Raw { "" } else { "; for a transactional copy, import with --api txn" };
+        let summary = format!("exported {}{hint}", self.summary(contents));
+        if file.is_none() {
+            progress::tell(&summary);
             return Ok(());
         }
         Ok(output.show(&self.amounts(contents), || summary)?)
     }
 
-    /// The cluster, and the output that names it. An open cluster is treated as one of the kind `if_open`.
-    async fn connect(&self, if_open: ClusterKind) -> Result<(Cluster, Output), CtlError> {
+    /// An open cluster is treated as one of the kind `if_open`.
+    async fn connect(&self, if_open: ClusterKind) -> Result<Connected, CtlError> {
         let timeout = Duration::from_secs(self.args.timeout);
         let pd = data::connect(self.args, timeout).await?;
-        let kind = Some(self.admin.kind().await?).filter(|kind| *kind != ClusterKind::Open).unwrap_or(if_open);
+        let found = self.admin.kind().await?;
+        let was_open = found == ClusterKind::Open;
+        let kind = if was_open { if_open } else { found };
         let transactions =
             (kind == ClusterKind::TXN).then(|| client::layer::transactions(pd.clone()).with_timeout(timeout));
         let output = self.output.of(pd.cluster_id().0);
-        Ok((Cluster::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions), output))
+        let cluster = Cluster::new(Arc::new(ClusterRegions::new(pd, timeout)), transactions);
+        Ok(Connected { cluster, output, was_open })
     }
 
     fn notation(&self) -> backup::Notation {
@@ -160,7 +261,7 @@ impl Bulk<'_> {
             ("start_key", json!(HexKey(&header.range.start).to_string())),
             ("end_key", json!(HexKey(&header.range.end).to_string())),
             ("began_ms", json!(header.began_ms)),
-            ("timestamp", json!(header.timestamp.map(types::Timestamp::get))),
+            ("timestamp", json!(header.timestamp.map(Timestamp::get))),
             ("stored_bytes", json!(backup.stored_bytes())),
         ] {
             answer[name] = value;
@@ -177,5 +278,18 @@ impl Bulk<'_> {
             (done, self.summary(backup.contents())),
         ];
         Ok(output.show(&answer, || card(&rows))?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_whose_timestamps_are_behind_the_backup_gets_a_warning() {
+        let at = |seconds: u64| Some(Timestamp::from_parts(seconds * 1000, 0));
+        let header = Header { id: 1, kind: ClusterKind::TXN, range: KeyRange::all(), began_ms: 0, timestamp: at(100) };
+        assert!(clock_warning(&header, at(10)).is_some_and(|warning| warning.contains("1 min 30 s behind")));
+        assert_eq!([at(100), at(101), None].map(|now| clock_warning(&header, now)), [None, None, None]);
     }
 }

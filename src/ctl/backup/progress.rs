@@ -13,6 +13,23 @@ use crate::ctl::output::{bytes, duration};
 /// The time between two lines.
 const LINE_PAUSE: Duration = Duration::from_secs(10);
 
+/// Writes a line to standard error. A closed output must not end a backup.
+pub fn tell(line: &str) {
+    drop(writeln!(io::stderr(), "{line}"));
+}
+
+/// Tells only of the waits for transactions: of the first one at once, and then now and then.
+pub fn waits() -> OnProgress {
+    let told = Mutex::new(None::<Instant>);
+    Arc::new(move |progress| {
+        let mut told = told.lock();
+        if matches!(progress.stage, Stage::Waiting(_)) && told.is_none_or(|told| told.elapsed() >= LINE_PAUSE) {
+            *told = Some(Instant::now());
+            tell(&line(progress, Duration::ZERO));
+        }
+    })
+}
+
 /// The progress of one command. The bar leaves the screen with the last clone of the listener.
 pub fn listener() -> OnProgress {
     let bar = io::stderr().is_terminal().then(|| {
@@ -20,7 +37,14 @@ pub fn listener() -> OnProgress {
         ProgressBar::new(1).with_style(style.progress_chars("=> ")).with_finish(indicatif::ProgressFinish::AndClear)
     });
     let state = Mutex::new((None, Instant::now(), Instant::now()));
+    let waits = waits();
     Arc::new(move |progress| {
+        if matches!(progress.stage, Stage::Waiting(_)) {
+            return match &bar {
+                Some(bar) => bar.suspend(|| waits(progress)),
+                None => waits(progress),
+            };
+        }
         let (stage, began, told) = &mut *state.lock();
         if stage.replace(progress.stage) != Some(progress.stage) {
             *began = Instant::now();
@@ -31,8 +55,7 @@ pub fn listener() -> OnProgress {
             bar.set_message(line(progress, began.elapsed()));
         } else if told.elapsed() >= LINE_PAUSE {
             *told = Instant::now();
-            // A closed output must not end a backup.
-            drop(writeln!(io::stderr(), "{}", line(progress, began.elapsed())));
+            tell(&line(progress, began.elapsed()));
         }
     })
 }
@@ -43,6 +66,11 @@ fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Durat
         Stage::Verifying => "verifying",
         Stage::Writing => "writing",
         Stage::Comparing => "comparing",
+        Stage::Waiting(transaction) => {
+            return format!(
+                "waiting for transaction {transaction}, which still runs; `raftyard ctl locks` shows its locks"
+            );
+        }
     };
     let line = format!("{stage}: {}, {}", bytes(so_far), rate(so_far, elapsed));
     if done == 0 || done > total {

@@ -90,7 +90,7 @@ pub trait Regions: Send + Sync {
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) regions: Arc<dyn Regions>,
-    transactions: Option<txn::Client>,
+    pub(crate) transactions: Option<txn::Client>,
 }
 
 impl From<Failure> for BackupError {
@@ -139,7 +139,10 @@ impl Cluster {
     }
 
     /// A new timestamp; `None` in a raw cluster.
-    pub(crate) async fn timestamp(&self) -> Result<Option<Timestamp>> {
+    ///
+    /// # Errors
+    /// When the coordinator gives none.
+    pub async fn timestamp(&self) -> Result<Option<Timestamp>> {
         let Some(client) = &self.transactions else { return Ok(None) };
         Ok(Some(insist(&|| Box::pin(async { Ok(client.timestamp().await?) })).await?))
     }

@@ -16,6 +16,7 @@ use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::parallel::{Job, WORKERS, in_parallel};
 use crate::reader::Backup;
+use crate::source::{Scanned, Source};
 
 /// The bytes of keys and values that a backup reads in a second, unless its options say otherwise.
 pub const DEFAULT_RATE: u64 = 32 << 20;
@@ -32,13 +33,15 @@ pub struct BackupOptions {
     pub range: KeyRange,
     /// The most bytes of keys and values in a second, from 1 MiB; `None` for no limit. 32 MiB by default.
     pub rate: Option<u64>,
+    /// Whether a transactional backup goes on after a client's range delete. It may then have parts of transactions.
+    pub allow_range_deletes: bool,
     /// Gets the progress.
     pub progress: Option<OnProgress>,
 }
 
 impl Default for BackupOptions {
     fn default() -> Self {
-        Self { range: KeyRange::all(), rate: Some(DEFAULT_RATE), progress: None }
+        Self { range: KeyRange::all(), rate: Some(DEFAULT_RATE), allow_range_deletes: false, progress: None }
     }
 }
 
@@ -82,12 +85,14 @@ pub(crate) async fn create_with<'a>(
         return Err(BackupError::NotEmpty(folder.name()));
     }
     let parts = parts(cluster, &range).await?;
-    let header = Header { id, kind: cluster.kind(), range, began_ms, timestamp: cluster.timestamp().await? };
+    let source = Source::begin(cluster, &range, options.allow_range_deletes).await?;
+    let header = Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() };
     let meter = Meter::begin(Stage::Reading, parts.len() as u64, options.progress.as_ref());
-    let (chunks, entries) = Default::default();
-    let copy = Copying { cluster, folder, header, pace, meter, chunk_bytes, chunks, entries };
-    let mut parts = parts.into_iter();
-    in_parallel(WORKERS, &mut || Some(Box::pin(copy.part(parts.next()?)) as Job<'_>)).await?;
+    let (chunks, entries, locked) = Default::default();
+    let copy = Copying { cluster, source, folder, header, pace, meter, chunk_bytes, chunks, entries, locked };
+    let copied = copy.all(parts).await;
+    copy.source.end().await;
+    copied?;
 
     let text = Bytes::from(Manifest { header: copy.header, entries: ordered(copy.entries.into_inner().0) }.encode());
     let backup = Backup::of(folder, &text)?;
@@ -126,6 +131,7 @@ fn ordered(mut entries: Vec<Entry>) -> Vec<Entry> {
 /// What the workers of one backup share.
 struct Copying<'a> {
     cluster: &'a Cluster,
+    source: Source<'a>,
     folder: &'a dyn Folder,
     header: Header,
     pace: Pace<'a>,
@@ -135,6 +141,8 @@ struct Copying<'a> {
     chunks: AtomicU64,
     /// The finished entries, and the bytes of their lines.
     entries: Mutex<(Vec<Entry>, usize)>,
+    /// The rests of the parts that a running transaction holds up.
+    locked: Mutex<Vec<KeyRange>>,
 }
 
 /// The chunks of one column family in one range.
@@ -150,32 +158,63 @@ impl Series {
     fn new(family: ColumnFamily, range: KeyRange) -> Self {
         Self { family, rest: Some(range), open: ChunkWriter::default(), entries: Vec::new() }
     }
+
+    /// Leaves the keys from `end` on to another series. All pairs so far lie below `end`.
+    fn end_at(&mut self, end: &Bytes) {
+        self.rest = self.rest.take().filter(|rest| rest.start < end).map(|rest| KeyRange::new(rest.start, end.clone()));
+    }
 }
 
 impl Copying<'_> {
+    /// A part with a lock comes again after all other parts, for as long as the lock's transaction runs (K2).
+    async fn all(&self, mut parts: Vec<KeyRange>) -> Result<()> {
+        while !parts.is_empty() {
+            let mut round = parts.into_iter();
+            in_parallel(WORKERS, &mut || Some(Box::pin(self.part(round.next()?)) as Job<'_>)).await?;
+            parts = std::mem::take(&mut *self.locked.lock());
+        }
+        Ok(())
+    }
+
     async fn part(&self, part: KeyRange) -> Result<()> {
+        match self.header.timestamp {
+            Some(_) => self.at_timestamp(part).await,
+            None => self.by_regions(part).await,
+        }
+    }
+
+    /// Reads as a transaction does, so it resolves the locks in its way (K2).
+    async fn at_timestamp(&self, part: KeyRange) -> Result<()> {
+        let mut series = Series::new(ColumnFamily::Default, part.clone());
         let mut rest = Some(part);
         while let Some(range) = rest {
-            let (copied, entries) = match self.header.timestamp {
-                Some(_) => (range.clone(), self.at_timestamp(&range).await?),
-                None => self.first_region(&range).await?,
-            };
+            match self.source.scan(series.family, &range).await? {
+                Scanned::Page(pairs, behind) => {
+                    self.add(&mut series, pairs).await?;
+                    rest = behind;
+                }
+                Scanned::Locked(transaction) => {
+                    self.meter.wait_for(transaction);
+                    series.end_at(&range.start);
+                    self.locked.lock().push(range);
+                    return self.keep(self.finish(series).await?);
+                }
+            }
+        }
+        self.keep(self.finish(series).await?)?;
+        self.meter.add(0, 1);
+        Ok(())
+    }
+
+    async fn by_regions(&self, part: KeyRange) -> Result<()> {
+        let mut rest = Some(part);
+        while let Some(range) = rest {
+            let (copied, entries) = self.first_region(&range).await?;
             self.keep(entries)?;
             rest = behind_part(&range, &copied);
         }
         self.meter.add(0, 1);
         Ok(())
-    }
-
-    /// Reads as a transaction does, so it resolves the locks in its way (K2).
-    async fn at_timestamp(&self, range: &KeyRange) -> Result<Vec<Entry>> {
-        let (mut series, mut rest) = (Series::new(ColumnFamily::Default, range.clone()), Some(range.clone()));
-        while let Some(range) = rest {
-            let (pairs, behind) = self.cluster.scan(series.family, &range, self.header.timestamp).await?;
-            self.add(&mut series, pairs).await?;
-            rest = behind;
-        }
-        self.finish(series).await
     }
 
     /// Copies the keys that the first region of a range has, and gives their range.

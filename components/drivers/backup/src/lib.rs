@@ -1,7 +1,7 @@
 //! Backup, restore, import and export, for `raftyard ctl` and for embedded stores.
 //!
 //! The program that asks moves the data between a [`Cluster`] and a [`Folder`], so stores need no credentials. A backup is a manifest
-//! and chunks of sorted pairs; `docs/format.md` has their bytes, and `docs/design/backup.md` the rules K1 to K8.
+//! and chunks of sorted pairs; `docs/format.md` has their bytes, and `docs/design/backup.md` the rules K1 to K11.
 //!
 //! Invariants:
 //! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).
@@ -11,7 +11,7 @@
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
-//! Reading order: `manifest`, `chunk`, `reader`; then `cluster`, `create`, `loader`, `restore`; then `transfer` and `text`.
+//! Reading order: `manifest`, `chunk`, `reader`; then `cluster`, `source`, `create`, `loader`, `restore`; then `transfer` and `text`.
 
 mod chunk;
 mod cluster;
@@ -25,6 +25,7 @@ mod parallel;
 mod reader;
 mod record;
 mod restore;
+mod source;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
@@ -40,5 +41,5 @@ pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
 pub use reader::Backup;
 pub use record::Record;
 pub use restore::{RestoreOptions, restore};
-pub use text::{Notation, Records};
-pub use transfer::{export, import};
+pub use text::{FAILED_EXPORT, Notation, Records, TextOptions};
+pub use transfer::{ExportOptions, export, import};

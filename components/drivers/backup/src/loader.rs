@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use types::limits::MAX_KEY_BYTES;
+use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange, planted};
 
 use crate::cluster::{Batch, Cluster, Failure, Pair};
@@ -73,6 +74,13 @@ impl Loader<'_> {
                     }
                 }
                 Err(Failure::TooLarge(_)) if batch.pairs.len() > 1 => most = batch.pairs.len() / 2,
+                Err(Failure::TooLarge(cause)) => {
+                    let pair = &batch.pairs[0];
+                    let (key, bytes) = (HexKey(&pair.0), size(pair));
+                    return Err(BackupError::Refused(format!(
+                        "the pair of key {key} (hex), with {bytes} bytes: {cause}"
+                    )));
+                }
                 Err(failure) => return Err(failure.into()),
             }
         }

@@ -105,6 +105,14 @@ struct ChunkField {
 }
 
 impl Header {
+    /// The keys that a restore of `wanted` writes. An empty bound stands for the backup's bound. `None` if another bound lies outside of
+    /// the backup's range.
+    pub fn part(&self, wanted: &KeyRange) -> Option<KeyRange> {
+        let start = if wanted.start.is_empty() { &self.range.start } else { &wanted.start };
+        let end = if wanted.end.is_empty() { &self.range.end } else { &wanted.end };
+        Some(KeyRange::new(start.clone(), end.clone())).filter(|part| !part.is_empty() && self.range.encloses(part))
+    }
+
     /// A transactional backup has plain keys and their values, so it needs only one family.
     pub(crate) fn families(&self) -> &'static [ColumnFamily] {
         families(self.kind)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use types::Instant;
+use types::{Instant, Timestamp};
 
 use crate::cluster::Regions;
 use crate::error::{BackupError, Result};
@@ -23,6 +23,8 @@ pub enum Stage {
     Writing,
     /// The cluster is read back, and compared with the backup.
     Comparing,
+    /// The reading waits for a running transaction, which has this start timestamp. The other figures are those of the reading.
+    Waiting(Timestamp),
 }
 
 /// How far a stage has come.
@@ -60,6 +62,13 @@ impl Meter {
         progress.bytes += bytes;
         progress.done += done;
         self.listener.iter().for_each(|listener| listener(*progress));
+    }
+
+    pub(crate) fn wait_for(&self, transaction: Timestamp) {
+        let progress = self.progress.lock();
+        self.listener
+            .iter()
+            .for_each(|listener| listener(Progress { stage: Stage::Waiting(transaction), ..*progress }));
     }
 }
 

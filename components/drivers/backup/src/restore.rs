@@ -21,7 +21,8 @@ const REGION_BYTES: u64 = 48 << 20;
 /// The choices of a restore. Write `..Default::default()` behind the fields that you set.
 #[derive(Clone, Default)]
 pub struct RestoreOptions {
-    /// The keys, as far as the backup has them; all by default.
+    /// The keys; all of the backup by default. An empty bound stands for the backup's bound, also one that was empty by mistake. Any
+    /// other bound must lie within the backup's range.
     pub range: KeyRange,
     /// Whether the cluster may have data in the range. They are deleted, unless they equal the backup.
     pub replace: bool,
@@ -41,13 +42,12 @@ pub async fn restore(cluster: &Cluster, backup: &Backup<'_>, options: &RestoreOp
     if header.kind != cluster.kind() {
         return Err(BackupError::WrongKind { backup: header.kind, cluster: cluster.kind() });
     }
-    let range = options.range.intersect(&header.range);
-    if range.is_empty() {
+    let Some(range) = header.part(&options.range) else {
         return Err(BackupError::Usage(format!(
-            "the backup has the range {}, and no key of {}",
+            "the backup has only the range {}, and not all of {}: give a range within the backup's",
             header.range, options.range
         )));
-    }
+    };
     let (entries, pace) = (backup.entries(&range), Pace::new(&*cluster.regions, options.rate)?);
     backup.check_sizes(&entries).await?;
     if options.replace && !planted!("deletes-before-verify") {

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use types::KeyRange;
+use types::{ColumnFamily, KeyRange};
 
 use crate::cluster::Cluster;
 use crate::error::{BackupError, Result};
@@ -10,6 +10,7 @@ use crate::loader::Loader;
 use crate::manifest::{Contents, families};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::record::Record;
+use crate::source::{Scanned, Source};
 use crate::text::{self, Notation};
 
 /// An import sorts so much memory at a time.
@@ -68,29 +69,54 @@ pub(crate) async fn import_with(
     }
 }
 
+/// The choices of an export.
+#[derive(Clone, Default)]
+pub struct ExportOptions {
+    /// The keys; all by default.
+    pub range: KeyRange,
+    /// How keys and values are written.
+    pub notation: Notation,
+    /// Whether a transactional export goes on after a client's range delete.
+    pub allow_range_deletes: bool,
+    /// Gets the progress.
+    pub progress: Option<OnProgress>,
+}
+
 /// Writes the pairs of a range as JSON lines, by column family and key. A transactional cluster is read at one timestamp. In a raw
-/// cluster each page has its own moment.
+/// cluster each page has its own moment. If `out` blocks, the cluster's tasks need another thread, because one renews the barrier.
 ///
 /// # Errors
 /// The cluster's error, or `Io` for `out`.
-pub async fn export(
-    cluster: &Cluster,
-    range: &KeyRange,
-    notation: Notation,
+pub async fn export(cluster: &Cluster, options: &ExportOptions, out: &mut (dyn Write + Send)) -> Result<Contents> {
+    let source = Source::begin(cluster, &options.range, options.allow_range_deletes).await?;
+    let exported = write_lines(&source, families(cluster.kind()), options, out).await;
+    source.end().await;
+    exported
+}
+
+async fn write_lines(
+    source: &Source<'_>,
+    families: &[ColumnFamily],
+    options: &ExportOptions,
     out: &mut (dyn Write + Send),
-    progress: Option<&OnProgress>,
 ) -> Result<Contents> {
-    let (meter, at) = (Meter::begin(Stage::Reading, 0, progress), cluster.timestamp().await?);
+    let meter = Meter::begin(Stage::Reading, 0, options.progress.as_ref());
     let failed = |error: std::io::Error| BackupError::Io { file: "the output".to_owned(), cause: error.to_string() };
     let mut contents = Contents::default();
-    for &family in families(cluster.kind()) {
-        let mut rest = Some(range.clone());
-        while let Some(range) = rest {
-            let (pairs, behind) = cluster.scan(family, &range, at).await?;
+    for &family in families {
+        let mut rest = Some(options.range.clone());
+        while let Some(range) = &rest {
+            let (pairs, behind) = match source.scan(family, range).await? {
+                Scanned::Page(pairs, behind) => (pairs, behind),
+                Scanned::Locked(transaction) => {
+                    meter.wait_for(transaction);
+                    continue;
+                }
+            };
             let before = contents.bytes;
             for (key, value) in pairs {
                 let record = Record { family, key, value };
-                out.write_all(&text::json_line(&record, notation)).map_err(failed)?;
+                out.write_all(&text::json_line(&record, options.notation)).map_err(failed)?;
                 contents = Contents { pairs: contents.pairs + 1, bytes: contents.bytes + record.size() as u64 };
             }
             meter.add(contents.bytes - before, 0);

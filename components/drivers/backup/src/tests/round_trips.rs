@@ -52,7 +52,9 @@ fn any_range_of_any_backup_replaces_any_data() {
         disturb(&source, seed);
         disturb(&target, seed + 1);
         source.backup_into(&folder, &BackupOptions { range: saved.clone(), ..BackupOptions::default() }).unwrap();
-        let range = saved.intersect(&wanted);
+        let is_beyond = (!wanted.start.is_empty() && wanted.start < saved.start)
+            || (!saved.end.is_empty() && wanted.end > saved.end);
+        let range = if is_beyond { KeyRange::new("a", "a") } else { saved.intersect(&wanted) };
         let inside: Data = source.data().into_iter().filter(|((_, key), _)| range.contains(key)).collect();
         let outside = target.data().into_iter().filter(|((_, key), _)| !range.contains(key));
         let expected: Data = outside.chain(inside.clone()).collect();
@@ -63,6 +65,21 @@ fn any_range_of_any_backup_replaces_any_data() {
             "seed {seed}"
         );
         assert_eq!(target.data(), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_bound_that_the_backup_lacks_is_refused() {
+    let folder = MemoryFolder::default();
+    let saved = BackupOptions { range: KeyRange::new("a05", "a10"), ..BackupOptions::default() };
+    Model::with(numbered(20, "0"), &[]).backup_into(&folder, &saved).unwrap();
+    for (from, to, pairs) in
+        [("", "", Some(5)), ("a05", "a10", Some(5)), ("a07", "", Some(3)), ("a05", "z", None), ("a", "a07", None)]
+    {
+        let target = Model::with(numbered(20, "spoiled"), &[]);
+        let outcome = target.restore(&folder, RestoreOptions { range: KeyRange::new(from, to), ..replacing() });
+        assert_eq!(outcome.ok().map(|contents| contents.pairs), pairs, "{from} to {to}");
+        assert_eq!(target.data() == numbered(20, "spoiled"), pairs.is_none());
     }
 }
 
@@ -221,7 +238,9 @@ fn batches_shrink_to_the_entries_of_the_cluster() {
     for (most, is_enough) in [(1, true), (0, false)] {
         let target = Model::default();
         target.state().entry_pairs = Some(most);
-        assert_eq!(target.restore(&folder, RestoreOptions::default()).is_ok(), is_enough);
+        let outcome = target.restore(&folder, RestoreOptions::default());
+        assert_eq!(outcome.is_ok(), is_enough);
+        assert!(outcome.err().is_none_or(|error| error.to_string().contains("the pair of key 613030")));
     }
 }
 

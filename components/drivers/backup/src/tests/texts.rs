@@ -1,25 +1,45 @@
 //! JSON lines and CSV.
 
-use std::io::{BufReader, Read, repeat};
+use std::io::{BufRead, BufReader, Read, repeat};
 
 use bytes::Bytes;
 use futures::executor::block_on;
 use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use types::seed::Rng;
-use types::{ClusterKind, ColumnFamily, KeyRange};
+use types::{ClusterKind, ColumnFamily};
 
 use super::model::{Model, some_model};
 use crate::error::Result;
 use crate::text::json_line;
-use crate::{Notation, Record, Records, export, import};
+use crate::{ExportOptions, FAILED_EXPORT, Notation, Record, Records, TextOptions, export, import};
 
 /// A small buffer lets line ends and characters fall on its border.
 fn records(input: impl Read + Send, notation: Notation, has_header: bool) -> Result<Vec<Record>> {
-    Records::new(Box::new(BufReader::with_capacity(7, input)), notation, has_header, ClusterKind::Raw).collect()
+    read_with(
+        BufReader::with_capacity(7, input),
+        &TextOptions { notation, no_header: !has_header, ..Default::default() },
+    )
+}
+
+fn read_with(input: impl BufRead + Send, options: &TextOptions) -> Result<Vec<Record>> {
+    Records::new(Box::new(input), options, ClusterKind::Raw).collect()
 }
 
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<Record>> {
     records(text.as_ref(), Notation::Text, true)
+}
+
+/// The pairs of a text as `a=1 b=2`, or the words of its error.
+fn outcome(text: &str, options: &TextOptions) -> String {
+    let pair = |record: &Record| format!("{}={}", record.key.escape_ascii(), record.value.escape_ascii());
+    match read_with(text.as_bytes(), options) {
+        Ok(records) => records.iter().map(pair).collect::<Vec<_>>().join(" "),
+        Err(error) => error.to_string(),
+    }
+}
+
+fn without_header(separator: Option<char>) -> TextOptions {
+    TextOptions { no_header: true, separator, ..Default::default() }
 }
 
 #[test]
@@ -81,14 +101,108 @@ fn a_bad_line_is_named_by_its_number() {
         let words = read(text).unwrap_err().to_string();
         assert!(words.starts_with(wanted), "{wanted:?} is not in {words:?}");
     }
-    for text in ["a,b;c\n", "a;1,5;\n", "a;1,5;x\n"] {
-        assert!(
-            records(text.as_bytes(), Notation::Text, false).unwrap_err().to_string().contains("not clearly"),
-            "{text}"
-        );
+    let endless = read_with(BufReader::new(repeat(b'a')), &TextOptions::default());
+    assert!(endless.unwrap_err().to_string().starts_with("line 1: it is longer than"));
+}
+
+#[test]
+fn a_separator_in_doubt_must_be_named() {
+    for (text, pairs) in [
+        ("a,\nb,2\n", "a= b=2"),
+        ("a,\"x;y\"\nb,2\n", "a=x;y b=2"),
+        ("\"a|b\";1\n", "a|b=1"),
+        ("a\t{\"x\":1,\"y\":2}\n", r#"a={\"x\":1,\"y\":2}"#),
+    ] {
+        assert_eq!(outcome(text, &without_header(None)), pairs);
     }
-    let endless = Records::new(Box::new(BufReader::new(repeat(b'a'))), Notation::Text, true, ClusterKind::Raw);
-    assert!(endless.collect::<Result<Vec<_>>>().unwrap_err().to_string().starts_with("line 1: it is longer than"));
+    for (text, separator, pairs) in [
+        ("user|1,\nuser|2,Ada\n", ',', "user|1= user|2=Ada"),
+        ("Doe, J\t\nRoe, K\t42\n", '\t', "Doe, J= Roe, K=42"),
+        ("a;1,5\n", ';', "a=1,5"),
+        ("a;1,5;\n", ';', "a=1,5"),
+        ("a,b;c\n", ',', "a=b;c"),
+        ("a;b,\"c\"\n", ',', "a;b=c"),
+        ("a 1\nb \n", ' ', "a=1 b="),
+    ] {
+        assert!(outcome(text, &without_header(None)).contains("give --separator"), "{text:?}");
+        assert_eq!(outcome(text, &without_header(Some(separator))), pairs);
+    }
+    let colon = TextOptions { separator: Some(':'), ..Default::default() };
+    assert_eq!(outcome("value:key\n1,5:a\n", &colon), "a=1,5");
+    assert!(outcome("sep=;\nkey;value\n", &colon).starts_with("line 1: it names another separator"));
+}
+
+#[test]
+fn a_table_without_a_header_is_read_right_or_refused() {
+    let mut accepted = 0;
+    for seed in 0..5000 {
+        let rng = &mut Rng::new(seed);
+        let separator = [',', ';', '\t', '|'][rng.below(4) as usize];
+        let word = |rng: &mut Rng| -> String {
+            (0..rng.below(4)).map(|_| ['a', '1', ',', ';', '\t', '|', '"'][rng.below(7) as usize]).collect()
+        };
+        let pairs: Vec<_> = (0..=rng.below(3)).map(|_| (format!("k{}", word(rng)), word(rng))).collect();
+        let cell = |text: &String| match text.contains([separator, '"']) {
+            true => format!("\"{}\"", text.replace('"', "\"\"")),
+            false => text.clone(),
+        };
+        let text: String =
+            pairs.iter().map(|(key, value)| format!("{}{separator}{}\n", cell(key), cell(value))).collect();
+        let expected: Vec<_> = pairs.into_iter().map(|(key, value)| Record::new(key, value)).collect();
+        if let Ok(guessed) = read_with(text.as_bytes(), &without_header(None)) {
+            accepted += 1;
+            assert_eq!(guessed, expected, "seed {seed}: {text:?}");
+        }
+        assert_eq!(read_with(text.as_bytes(), &without_header(Some(separator))), Ok(expected), "seed {seed}: {text:?}");
+    }
+    assert!(accepted > 1000, "{accepted}");
+}
+
+#[test]
+fn joined_files_are_read_right_or_refused() {
+    for (second, wanted) in [
+        ("\"key\",\"value\"\n\"b\",\"2\"\n", "line 3: it repeats the header"),
+        ("\u{feff}\"key\",\"value\"\nb,2\n", "line 3: it repeats the header"),
+        ("value,key\n2,b\n", "line 3: it repeats the header"),
+        ("key_hex,value\n62,2\n", "line 3: it repeats the header"),
+        ("key;value\nb;2,5\n", "line 3: it has no value"),
+        ("sep=,\nb,2\n", "line 3: another file begins here"),
+        ("{\"key\": \"b\", \"value\": \"2\"}\n", "line 3: JSON begins here"),
+        ("\u{feff}\u{feff}\"b\",2\n\u{feff}\n", "a=1 b=2"),
+    ] {
+        let words = outcome(&format!("key,value\na,1\n{second}"), &TextOptions::default());
+        assert!(words.starts_with(wanted), "{wanted:?} is not in {words:?}");
+    }
+    assert_eq!(outcome("\u{feff}a,1\n\u{feff}b,2\n", &without_header(None)), "a=1 b=2");
+    assert_eq!(read("key,value\n\"\u{feff}a\",\"\n\u{feff}\""), Ok(vec![Record::new("\u{feff}a", "\n\u{feff}")]));
+}
+
+#[test]
+fn only_the_named_columns_are_ignored() {
+    let options = TextOptions { ignored: ["remarks", "Made at", ""].map(String::from).into(), ..Default::default() };
+    for (text, wanted) in [
+        (",key,Remarks,value\n0,a,\"x,\ny\",1\n1,b,,2\n", "a=1 b=2"),
+        (r#"{"remarks":null,"made_at":[],"Remarks":1,"":2,"key":"a","value":1}"#, "a=1"),
+        ("key,value,ttl\n", "line 1: \"ttl\" is unknown"),
+        ("key,value,remarks\na,1,5,\n", "line 2: cell 4 has no column"),
+        ("key,value,\"remarks\nx,y\"\n", "line 1: a name of the header goes on"),
+    ] {
+        let words = outcome(text, &options);
+        assert!(words.starts_with(wanted), "{wanted:?} is not in {words:?}");
+    }
+}
+
+#[test]
+fn a_cut_line_of_an_export_is_refused() {
+    let line = String::from_utf8(json_line(&Record::new("a", "}\"{"), Notation::Text)).unwrap();
+    for cut in 1..line.len() - 1 {
+        let words = outcome(&format!("{line}{}", &line[..cut]), &TextOptions::default());
+        assert!(words.starts_with("line 2") && words.contains("it is cut"), "{words}");
+    }
+    for cut in 0..=line.len() {
+        let words = outcome(&format!("{}{FAILED_EXPORT}\n", &line[..cut]), &TextOptions::default());
+        assert!(words.contains("the export has failed"), "{words}");
+    }
 }
 
 fn some_text(rng: &mut Rng, most: u64) -> String {
@@ -103,7 +217,9 @@ fn any_table_comes_back_in_any_dialect_and_encoding() {
         let rng = &mut Rng::new(seed);
         let (separator, end) =
             ([",", ";", "\t", "|"][rng.below(4) as usize], ["\n", "\r\n", "\r"][rng.below(3) as usize]);
-        let pairs: Vec<_> = (0..rng.below(6)).map(|_| (some_text(rng, 5), some_text(rng, 5))).collect();
+        let mut pairs: Vec<_> = (0..rng.below(6)).map(|_| (some_text(rng, 5), some_text(rng, 5))).collect();
+        // Such a row is the header of a joined file.
+        pairs.retain(|(key, value)| !matches!((key.trim(), value.trim()), ("key", "value") | ("value", "key")));
         let mut text = format!("{}key{separator}value", if rng.one_in(2) { "\u{feff}" } else { "" });
         for (key, value) in &pairs {
             let [key, value] = [key, value].map(|cell| {
@@ -149,8 +265,9 @@ fn any_export_is_imported() {
             |rng: &mut Rng| ((ColumnFamily::Lock, Bytes::from(some_text(rng, 5))), Bytes::from(some_text(rng, 9)));
         source.state().data.extend((0..20).map(|_| pair(rng)));
         let notation = if rng.one_in(2) { Notation::Text } else { Notation::Hex };
-        let exported = block_on(export(&source.cluster(), &KeyRange::all(), notation, &mut text, None));
-        let mut records = Records::new(Box::new(&text[..]), Notation::Text, true, ClusterKind::Raw);
+        let exported =
+            block_on(export(&source.cluster(), &ExportOptions { notation, ..Default::default() }, &mut text));
+        let mut records = read(&text).unwrap().into_iter().map(Ok);
         assert_eq!(block_on(import(&target.cluster(), &mut records, 0, None)), exported, "seed {seed}");
         assert_eq!(target.data(), source.data(), "seed {seed}");
     }
@@ -164,6 +281,9 @@ fn the_largest_pair_fits_a_line() {
             ..Record::new(vec![byte; MAX_KEY_BYTES], vec![byte; MAX_VALUE_BYTES])
         };
         let line = json_line(&record, Notation::Text);
-        assert!(Records::new(Box::new(&line[..]), Notation::Text, true, ClusterKind::Raw).eq([Ok(record)]));
+        assert!(read_with(&line[..], &TextOptions::default()) == Ok(vec![record]));
     }
+    let escaped = format!(r#"{{"key":"a","value":"{}"}}"#, r"\u003c".repeat(MAX_VALUE_BYTES));
+    let record = Record::new("a", vec![b'<'; MAX_VALUE_BYTES]);
+    assert!(read_with(escaped.as_bytes(), &TextOptions::default()) == Ok(vec![record]));
 }

@@ -23,22 +23,29 @@ pub(super) enum Field {
 }
 
 impl Field {
-    /// The field of a name, in any case and with any spaces around it.
-    pub(super) fn named(name: &str, notation: Notation) -> Result<Self, String> {
-        Ok(match name.trim().to_ascii_lowercase().replace([' ', '-'], "_").as_str() {
+    /// The field of a name, if it has one.
+    pub(super) fn find(name: &str, notation: Notation) -> Option<Self> {
+        Some(match plain(name).as_str() {
             "key" => Self::Key(notation),
             "value" => Self::Value(notation),
             "key_hex" => Self::Key(Notation::Hex),
             "value_hex" => Self::Value(Notation::Hex),
             "cf" => Self::Family,
-            _ => {
-                return Err(format!(
-                    "{} is unknown: keep only key or key_hex, value or value_hex, and cf",
-                    quoted(name)
-                ));
-            }
+            _ => return None,
         })
     }
+
+    pub(super) fn named(name: &str, notation: Notation) -> Result<Self, String> {
+        Self::find(name, notation).ok_or_else(|| {
+            let name = quoted(name);
+            format!("{name} is unknown: keep only key or key_hex, value or value_hex, and cf, or give --ignore-column {name}")
+        })
+    }
+}
+
+/// Names are equal in any case, and with any spaces around them.
+pub(super) fn plain(name: &str) -> String {
+    name.trim().to_lowercase().replace([' ', '-'], "_")
 }
 
 /// The fields of one record, as far as they are read.

@@ -2,12 +2,16 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use types::ColumnFamily;
 
+use super::TextOptions;
 use super::fields::{Field, Fields, Notation};
 use crate::record::Record;
+
+/// The end of a failed export, without its line end. An import refuses it, and so does not take a part for the whole.
+pub const FAILED_EXPORT: &str = r#"{"error":"the export has failed"}"#;
 
 /// Whether a text with this first line is meant as JSON. A key in CSV may begin with a bracket too.
 pub(super) fn begins(line: &str) -> bool {
@@ -18,42 +22,45 @@ pub(super) fn begins(line: &str) -> bool {
     )
 }
 
-/// The members of an object. Unlike a map, it keeps a name that stands twice.
-struct Members<'a>(Vec<(String, &'a RawValue)>);
+/// Reads the members of an object that are not ignored. Unlike a map, it keeps a name that stands twice.
+struct Members<'a>(&'a TextOptions);
 
-impl<'a> Deserialize<'a> for Members<'a> {
-    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Members(Vec::new()))
-    }
-}
-
-impl<'a> Visitor<'a> for Members<'a> {
-    type Value = Self;
+impl<'a> Visitor<'a> for Members<'_> {
+    type Value = Vec<(String, &'a RawValue)>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
-    fn visit_map<M: MapAccess<'a>>(mut self, mut map: M) -> Result<Self, M::Error> {
-        while let Some(member) = map.next_entry()? {
+    fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+        let mut members = Vec::new();
+        while let Some((name, value)) = map.next_entry::<String, _>()? {
             // Of four members, one is unknown or stands twice.
-            if self.0.len() < 4 {
-                self.0.push(member);
+            if members.len() < 4 && !self.0.ignores(&name) {
+                members.push((name, value));
             }
         }
-        Ok(self)
+        Ok(members)
     }
 }
 
-pub(super) fn record(line: &str, notation: Notation) -> Result<Record, String> {
-    let members: Members<'_> = serde_json::from_str(line.trim_start_matches('\u{feff}')).map_err(|error| {
-        let way_out =
-            r#"give one object such as {"key":"a","value":"b"} in each line; `jq -c '.[]'` converts an array"#;
+pub(super) fn record(line: &str, options: &TextOptions) -> Result<Record, String> {
+    if line.trim_end().ends_with(FAILED_EXPORT) {
+        return Err("the export has failed, so the input is not whole: see the export's message".to_owned());
+    }
+    let mut reader = serde_json::Deserializer::from_str(line);
+    let members = reader.deserialize_map(Members(options)).and_then(|members| reader.end().map(|()| members));
+    let members = members.map_err(|error| {
+        let way_out = if error.is_eof() && !line.ends_with(['\r', '\n']) {
+            "the input ends in the middle of it, so it is cut, or its export was killed"
+        } else {
+            r#"give one object such as {"key":"a","value":"b"} in each line; `jq -c '.[]'` converts an array"#
+        };
         format!("it is no JSON object, at column {}: {way_out}", error.column())
     })?;
     let mut fields = Fields::default();
-    for (name, value) in members.0 {
-        let field = Field::named(&name, notation)?;
+    for (name, value) in members {
+        let field = Field::named(&name, options.notation)?;
         let text = match value.get() {
             "null" => return Err(format!("{name:?} is null: give a text, or leave the line out")),
             text if text.starts_with('"') => serde_json::from_str(text)

@@ -6,8 +6,8 @@ use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 use crate::error::{BackupError, Result};
 
-/// The largest pair in hex, with room for the names of its fields.
-pub(super) const MAX_RECORD_BYTES: usize = 2 * (MAX_KEY_BYTES + MAX_VALUE_BYTES) + 1024;
+/// The largest pair in JSON, whose escapes take up to six letters for a byte, with room for the names of its fields.
+const MAX_LINE_BYTES: usize = 6 * (MAX_KEY_BYTES + MAX_VALUE_BYTES) + 1024;
 
 pub(super) struct Line {
     /// From 1.
@@ -35,11 +35,12 @@ pub(super) struct Lines<'a> {
     /// A unit of UTF-16 that was read ahead.
     ahead: Option<u16>,
     number: u64,
+    is_open: bool,
 }
 
 impl<'a> Lines<'a> {
     pub(super) fn new(input: Box<dyn BufRead + Send + 'a>) -> Self {
-        Self { input, encoding: None, ahead: None, number: 0 }
+        Self { input, encoding: None, ahead: None, number: 0, is_open: false }
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Line>> {
@@ -48,7 +49,16 @@ impl<'a> Lines<'a> {
             io::ErrorKind::InvalidData => BackupError::Line { number: self.number, cause: error.to_string() },
             _ => BackupError::Io { file: "the input".to_owned(), cause: error.to_string() },
         })?;
-        Ok((!text.is_empty()).then_some(Line { number: self.number, text }))
+        if text.is_empty() {
+            return Ok(None);
+        }
+        self.is_open = !text.ends_with(['\r', '\n']);
+        Ok(Some(Line { number: self.number, text }))
+    }
+
+    /// Whether the last line so far has no line end.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open
     }
 
     fn read(&mut self) -> io::Result<String> {
@@ -62,11 +72,7 @@ impl<'a> Lines<'a> {
         };
         let no_text =
             "it is no text in UTF-8: save the file as UTF-8, unpack it if it is packed, and give other bytes in hex";
-        let mut text = text.ok_or_else(|| invalid(no_text))?;
-        if self.number == 1 && text.starts_with('\u{feff}') {
-            text.remove(0);
-        }
-        Ok(text)
+        text.ok_or_else(|| invalid(no_text))
     }
 
     fn find_encoding(&mut self) -> io::Result<Encoding> {
@@ -132,8 +138,8 @@ impl<'a> Lines<'a> {
 }
 
 fn check_length(length: usize) -> io::Result<()> {
-    if length > MAX_RECORD_BYTES {
-        return Err(invalid(format!("it is longer than {MAX_RECORD_BYTES} bytes: give one pair in each line")));
+    if length > MAX_LINE_BYTES {
+        return Err(invalid(format!("it is longer than {MAX_LINE_BYTES} bytes: give one pair in each line")));
     }
     Ok(())
 }

@@ -1,0 +1,86 @@
+//! The cluster as a backup or an export reads it: a transactional one at one timestamp (K2, K9, K10).
+
+use std::time::Duration;
+
+use txn::{Client, LongRead};
+use types::{ColumnFamily, KeyRange, Timestamp};
+
+use crate::cluster::{Cluster, Failure, Pair, Served, insist};
+use crate::error::Result;
+
+/// The timeout of the first try of a page. After this time the reader learns of a lock, and can turn to other ranges.
+const FIRST_TRY: Duration = Duration::from_secs(2);
+
+pub(crate) struct Source<'a> {
+    cluster: &'a Cluster,
+    /// `None` in a raw cluster.
+    moment: Option<(&'a Client, LongRead)>,
+    allow_range_deletes: bool,
+}
+
+pub(crate) enum Scanned {
+    /// The first pairs of the range, and the rest of the range.
+    Page(Vec<Pair>, Option<KeyRange>),
+    /// A running transaction with this start timestamp has a lock in the way. The read has waited for seconds, and may be repeated.
+    Locked(Timestamp),
+}
+
+impl<'a> Source<'a> {
+    /// Takes the timestamp, for the reads of a range.
+    pub(crate) async fn begin(cluster: &'a Cluster, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
+        let mut source = Self { cluster, moment: None, allow_range_deletes };
+        if let Some(client) = &cluster.transactions {
+            let read = insist(&|| Box::pin(async { Ok(LongRead::begin(client).await?) })).await?;
+            source.moment = Some((client, read));
+        }
+        if let Err(error) = source.check_range_deletes(range).await {
+            source.end().await;
+            return Err(error);
+        }
+        Ok(source)
+    }
+
+    /// `None` in a raw cluster.
+    pub(crate) fn timestamp(&self) -> Option<Timestamp> {
+        self.moment.as_ref().map(|(_, read)| read.timestamp())
+    }
+
+    pub(crate) async fn scan(&self, family: ColumnFamily, range: &KeyRange) -> Result<Scanned> {
+        let Some((client, read)) = &self.moment else {
+            let (pairs, rest) = self.cluster.scan(family, range, None).await?;
+            return Ok(Scanned::Page(pairs, rest));
+        };
+        let scanned = match scan_at(&client.with_timeout(FIRST_TRY), read.timestamp(), range).await {
+            Err(Failure::NotServed(_)) => insist(&|| scan_at(client, read.timestamp(), range)).await?,
+            outcome => outcome?,
+        };
+        // After the read: a store notes a range delete before the keys go.
+        if let Scanned::Page(_, rest) = &scanned {
+            let end = rest.as_ref().map_or(&range.end, |rest| &rest.start);
+            self.check_range_deletes(&KeyRange::new(range.start.clone(), end.clone())).await?;
+        }
+        Ok(scanned)
+    }
+
+    /// Lets the collection go on.
+    pub(crate) async fn end(self) {
+        if let Some((_, read)) = self.moment {
+            read.end().await;
+        }
+    }
+
+    async fn check_range_deletes(&self, range: &KeyRange) -> Result<()> {
+        let Some((_, read)) = self.moment.as_ref().filter(|_| !self.allow_range_deletes) else { return Ok(()) };
+        Ok(insist(&|| Box::pin(async { Ok(read.check_range_deletes(range.clone()).await?) })).await?)
+    }
+}
+
+fn scan_at<'a>(client: &'a Client, at: Timestamp, range: &'a KeyRange) -> Served<'a, Scanned> {
+    Box::pin(async move {
+        match client.snapshot(at).scan_page(range.clone()).await {
+            Ok((pairs, rest)) => Ok(Scanned::Page(pairs, rest)),
+            Err(txn::Error::Locked { holder, .. }) => Ok(Scanned::Locked(holder)),
+            Err(error) => Err(error.into()),
+        }
+    })
+}

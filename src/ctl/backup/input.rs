@@ -1,0 +1,118 @@
+//! The input of `raftyard ctl import`: a file or a pipe.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek};
+use std::path::Path;
+
+use backup::{BackupError, Record, Records, TextOptions};
+use client::admin::{Cluster, Gathered, STATUS_TIMEOUT};
+use client::http::Method;
+use types::ClusterKind;
+use types::limits::MAX_ENTRY_BYTES;
+
+use super::args::ImportArgs;
+use super::{BUFFER_BYTES, STANDARD_STREAM, failed};
+
+/// The bytes of a raft entry beside the key and the value of one large raw pair.
+const ENTRY_OVERHEAD_BYTES: u64 = 54;
+
+/// An input that is checked as far as it allows: a regular file to its end, and a pipe to its first record.
+pub struct Input<'a> {
+    first: Option<Record>,
+    rest: Records<'a>,
+    /// The bytes of all keys and values; zero for a pipe.
+    pub total: u64,
+}
+
+impl<'a> Input<'a> {
+    pub async fn open(
+        args: &ImportArgs,
+        options: &'a TextOptions,
+        admin: &Cluster,
+        kind: ClusterKind,
+    ) -> Result<Self, BackupError> {
+        let records = |input: Box<dyn Read + Send>| {
+            Records::new(Box::new(BufReader::with_capacity(BUFFER_BYTES, input)), options, kind)
+        };
+        let path = &args.file;
+        if path == Path::new(STANDARD_STREAM) {
+            return Self::of_pipe(records(Box::new(io::stdin())), args.allow_empty);
+        }
+        let mut file = File::open(path).map_err(failed(path))?;
+        if !file.metadata().map_err(failed(path))?.is_file() {
+            return Self::of_pipe(records(Box::new(file)), args.allow_empty);
+        }
+        let sizes = Sizes::of(records(Box::new(file.try_clone().map_err(failed(path))?)))?;
+        // The limits of transactions leave room for any key.
+        if kind == ClusterKind::Raw {
+            sizes.check_largest(admin).await?;
+        }
+        file.rewind().map_err(failed(path))?;
+        Ok(Self { first: None, rest: records(Box::new(file)), total: sizes.total })
+    }
+
+    fn of_pipe(mut rest: Records<'a>, allow_empty: bool) -> Result<Self, BackupError> {
+        let first = rest.next().transpose()?;
+        if rest.is_blank() && !allow_empty {
+            let problem = "the input is empty, as after a killed export: check the program in front of the pipe, or give --allow-empty";
+            return Err(BackupError::Usage(problem.to_owned()));
+        }
+        Ok(Self { first, rest, total: 0 })
+    }
+
+    /// After the last record: whether nothing shows that the input is whole.
+    pub fn may_be_cut(&self) -> bool {
+        self.rest.may_be_cut()
+    }
+}
+
+impl Iterator for Input<'_> {
+    type Item = Result<Record, BackupError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.first.take().map(Ok).or_else(|| self.rest.next())
+    }
+}
+
+/// The bytes of the keys and values of a file.
+#[derive(Default)]
+struct Sizes {
+    total: u64,
+    largest: u64,
+    line_of_largest: u64,
+}
+
+impl Sizes {
+    fn of(mut records: Records<'_>) -> Result<Self, BackupError> {
+        let mut sizes = Self::default();
+        while let Some(record) = records.next().transpose()? {
+            let bytes = (record.key.len() + record.value.len()) as u64;
+            sizes.total += bytes;
+            if bytes > sizes.largest {
+                (sizes.largest, sizes.line_of_largest) = (bytes, records.line());
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// A long key and a large value may each be allowed, and not fit one entry. The size of entries is a setting of the stores.
+    async fn check_largest(&self, admin: &Cluster) -> Result<(), BackupError> {
+        let needed = self.largest + ENTRY_OVERHEAD_BYTES;
+        if needed <= MAX_ENTRY_BYTES as u64 {
+            return Ok(());
+        }
+        let Some(limit) = entry_limit(admin).await.filter(|limit| *limit < needed) else { return Ok(()) };
+        let cause = format!(
+            "the pair needs an entry of {needed} bytes, and the stores take {limit}: store the value in parts, or raise \
+             raftstore.max-entry-bytes"
+        );
+        Err(BackupError::Line { number: self.line_of_largest, cause })
+    }
+}
+
+/// The largest entry that all stores take, as far as they tell.
+async fn entry_limit(admin: &Cluster) -> Option<u64> {
+    let quick = admin.with_timeout(STATUS_TIMEOUT);
+    let gathered = Gathered::ask(&quick, quick.stores().await.ok()?, Method::Get, "/config").await;
+    gathered.answers.iter().filter_map(|(_, config)| config["raftstore"]["max-entry-bytes"].as_u64()).min()
+}
