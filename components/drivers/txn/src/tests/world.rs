@@ -189,6 +189,11 @@ impl Shared {
         serve(&self.region(Seek::At(&key::encode(key.as_bytes()))), request, false)
     }
 
+    /// Drops the tasks that have not run yet, as the end of their process would.
+    pub fn forget_new_tasks(&self) {
+        self.spawned.lock().clear();
+    }
+
     pub fn split(&self, plain: &str) {
         let (border, mut regions) = (key::encode(plain.as_bytes()), self.regions.lock());
         let at = regions.iter().position(|region| region.region().range.contains(&border)).unwrap();
