@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{coordinator, manual, server};
 use crate::{ctl, playground};
@@ -33,11 +34,17 @@ enum Command {
 
 /// Does what the command line asks for. Each error is one line on standard error.
 pub fn run() -> ExitCode {
-    let done = match Cli::parse().command {
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let done = match cli.command {
         Command::Server(args) => server::run(&args),
         Command::Coordinator(args) => coordinator::run(&args),
         Command::Playground(args) => playground::run(&args).map_err(Into::into),
-        Command::Ctl(args) => ctl::run(&args).map_err(Into::into),
+        Command::Ctl(args) => {
+            let source = matches.subcommand_matches("ctl").and_then(|ctl| ctl.value_source("timeout"));
+            let has_timeout = source == Some(ValueSource::CommandLine);
+            ctl::run(&ctl::CtlArgs { has_timeout, ..args }).map_err(Into::into)
+        }
         Command::Completions(args) => manual::completions(&args, Cli::command()),
         Command::Man(args) => manual::man(&args, Cli::command()),
     };

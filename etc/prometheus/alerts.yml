@@ -63,6 +63,30 @@ groups:
           summary: "Start as many stores as each region has replicas: the new cluster serves no client yet."
           runbook: docs/operations.md#first-start
           runbook_url: "{{ $externalURL }}/user/viewer.html?operations.md#first-start"
+      - alert: RaftyardClientsRefused
+        expr: sum by (cluster) (raftyard_health_problems{kind="clients-refused"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`, and look at the server that it names: the calls of new clients fail."
+          runbook: docs/alerts.md#new-clients-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#new-clients-are-refused"
+      - alert: RaftyardRostersDiffer
+        expr: sum by (cluster) (raftyard_health_problems{kind="roster-differs"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`: some servers do not know the address of another store."
+          runbook: docs/alerts.md#new-clients-are-refused
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#new-clients-are-refused"
+      - alert: RaftyardTimestampsAhead
+        expr: sum by (cluster) (raftyard_health_problems{kind="timestamps-ahead"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Check the time on all machines: timestamps are far ahead of the clocks."
+          runbook: docs/alerts.md#a-clock-differs
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-clock-differs"
       - alert: RaftyardClockDiffers
         expr: sum by (cluster) (raftyard_health_problems{kind="clock-differs"}) > 0
         for: 5m
@@ -93,6 +117,13 @@ groups:
           summary: "Run `raftyard ctl health`: {{ $value }} regions are frozen or take no write."
           runbook: docs/alerts.md#regions-stand-still
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-stand-still"
+      - alert: RaftyardKeysWithTwoOwners
+        expr: sum by (cluster) (raftyard_health_problems{kind="regions-overlap"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Stop the stores that `raftyard ctl health` names: two stores lead the same keys."
+          runbook: docs/alerts.md#keys-have-two-owners
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#keys-have-two-owners"
       - alert: RaftyardKeysWithoutRegion
         expr: sum by (cluster) (raftyard_health_problems{kind="no-region"}) > 0
         for: 1m
@@ -110,6 +141,14 @@ groups:
           summary: "Start or replace the stores that `raftyard ctl health` names: {{ $value }} regions lack a replica."
           runbook: docs/alerts.md#regions-lack-a-replica
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
+      - alert: RaftyardReplicasNotIsolated
+        expr: sum by (cluster) (raftyard_health_problems{kind="not-isolated"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Add stores in other locations, or correct the labels: the failure of one location would take too many replicas."
+          runbook: docs/alerts.md#replicas-are-not-isolated
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#replicas-are-not-isolated"
       - alert: RaftyardStoresCutOff
         expr: sum by (cluster) (raftyard_health_problems{kind="stores-cut-off"}) > 0
         for: 30s

@@ -50,9 +50,13 @@ pub struct CtlArgs {
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
     pub yes: bool,
     /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for each answer.
+    /// Without this flag, a command ends after three seconds when no server runs or a quorum is lost.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value = "30",
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
+    /// Whether the command line has `--timeout`.
+    #[arg(skip)]
+    pub has_timeout: bool,
     #[command(flatten)]
     pub security: SecurityArgs,
     #[command(subcommand)]

@@ -1,13 +1,14 @@
 //! `raftyard ctl config`.
 
 use client::http::Method;
+use overview::problem::Kind;
 use serde_json::{Map, Value};
 
 use super::args::ConfigCommand;
 use super::confirm::confirm;
 use super::error::CtlError;
-use super::output::{Output, Side, table};
-use client::admin::Cluster;
+use super::output::{Output, Side, printable, table};
+use client::admin::{Cluster, Watch};
 
 /// The setting for the replicas of each region.
 const MAX_REPLICAS: &str = "replication.max-replicas";
@@ -49,9 +50,20 @@ pub async fn run(
             if let Some(warning) = change.and_then(|(before, now)| fewer_replicas(before, now)) {
                 eprintln!("warning: {warning}");
             }
+            if name.ends_with("location-labels") || name.ends_with("isolation-level") {
+                warn_of_isolation(cluster).await;
+            }
         }
     }
     Ok(())
+}
+
+/// Says what health finds about the locations of replicas.
+async fn warn_of_isolation(cluster: &Cluster) {
+    let overview = Watch::new(cluster, Vec::new).overview().await;
+    for problem in overview.problems.iter().filter(|problem| problem.kind == Kind::NotIsolated) {
+        eprintln!("warning: {}", printable(&problem.text));
+    }
 }
 
 /// A setting by its full name.

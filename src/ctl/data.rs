@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::admin::Cluster;
+use client::admin::{Borders, Cluster};
 use client::{ClientConfig, ClientError, PdClient, PdConfig, PdError};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -18,6 +18,7 @@ use super::args::CtlArgs;
 use super::confirm::confirm;
 use super::error::{CtlError, STATUS_REFUSED, STATUS_UNREACHABLE};
 use super::keys::Notation;
+use super::outage;
 use super::output::{Output, Side, table, tell_decision};
 use super::range::RangeArgs;
 use crate::commands::Failure;
@@ -250,8 +251,12 @@ async fn delete_range(
 /// The client of the coordinator that the flags name.
 pub async fn connect(args: &CtlArgs, timeout: Duration) -> Result<PdClient, CtlError> {
     let security = args.security.open()?;
+    let cluster = Cluster::new(args.pd.clone(), timeout).secured(security.clone());
     let config = PdConfig { request_timeout: timeout, security, ..PdConfig::new(&args.pd) };
-    Ok(PdClient::connect(config, observe::discard_logger()).await?)
+    tokio::select! {
+        pd = PdClient::connect(config, observe::discard_logger()) => Ok(pd?),
+        error = outage::of_coordinator(args, &cluster) => Err(error),
+    }
 }
 
 /// Has the cluster do something with keys from `key` on, and gives the cluster's id and kind. All of it ends by the timeout of
@@ -274,7 +279,11 @@ async fn ask<T>(
     // Of two writes that people give one after the other, the first must not take effect behind the second.
     let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
     let _waiting = Waiting::begin(&runtime, format!("the store that leads the region of key '{}'", keys.show(key)));
-    Ok((request(KeyClient::new(kind, pd, config)).await?, id, kind))
+    let border = Borders::of(kind).stored(Bytes::copy_from_slice(key));
+    tokio::select! {
+        answer = request(KeyClient::new(kind, pd, config)) => Ok((answer?, id, kind)),
+        error = outage::of_region(args, cluster, &border) => Err(error),
+    }
 }
 
 /// What a scan found.

@@ -109,6 +109,17 @@ pub enum CtlError {
     /// The single coordinator is sealed.
     #[error("this coordinator has moved into the stores: ask them with --pd {0}")]
     Moved(String),
+    /// The region of a key cannot serve.
+    #[error(
+        "region {region} has no quorum{}; see `raftyard ctl health`",
+        if *.is_write { ", and the write may still take effect when the region serves again" } else { "" }
+    )]
+    NoQuorum {
+        /// The region's id.
+        region: u64,
+        /// Whether the command has sent a write.
+        is_write: bool,
+    },
     /// A person did not confirm a command.
     #[error("nothing was changed: answer y to go on, or give --yes")]
     Declined,
@@ -144,6 +155,7 @@ impl CtlError {
             Self::NotReady { .. } => "RY-CTL-027",
             Self::Unfinished(_) => "RY-CTL-028",
             Self::Moved(_) => "RY-CTL-029",
+            Self::NoQuorum { .. } => "RY-CTL-032",
         })
     }
 }
@@ -170,7 +182,9 @@ impl From<CtlError> for Failure {
             }
             CtlError::Recover(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Backup(_) | CtlError::Io(_) => Self::failed(&error, code),
-            CtlError::NotReady { .. } | CtlError::Unfinished(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
+            CtlError::NotReady { .. } | CtlError::Unfinished(_) | CtlError::NoQuorum { .. } => {
+                Self::with_status(&error, code, STATUS_UNREACHABLE)
+            }
             CtlError::Declined
             | CtlError::NotFounded
             | CtlError::NotHosted
@@ -183,9 +197,10 @@ impl From<CtlError> for Failure {
             CtlError::Problems => Self::with_status(&error, code, STATUS_PROBLEMS),
             CtlError::Ask(asked) => match asked.first() {
                 AskError::NoPd | AskError::Address { .. } => Self::configuration(&error, code),
-                AskError::Unreachable { .. } | AskError::NoAnswer { .. } => {
-                    Self::with_status(&error, code, STATUS_UNREACHABLE)
-                }
+                AskError::Unreachable { .. }
+                | AskError::NoAnswer { .. }
+                | AskError::Tls { .. }
+                | AskError::NoQuorum { .. } => Self::with_status(&error, code, STATUS_UNREACHABLE),
                 AskError::Refused { .. }
                 | AskError::NotServed
                 | AskError::UnknownRegion(_)

@@ -19,6 +19,7 @@ pub mod health;
 pub mod keys;
 mod locks;
 pub mod operator;
+mod outage;
 mod output;
 mod range;
 mod recover;
@@ -32,7 +33,7 @@ mod top;
 use std::time::Duration;
 
 use client::admin::{AskError, Borders, STATUS_TIMEOUT, read};
-use client::http::Method;
+use client::http::{HttpError, Method};
 use client::{ClientError, PdError};
 pub use overview::answers;
 use overview::hosting::Mode;
@@ -66,24 +67,34 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
         // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
         if args.pd == DEFAULT_PD {
             let first = cluster(&args.pd[..1]).with_timeout(STATUS_TIMEOUT).hosting().await;
-            if !matches!(first, Err(AskError::Unreachable { .. })) {
+            if !matches!(
+                first,
+                Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })
+            ) {
                 args.pd.truncate(1);
             }
         }
         let cluster = cluster(&args.pd);
-        match execute(&args, &cluster, output).await {
+        let outcome = tokio::select! {
+            outcome = execute(&args, &cluster, output) => outcome,
+            never = outage::tell(&args, &cluster) => match never {},
+        };
+        match outcome {
             Err(error) => Err(explained(&args, &cluster, error).await),
             done => done,
         }
     })
 }
 
-/// Where a process does not answer as a coordinator, the kind of that process says more than the failure of the protocol.
+/// Where no process answers as a coordinator, the state of the servers says more than the failure of the protocol.
 async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlError {
     let is_silent = match &error {
         // `init` is for a server without a cluster, and its refusals have other causes.
         _ if matches!(args.command, CtlCommand::Init { .. }) => return error,
-        CtlError::Ask(AskError::NoAnswer { who: Whom::Pd, .. }) => true,
+        CtlError::Ask(
+            AskError::Unreachable { who: Whom::Pd, source: HttpError::Unreachable { listens: true, .. } }
+            | AskError::NoAnswer { who: Whom::Pd, .. },
+        ) => true,
         CtlError::Ask(
             AskError::Stranger { who: Whom::Pd, .. } | AskError::Refused { who: Whom::Pd, status: 404 | 503, .. },
         ) => false,
@@ -106,7 +117,12 @@ async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlErr
     {
         return stranger.into();
     }
-    error
+    match &error {
+        // The warning that a command may have taken effect must stay.
+        CtlError::Ask(AskError::NoAnswer { is_command: true, .. }) => error,
+        CtlError::Ask(AskError::Refused { message, .. }) if !message.contains("not leader") => error,
+        _ => outage::check(args, cluster).await.err().map_or(error, CtlError::Ask),
+    }
 }
 
 /// The id of the cluster that is about to get a command; `None` when the coordinator does not tell.
@@ -121,6 +137,12 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
 async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let now_ms = SystemWallClock.unix_ms();
     let (yes, timeout) = (args.yes, Duration::from_secs(args.timeout));
+    // These two would take a refused certificate for a server that is away.
+    if matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_))
+        && let Err(error @ AskError::Tls { .. }) = cluster.check_reach().await
+    {
+        return Err(error.into());
+    }
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
     let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
     let output = Output { borders: Borders::of(kind), cluster: id, ..output };

@@ -216,9 +216,12 @@ fn health(region: &Region) -> String {
     } else if region.leader_store().is_none() {
         wrong.push("no leader is known".to_owned());
     }
-    for (ailment, words) in
-        [(Ailment::Frozen, "frozen"), (Ailment::Stalled, "takes no write"), (Ailment::LacksReplica, "lacks a replica")]
-    {
+    for (ailment, words) in [
+        (Ailment::Frozen, "frozen"),
+        (Ailment::Stalled, "takes no write"),
+        (Ailment::LacksReplica, "lacks a replica"),
+        (Ailment::NotIsolated, "not isolated"),
+    ] {
         wrong.extend(region.ailments.contains(&ailment).then(|| words.to_owned()));
     }
     let is_down = |store: u64| region.down_peers.iter().any(|down| down.peer.store_id == store);

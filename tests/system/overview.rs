@@ -22,6 +22,7 @@ fn a_cluster_tells_what_is_wrong_with_it() {
         foreign_pages_are_refused(&cluster).await;
         the_page_makes_no_markup_of_text(&cluster).await;
         fewer_copies_are_asked_for_on_a_terminal(&cluster);
+        a_setting_that_replicas_break_is_warned_of(&cluster).await;
         missing_replicas_are_told(&mut cluster).await;
         lost_quorums_are_told(&mut cluster).await;
         stores_tell_without_the_placement_driver(&mut cluster).await;
@@ -153,6 +154,14 @@ async fn all_count(cluster: &Cluster, ailment: &str, count: u64) {
     .await;
 }
 
+async fn a_setting_that_replicas_break_is_warned_of(cluster: &Cluster) {
+    ctl(cluster, &["config", "set", "location-labels", "zone"]);
+    let said = ctl(cluster, &["config", "set", "isolation-level", "zone"]);
+    assert!(said.contains("warning: Regions") && said.contains("replication.isolation-level"), "{said}");
+    all_count(cluster, "not-isolated", 3).await;
+    ctl(cluster, &["config", "set", "isolation-level", ""]);
+}
+
 async fn missing_replicas_are_told(cluster: &mut Cluster) {
     all_count(cluster, "lacks-replica", 0).await;
     cluster.stores[1].kill();
@@ -185,6 +194,8 @@ async fn lost_quorums_are_told(cluster: &mut Cluster) {
     assert_eq!((status, said.matches("no quorum").count()), (Some(0), 3), "{said}");
     let (status, said) = run(&["ctl", "--pd", pd, "health"], "");
     assert!(status == Some(6) && said.contains("have no quorum: stores "), "{status:?}: {said}");
+    let (status, said) = run(&["ctl", "--pd", pd, "get", "fruit"], "");
+    assert!(status == Some(3) && said.contains("has no quorum; see `raftyard ctl health`"), "{status:?}: {said}");
     let (status, said) = run(&["ctl", "--pd", pd, "top"], "");
     assert!(status == Some(0) && said.contains("have no quorum") && said.contains("No answer"), "{status:?}: {said}");
 }

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use types::ClusterKind;
 use types::range::HexKey;
 
-pub use self::args::BulkCommand;
-use self::args::{BackupCommand, FolderArgs};
+use self::args::FolderArgs;
+pub use self::args::{BackupCommand, BulkCommand};
 use self::regions::ClusterRegions;
 use super::args::CtlArgs;
 use super::confirm::confirm;

@@ -364,7 +364,7 @@ fn clients_speak_tls_and_show_certificates() {
         assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
         let told = cluster.ctl(None);
         let words = String::from_utf8_lossy(&told.stderr).into_owned() + &String::from_utf8_lossy(&told.stdout);
-        assert!(!told.status.success() && words.contains("this port speaks TLS alone"), "{words}");
+        assert!(!told.status.success() && words.contains("needs TLS; give the certificates"), "{words}");
 
         for process in [&cluster.stores[1], &cluster.coordinator] {
             let text = async |path| {

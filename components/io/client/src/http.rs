@@ -2,6 +2,9 @@
 //!
 //! Each has a connection of its own, which ends with its answer: people ask seldom.
 
+use std::error::Error;
+use std::io;
+use std::iter::successors;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +13,7 @@ use hyper::client::conn::http1;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST};
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
-use net::{Connection, DialError, Protocol, Security, authority, connect, limits};
+use net::{Connection, DialError, Protocol, SPEAK_TLS, Security, authority, connect, limits};
 use tokio::time::timeout;
 use types::causes::with_causes;
 
@@ -53,11 +56,24 @@ pub enum HttpError {
     #[error("{0:?} is not an address: write it as host:port")]
     Address(String),
     /// No server took the request.
-    #[error("{cause}")]
+    #[error("no server answers at {address}: {cause}")]
     Unreachable {
         /// Who was asked.
         address: String,
         /// What went wrong.
+        cause: String,
+        /// Whether a program has taken the connection. It may be starting.
+        listens: bool,
+    },
+    /// The server speaks only TLS, and the caller has no certificates.
+    #[error("the server at {0} needs TLS")]
+    NeedsTls(String),
+    /// The caller has certificates, and one side refuses the other. No server took the request.
+    #[error("no encrypted connection to {address}: {cause}")]
+    Distrusted {
+        /// Who was asked.
+        address: String,
+        /// What is wrong with which certificate.
         cause: String,
     },
     /// The request was taken, and no complete answer came. A command may have been carried out.
@@ -68,6 +84,21 @@ pub enum HttpError {
         /// What went wrong.
         cause: String,
     },
+}
+
+impl From<DialError> for HttpError {
+    fn from(error: DialError) -> Self {
+        match error {
+            DialError::Address(address) => Self::Address(address),
+            DialError::Unprotected(address) => Self::NeedsTls(address),
+            DialError::Distrusted { address, cause } => Self::Distrusted { address, cause },
+            DialError::Unreachable { address, cause } => Self::Unreachable { address, cause, listens: false },
+            DialError::Unanswered { address, cause } => Self::Unreachable { address, cause, listens: true },
+            DialError::Late { address, limit } => {
+                Self::Unreachable { address, cause: format!("no connection within {limit:?}"), listens: false }
+            }
+        }
+    }
 }
 
 /// Asks `address` (`host:port`, or a URL with nothing behind that) for `path`, which begins with a slash and is encoded as
@@ -90,25 +121,36 @@ pub async fn request(
     let request = request.body(Full::new(body.unwrap_or_default()));
     let request = request.map_err(|_| HttpError::Address(format!("{address}{path}")))?;
     let limit = limits::CONNECT_TIMEOUT.min(wait);
-    let socket = connect(address, Protocol::Http, limit, security).await.map_err(|error| match error {
-        DialError::Address(address) => HttpError::Address(address),
-        other => HttpError::Unreachable { address: address.to_owned(), cause: other.to_string() },
-    })?;
-    let no_answer = |cause: String| HttpError::NoAnswer { address: address.to_owned(), cause };
-    match timeout(wait, exchange(socket, request)).await {
-        Ok(answer) => answer.map_err(no_answer),
-        Err(_) => Err(no_answer(format!("it takes longer than {} s", wait.as_secs()))),
+    let socket = connect(address, Protocol::Http, limit, security).await?;
+    let address = address.to_owned();
+    match timeout(wait, exchange(&address, socket, request)).await {
+        Ok(Ok(answer)) if answer.status == 400 && answer.body.starts_with(SPEAK_TLS.as_bytes()) => {
+            Err(HttpError::NeedsTls(address))
+        }
+        Ok(outcome) => outcome,
+        Err(_) => Err(HttpError::NoAnswer { address, cause: format!("it takes longer than {} s", wait.as_secs()) }),
     }
 }
 
-async fn exchange(socket: Connection, request: Request<Full<Bytes>>) -> Result<Answer, String> {
-    let told = |error: hyper::Error| with_causes(&error);
+/// Why an exchange has ended without an answer.
+fn broken(address: &str, error: &(dyn Error + 'static)) -> HttpError {
+    let mut causes =
+        successors(Some(error), |&error| error.source()).filter_map(<dyn Error>::downcast_ref::<io::Error>);
+    let address = address.to_owned();
+    match causes.find(|cause| cause.kind() == io::ErrorKind::PermissionDenied) {
+        Some(refusal) => HttpError::Distrusted { address, cause: refusal.to_string() },
+        None => HttpError::NoAnswer { address, cause: with_causes(error) },
+    }
+}
+
+async fn exchange(address: &str, socket: Connection, request: Request<Full<Bytes>>) -> Result<Answer, HttpError> {
+    let told = |error: hyper::Error| broken(address, &error);
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(told)?;
     let answer = async {
         let answer = sender.send_request(request).await.map_err(told)?;
         let status = answer.status().as_u16();
         let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
-        let body = body.map_err(|error| with_causes(&*error))?.to_bytes();
+        let body = body.map_err(|error| broken(address, &*error))?.to_bytes();
         Ok(Answer { status, body })
     };
     let (mut answer, mut connection) = (std::pin::pin!(answer), std::pin::pin!(connection));

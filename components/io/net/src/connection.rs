@@ -20,7 +20,8 @@ use crate::security::{Certificates, Security};
 /// What tells the use of an accepted connection: its first bytes.
 pub type Preface = [u8; 8];
 
-/// Bytes in both directions. Its errors say what is wrong with certificates.
+/// Bytes in both directions. Its errors say what is wrong with certificates. A read fails as
+/// [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the other side has refused this side's certificate, and so has taken no data.
 pub struct Connection {
     io: Io,
     /// Explains what goes wrong.
@@ -148,13 +149,7 @@ impl AsyncRead for Connection {
                 if let Some(silence) = &mut this.silence {
                     silence.end();
                 }
-                Poll::Ready(read.map_err(|error| match this.security.certificates() {
-                    // A client whose certificate is refused hears of that with the first answer, behind the handshake.
-                    Some(certificates) if error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) => {
-                        io::Error::new(error.kind(), explain::tls(&error, &certificates.files))
-                    }
-                    _ => error,
-                }))
+                Poll::Ready(read.map_err(|error| explained(error, &this.security)))
             }
             Poll::Pending => match &mut this.silence {
                 Some(silence) => silence.poll(cx).map(Err),
@@ -162,6 +157,18 @@ impl AsyncRead for Connection {
             },
         }
     }
+}
+
+/// A client whose certificate is refused hears of that with the first answer, behind the handshake.
+fn explained(error: io::Error, security: &Security) -> io::Error {
+    let Some((certificates, verdict)) = security.certificates().zip(explain::verdict(&error)) else { return error };
+    let kind = match verdict {
+        rustls::Error::AlertReceived(alert) if explain::fault_of_certificate(*alert).is_some() => {
+            io::ErrorKind::PermissionDenied
+        }
+        _ => error.kind(),
+    };
+    io::Error::new(kind, explain::tls(&error, &certificates.files))
 }
 
 impl AsyncWrite for Connection {

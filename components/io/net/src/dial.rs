@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::connection::Connection;
@@ -64,6 +64,14 @@ pub enum DialError {
         /// What is wrong with which certificate.
         cause: String,
     },
+    /// A program has taken the connection, and has ended it or stays silent. It may be starting or stopping.
+    #[error("no encrypted connection to {address}: {cause}")]
+    Unanswered {
+        /// Where.
+        address: String,
+        /// What went wrong.
+        cause: String,
+    },
     /// It takes too long.
     #[error("no connection to {address} within {limit:?}")]
     Late {
@@ -106,14 +114,15 @@ pub async fn connect(
     }
     let unreachable = |cause: String| DialError::Unreachable { address: address.to_owned(), cause };
     let addresses = names::SYSTEM.addresses(host, port).await.map_err(unreachable)?;
-    let connecting = async {
-        let stream = first_to_answer(&addresses, limit).await.map_err(|error| unreachable(error.to_string()))?;
-        // Small messages leave at once.
-        stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
-        encrypt(stream, address, host, protocol, security).await
-    };
+    let deadline = Instant::now() + limit;
     let late = |_| DialError::Late { address: address.to_owned(), limit };
-    timeout(limit, connecting).await.map_err(late)?
+    let stream = timeout_at(deadline, first_to_answer(&addresses, limit)).await.map_err(late)?;
+    let stream = stream.map_err(|error| unreachable(error.to_string()))?;
+    // Small messages leave at once.
+    stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
+    let silent =
+        |_| DialError::Unanswered { address: address.to_owned(), cause: format!("no answer within {limit:?}") };
+    timeout_at(deadline, encrypt(stream, address, host, protocol, security)).await.map_err(silent)?
 }
 
 /// Tries the addresses in their order. A silent address does not hold up the next one: all have begun within half of `limit`.
@@ -148,9 +157,12 @@ async fn encrypt(
     let mut config = ClientConfig::clone(&certificates.configs().client);
     config.alpn_protocols = protocol.names();
     let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    let stream = encrypted.map_err(|error| DialError::Distrusted {
-        address: address.to_owned(),
-        cause: explain::tls(&error, &certificates.files),
+    let stream = encrypted.map_err(|error| {
+        let (address, cause) = (address.to_owned(), explain::tls(&error, &certificates.files));
+        match explain::verdict(&error) {
+            Some(_) => DialError::Distrusted { address, cause },
+            None => DialError::Unanswered { address, cause },
+        }
     })?;
     Ok(Connection::encrypted(TlsStream::Client(stream), security.clone()))
 }
@@ -159,6 +171,7 @@ async fn encrypt(
 mod tests {
     #![allow(clippy::unwrap_used)]
     use tokio::net::{TcpListener, TcpSocket};
+    use tokio::time::timeout;
 
     use super::*;
 

@@ -95,12 +95,21 @@ fn certificate(error: &CertificateError, files: &CertificateFiles) -> String {
 
 /// What the other side said to this side's certificate.
 fn alert(alert: AlertDescription, files: &CertificateFiles) -> String {
-    let cert = files.cert.display();
-    let reason = match alert {
-        AlertDescription::HandshakeFailure => {
-            return "the other side has no certificates, or speaks no kind of TLS that is known here".to_owned();
+    match (alert, fault_of_certificate(alert)) {
+        (_, Some(fault)) => {
+            format!("the other side refuses the certificate in {}: it is {fault}", files.cert.display())
         }
-        AlertDescription::CertificateRequired => return "the other side asks for a certificate".to_owned(),
+        (AlertDescription::HandshakeFailure, _) => {
+            "the other side has no certificates, or speaks no kind of TLS that is known here".to_owned()
+        }
+        (AlertDescription::CertificateRequired, _) => "the other side asks for a certificate".to_owned(),
+        (other, _) => format!("the other side ends the connection: {other:?}"),
+    }
+}
+
+/// What is wrong with this side's certificate, if the alert is about that.
+pub(crate) fn fault_of_certificate(alert: AlertDescription) -> Option<&'static str> {
+    Some(match alert {
         AlertDescription::CertificateExpired => "expired",
         AlertDescription::CertificateRevoked => "revoked",
         AlertDescription::UnknownCA | AlertDescription::DecryptError => "of an authority that is unknown there",
@@ -108,14 +117,18 @@ fn alert(alert: AlertDescription, files: &CertificateFiles) -> String {
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown => "wrong",
-        other => return format!("the other side ends the connection: {other:?}"),
-    };
-    format!("the other side refuses the certificate in {cert}: it is {reason}")
+        _ => return None,
+    })
+}
+
+/// The verdict of TLS in an error. A connection that only broke has none.
+pub(crate) fn verdict(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
 }
 
 /// Why a handshake failed, or a connection ended by its encryption.
 pub(crate) fn tls(error: &io::Error, files: &CertificateFiles) -> String {
-    let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
+    let Some(cause) = verdict(error) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => "the other side ended the connection; it may not speak TLS".to_owned(),
             _ => error.to_string(),

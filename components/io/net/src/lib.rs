@@ -30,5 +30,5 @@ mod x509;
 pub use caller::{Caller, ReadOnly};
 pub use connection::Connection;
 pub use dial::{DialError, Protocol, authority, connect, host_and_port};
-pub use port::{Bounds, Port};
+pub use port::{Bounds, Port, SPEAK_TLS};
 pub use security::{CertificateFiles, Security, SecurityError};

@@ -43,7 +43,7 @@ const MAX_WARNINGS: usize = 32;
 const NO_TLS: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 40];
 
 /// What a client without encryption is told.
-const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authority, a certificate and its key";
+pub const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authority, a certificate and its key";
 
 /// What a port allows.
 #[derive(Clone, Copy, Debug)]
@@ -204,7 +204,7 @@ impl Greeter {
         // Without this a stream that answers one small request after another waits for the peer's delayed acknowledgement
         // each time: 40 ms on Linux. Where the socket does not take the option, the connection is about to end anyway.
         let _ = stream.set_nodelay(true);
-        let mut first = [0];
+        let mut first = [0; 2];
         if stream.peek(&mut first).await.map_err(gone)? == 0 {
             return Ok(None);
         }
@@ -218,8 +218,8 @@ impl Greeter {
             }
             None => Connection::plain(stream, self.security.clone()),
             Some(_) if !is_encrypted => {
-                // HTTP/2 begins with "PRI"; tools of HTTP/1 look before they give orders.
-                let answer = if first[0] == b'P' { goaway(SPEAK_TLS) } else { bad_request(SPEAK_TLS) };
+                // HTTP/2 begins with "PRI", and no method of HTTP/1 that we serve does.
+                let answer = if first == *b"PR" { goaway(SPEAK_TLS) } else { bad_request(SPEAK_TLS) };
                 refuse(stream, &answer).await;
                 return Err("it does not speak TLS".to_owned());
             }

@@ -147,7 +147,11 @@ async fn those_without_encryption_are_told_why() {
     let (dir, authority) = (TempDir::new().unwrap(), Authority::new("ours"));
     let secure = open(&authority.issue(dir.path(), "server", |_| {}));
     let served = echo(Bounds::clients(), secure.clone()).await;
-    for (words, expected) in [(&b"GET / HTTP/1.1\r\n\r\n"[..], "400 Bad Request"), (b"PRI * HTTP/2.0\r\n\r\n", "TLS")] {
+    for (words, expected) in [
+        (&b"GET / HTTP/1.1\r\n\r\n"[..], "400 Bad Request"),
+        (b"POST / HTTP/1.1\r\n\r\n", "400 Bad Request"),
+        (b"PRI * HTTP/2.0\r\n\r\n", "TLS"),
+    ] {
         let mut plain = TcpStream::connect(&served.address).await.unwrap();
         plain.write_all(words).await.unwrap();
         let mut heard = Vec::new();

@@ -14,11 +14,13 @@ pub enum Ailment {
     Stalled,
     /// It has fewer working voters than it should have.
     LacksReplica,
+    /// Its voters break the isolation level, or most of them are in one zone.
+    NotIsolated,
 }
 
 impl Ailment {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::NoQuorum, Self::Frozen, Self::Stalled, Self::LacksReplica];
+    pub const ALL: [Self; 5] = [Self::NoQuorum, Self::Frozen, Self::Stalled, Self::LacksReplica, Self::NotIsolated];
 
     /// Its name in JSON, in metrics and on the command line.
     pub const fn name(self) -> &'static str {
@@ -27,6 +29,7 @@ impl Ailment {
             Self::Frozen => "frozen",
             Self::Stalled => "stalled",
             Self::LacksReplica => "lacks-replica",
+            Self::NotIsolated => "not-isolated",
         }
     }
 }

@@ -156,6 +156,8 @@ pub struct StoreNow {
     pub vitals: Option<Vitals>,
     /// The kind of the cluster. An earlier release tells none.
     pub kind: String,
+    /// The store's wall clock, in milliseconds since the Unix epoch. An earlier release tells none.
+    pub unix_ms: Option<u64>,
     /// Only a store that serves transactions tells it.
     pub collection: Option<Collection>,
 }

@@ -6,6 +6,7 @@ use types::StoreId;
 
 use crate::ailment::{Ailment, Counts};
 use crate::answers::{Peer, Region};
+use crate::isolation::Locations;
 use crate::poll::{Doubt, Poll};
 use crate::quorum::Loss;
 
@@ -16,11 +17,13 @@ pub(crate) struct Census {
     pub(crate) frozen: BTreeSet<u64>,
     pub(crate) stalled: BTreeSet<u64>,
     pub(crate) short: BTreeSet<u64>,
+    pub(crate) not_isolated: BTreeSet<u64>,
 }
 
 impl Census {
     pub(crate) fn take(poll: &Poll) -> Self {
         let (mut census, probes) = (Self::default(), &poll.probes);
+        let locations = Locations::of(poll);
         for region in &poll.regions {
             let is_unled =
                 poll.lasting.contains(&Doubt::Unserved(region.id)) && probes.claimants(region).next().is_none();
@@ -32,6 +35,9 @@ impl Census {
             let wanted = poll.rule_of(region).map(|rule| rule.replicas).or(poll.settings.replicas);
             if working < wanted.unwrap_or_else(|| voters().count()) {
                 census.short.insert(region.id);
+            }
+            if locations.breaks_level(region) || locations.has_majority_in_zone(region) {
+                census.not_isolated.insert(region.id);
             }
         }
         // Stores tell of regions that the coordinator does not know. One store alone may only be cut off from their leaders.
@@ -55,7 +61,7 @@ impl Census {
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        Counts([self.lost.len(), self.frozen.len(), self.stalled.len(), self.short.len()])
+        Counts([self.lost.len(), self.frozen.len(), self.stalled.len(), self.short.len(), self.not_isolated.len()])
     }
 
     pub(crate) fn ailments(&self, region: u64) -> Vec<Ailment> {
@@ -64,6 +70,7 @@ impl Census {
             Ailment::Frozen => self.frozen.contains(&region),
             Ailment::Stalled => self.stalled.contains(&region),
             Ailment::LacksReplica => self.short.contains(&region),
+            Ailment::NotIsolated => self.not_isolated.contains(&region),
         };
         Ailment::ALL.into_iter().filter(has).collect()
     }

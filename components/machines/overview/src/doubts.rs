@@ -11,13 +11,14 @@ use types::{Instant, KeyRange, StoreId};
 
 use crate::answers::{Draining, Operator, Region, Store, StoreNow};
 use crate::hosting::Mode;
+use crate::owners;
 use crate::poll::{Doubt, Poll};
 
 /// A doubt is a problem after this time. It is longer than the time after which a store says why a region stands still.
 pub const GRACE: Duration = Duration::from_secs(6);
 
 /// A store with an unfinished round of this age proves nothing: its regions' reports are as old as the round.
-const HANGS_MS: u64 = 1000;
+pub(crate) const HANGS_MS: u64 = 1000;
 
 /// An operator stands still when it has finished no step for so long, unless it copies data.
 const STANDSTILL_SECONDS: f64 = 30.0;
@@ -106,6 +107,8 @@ fn find(poll: &Poll) -> BTreeMap<Doubt, Finding> {
     let unproven: BTreeSet<u64> = poll.probes.all_vitals().flat_map(|(_, vitals)| &vitals.unproven).copied().collect();
     // Stores also name regions that the coordinator does not know yet. These have no keys here.
     let keyless = unproven.iter().copied().map(Doubt::Unserved).chain(about_members(poll)).chain(about_repairs(poll));
+    let claims = owners::unexplained(poll).into_iter().map(|(store, region)| Doubt::Claim(store, region));
+    let keyless = keyless.chain(claims).chain(about_clients(poll));
     let mut found: BTreeMap<Doubt, Finding> = keyless.map(|doubt| (doubt, Finding::default())).collect();
     for region in &poll.regions {
         let service = if unproven.contains(&region.id) { Service::Missing } else { service(poll, region) };
@@ -175,6 +178,17 @@ fn about_members(poll: &Poll) -> Vec<Doubt> {
         doubts.extend((vitals.hangs_ms >= HANGS_MS).then_some(Doubt::Hang(store)));
         let missed = vitals.silence_ms.iter().filter(|(_, silence)| **silence > 0).map(|(other, _)| StoreId(*other));
         doubts.extend(missed.filter(|other| runs(store) && runs(*other)).map(|other| Doubt::cut(store, other)));
+    }
+    doubts
+}
+
+/// Calls of a new client that fail, and rosters that differ from the coordinator's records.
+fn about_clients(poll: &Poll) -> Vec<Doubt> {
+    let trial = &poll.trial;
+    let mut doubts: Vec<Doubt> = trial.refusals.keys().copied().map(Doubt::Members).collect();
+    doubts.extend(trial.failure.is_some().then_some(Doubt::Client));
+    for &server in trial.rosters.keys() {
+        doubts.extend(poll.missing_in_roster(server).into_iter().map(|store| Doubt::Roster(server, StoreId(store))));
     }
     doubts
 }

@@ -5,11 +5,12 @@
 //! that overview, and the simulator checks it. `client::admin` collects the answers over HTTP.
 //!
 //! Invariants:
-//! - The cluster is healthy only when that is proven: each key has a region, each region has a leader that serves and all of its
-//!   replicas, and repairs can proceed. A question without an answer is a problem too.
+//! - The cluster is healthy only when that is proven: each key has one region, each region has a leader that serves and all of its
+//!   replicas, a new client is served, and repairs can proceed. A question without an answer is a problem too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`hosting`], [`quorum`], [`poll`], [`doubts`], `census`, [`problem`], [`overview`].
+//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`], [`poll`], `owners`,
+//! [`doubts`], `isolation`, `census`, [`problem`], [`overview`].
 //! [`heat`] and [`selection`] are for the status page.
 
 pub mod ailment;
@@ -20,11 +21,14 @@ pub mod collection;
 pub mod doubts;
 pub mod heat;
 pub mod hosting;
+mod isolation;
 pub mod overview;
+mod owners;
 pub mod poll;
 pub mod problem;
 pub mod quorum;
 pub mod selection;
+pub mod trial;
 
 pub use ailment::{Ailment, Counts};
 pub use doubts::Doubts;

@@ -1,6 +1,6 @@
 //! One answer of each process: everything that a verdict rests on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use types::{ClusterKind, KeyRange, StoreId};
@@ -10,6 +10,7 @@ use crate::balance::{Balance, Rule};
 use crate::collection::{Barrier, Collection, SafePointsRow};
 use crate::hosting::Hosting;
 use crate::quorum::Probes;
+use crate::trial::Trial;
 
 /// All answers of the coordinator and the stores.
 #[derive(Clone, Debug, Default)]
@@ -40,11 +41,32 @@ pub struct Poll {
     pub region_count: usize,
     /// The operators under way.
     pub operators: Vec<Operator>,
+    /// What a new client gets.
+    pub trial: Trial,
+    /// The regions that each store leads, by its own list. Only a poll that [needs them](Self::needs_led) has them.
+    pub led: Vec<(StoreId, Region)>,
     /// The doubts that have lasted: see [`Doubts`](crate::Doubts).
     pub lasting: BTreeSet<Doubt>,
 }
 
 impl Poll {
+    /// Whether two stores may lead the same keys. Only [`led`](Self::led) can show that.
+    pub fn needs_led(&self) -> bool {
+        self.lasting.iter().any(|doubt| matches!(doubt, Doubt::Claim(..)))
+    }
+
+    /// The stores of the coordinator's records that a server's roster lacks, or has at another address. A silent store may have
+    /// told a new address to only one of the two.
+    pub(crate) fn missing_in_roster(&self, server: StoreId) -> BTreeSet<u64> {
+        let Some(roster) = self.trial.rosters.get(&server) else { return BTreeSet::new() };
+        let addresses: BTreeMap<u64, &String> = roster.iter().map(|entry| (entry.id, &entry.address)).collect();
+        let is_missing = |store: &&Store| match addresses.get(&store.store.id) {
+            Some(address) => **address != store.store.address && self.probes.answers.contains_key(&store.id()),
+            None => true,
+        };
+        self.stores.iter().filter(is_missing).map(|store| store.store.id).collect()
+    }
+
     /// The stores that serve transactions, by id.
     pub(crate) fn collections(&self) -> impl Iterator<Item = (u64, &Collection)> {
         self.probes.answers.iter().filter_map(|(store, now)| Some((store.0, now.collection.as_ref()?)))
@@ -113,6 +135,14 @@ pub enum Doubt {
     Operator(u64),
     /// An evicted store leads so many regions. With another number it is another doubt: the eviction goes on.
     Eviction(StoreId, u64),
+    /// A store leads a region, and the coordinator's regions do not explain that.
+    Claim(StoreId, u64),
+    /// `GetMembers` fails at this server.
+    Members(StoreId),
+    /// A new client gets no leader, no timestamp or no region from the coordinator.
+    Client,
+    /// The roster of the first store lacks the second store.
+    Roster(StoreId, StoreId),
 }
 
 impl Doubt {
@@ -129,4 +159,8 @@ pub struct Settings {
     pub replicas: Option<usize>,
     /// The setting that keeps all repairs from beginning.
     pub halted_by: Option<&'static str>,
+    /// The labels that name a store's location, the widest first.
+    pub location_labels: Vec<String>,
+    /// The one of them whose value two replicas must not share; empty for none.
+    pub isolation_level: String,
 }

@@ -3,14 +3,17 @@
 #![allow(missing_docs, reason = "fields are named as in the JSON that is made of them")]
 
 mod balance;
+mod clients;
 mod collection;
 mod coordinator;
+mod isolation;
 mod outage;
 mod regions;
 mod repairs;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod timestamps;
 
 use std::collections::BTreeSet;
 
@@ -56,6 +59,8 @@ kinds! {
     NotFounded = "not-founded",
     /// A new cluster gives no routes yet.
     AwaitsCopies = "awaits-copies",
+    /// Two stores lead the same keys.
+    RegionsOverlap = "regions-overlap",
     /// Keys can be neither read nor written.
     NoQuorum = "no-quorum",
     /// Replicas wait for a recovery to go on.
@@ -80,6 +85,8 @@ kinds! {
     StoreNotServing = "store-not-serving",
     /// The voters of the hosted coordinator have no leader that serves.
     CoordinatorLeaderless = "coordinator-leaderless",
+    /// The coordinator answers people, and a new client's calls fail.
+    ClientsRefused = "clients-refused",
     /// Nothing moves regions, and clients that start find none.
     PdSilent = "pd-silent",
     /// A store will soon take no writes.
@@ -94,8 +101,14 @@ kinds! {
     ReplicasMissing = "replicas-missing",
     /// The hosted coordinator has fewer working voters than it should have.
     CoordinatorVotersMissing = "coordinator-voters-missing",
-    /// The wall clock of one of its voters differs from the clocks of the others.
+    /// One location's failure takes more replicas of a region than it should.
+    NotIsolated = "not-isolated",
+    /// A server's roster lacks stores of the coordinator's records.
+    RosterDiffers = "roster-differs",
+    /// The wall clock of the coordinator or of one of its voters differs from the clocks of the others.
     ClockDiffers = "clock-differs",
+    /// Timestamps are far ahead of the clocks.
+    TimestampsAhead = "timestamps-ahead",
     /// Repairs are switched off, or a drain or an operator stands still.
     RepairsStalled = "repairs-stalled",
     /// Stores take no new replica for lack of space.
@@ -175,6 +188,9 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
     problems.extend(balance::find(poll));
     problems.extend(collection::find(poll, census, unix_ms));
     problems.extend(coordinator::find(poll));
+    problems.extend(clients::find(poll));
+    problems.extend(isolation::find(poll, census));
+    problems.extend(timestamps::find(poll));
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
     }
@@ -189,7 +205,11 @@ pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
 
 /// Sentences about states that are healthy, and must not be forgotten.
 pub(crate) fn notices(poll: &Poll) -> Vec<String> {
-    balance::notices(&poll.balance).into_iter().chain(collection::notice(poll)).collect()
+    balance::notices(&poll.balance)
+        .into_iter()
+        .chain(collection::notice(poll))
+        .chain(timestamps::notice(poll))
+        .collect()
 }
 
 /// Such as "1 region" and "2 regions".

@@ -61,9 +61,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::{IncomingStream, Listener};
 use axum::{Extension, Json, Router};
-use net::{Bounds, Connection, Port, ReadOnly, Security};
+use net::{Bounds, Connection, Port, Security};
 use observe::{ConnectionMetrics, LevelControl};
 use parking_lot::RwLock;
+use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
 use slog::Logger;
 use tokio::net::TcpListener;
@@ -226,6 +227,7 @@ async fn status(State(source): Source, Extension(security): Extension<Security>,
     let mut status = with_certificate(source.status(), &security);
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);
+        status["unix_ms"] = SystemWallClock.unix_ms().into();
     }
     Json(status)
 }

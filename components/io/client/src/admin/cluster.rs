@@ -42,7 +42,7 @@ pub struct Cluster {
     /// The coordinator's addresses; the first that answers is asked.
     pub(super) pd: Vec<String>,
     timeout: Duration,
-    security: Security,
+    pub(super) security: Security,
 }
 
 impl Cluster {
@@ -72,26 +72,28 @@ impl Cluster {
     }
 
     pub(super) async fn at_pd(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
-        let (mut failure, mut of_store) = (None, None);
+        let (mut failure, mut of_store, mut unanswered) = (None, None, Vec::new());
         for address in &self.pd {
-            match self.ask(Whom::Pd, address, method, path, body.as_ref()).await {
+            let answer = self.ask(Whom::Pd, address, method, path, body.as_ref()).await;
+            if let Some(failure) = answer.as_ref().err().and_then(AskError::unanswered) {
+                unanswered.push(failure.clone());
+                continue;
+            }
+            match answer {
                 Err(AskError::Refused { who, status, message }) if message == NOT_HOSTED => {
                     of_store = Some(AskError::Refused { who, status, message });
                 }
                 // A store lacks some paths that a single coordinator at a later address has.
                 Err(error @ AskError::Stranger { .. }) => failure = Some(error),
-                Err(error @ AskError::Unreachable { .. }) => failure = failure.or(Some(error)),
                 // A command may have been carried out: another address must not get it, too.
-                Err(error @ (AskError::NoAnswer { .. } | AskError::Refused { status: 503, .. }))
-                    if method == Method::Get =>
-                {
-                    // A process that runs says more than an address without a process.
-                    failure = failure.filter(|first| !matches!(first, AskError::Unreachable { .. })).or(Some(error));
+                Err(error @ AskError::Refused { status: 503, .. }) if method == Method::Get => {
+                    failure = failure.or(Some(error));
                 }
                 answer => return answer,
             }
         }
-        Err(failure.or(of_store).unwrap_or(AskError::NoPd))
+        // A process that answers says more than an address without an answer.
+        Err(failure.or(AskError::of_addresses(unanswered)).or(of_store).unwrap_or(AskError::NoPd))
     }
 
     /// Asks a store's status port.
@@ -326,7 +328,18 @@ fn settings(config: &Value) -> Settings {
     } else {
         (schedule["replica-schedule-limit"] == 0).then_some("schedule.replica-schedule-limit")
     };
-    Settings { replicas: config["replication"]["max-replicas"].as_u64().map(|count| count as usize), halted_by }
+    let replication = &config["replication"];
+    let text = |name: &str| replication[name].as_str().unwrap_or_default();
+    Settings {
+        replicas: replication["max-replicas"].as_u64().map(|count| count as usize),
+        halted_by,
+        location_labels: text("location-labels")
+            .split(',')
+            .filter(|label| !label.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        isolation_level: text("isolation-level").to_owned(),
+    }
 }
 
 /// A region, or null. TiKV's `pd-server` tells one without an id where there is none.
@@ -430,7 +443,8 @@ mod tests {
             "/pd/api/v1/stores" => (200, json!({ "stores": [{ "store": { "id": 1, "status_address": address } }] })),
             _ => answer(path),
         }));
-        let overview = crate::admin::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new).overview().await;
+        let watch = crate::admin::Watch::new(&Cluster::new(vec![own], Duration::ZERO), Vec::new);
+        let overview = overview::Overview::new(&watch.poll(&mut Vec::new()).await, 0);
         server.abort();
         overview.problems.iter().map(|problem| problem.kind.name()).collect()
     }

@@ -29,6 +29,24 @@ pub enum AskError {
         /// What went wrong.
         source: HttpError,
     },
+    /// Certificates are missing, needless or wrong. The request had no effect.
+    #[error("{source}; {}", tls_remedy(.source))]
+    Tls {
+        /// What went wrong.
+        source: HttpError,
+    },
+    /// Most voters of the hosted coordinator are away.
+    #[error(
+        "the coordinator has no quorum: {} of its {voters} voters do not answer, at {}; start them, or see `raftyard ctl health`",
+        .silent.len(),
+        .silent.join(", ")
+    )]
+    NoQuorum {
+        /// The addresses of those that do not answer.
+        silent: Vec<String>,
+        /// How many voters there are.
+        voters: usize,
+    },
     /// The question was taken and not answered.
     #[error("{who} does not answer: {source}{}", if *.is_command { MAYBE_DONE } else { "" })]
     NoAnswer {
@@ -94,6 +112,15 @@ pub enum AskError {
     },
 }
 
+fn tls_remedy(source: &HttpError) -> &'static str {
+    match source {
+        HttpError::NeedsTls(_) => "give the certificates with --ca-path, --cert-path and --key-path",
+        _ => {
+            "check --ca-path, --cert-path, --key-path and their variables, and give none of them for a cluster without TLS"
+        }
+    }
+}
+
 /// Who is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whom {
@@ -106,7 +133,7 @@ pub enum Whom {
 impl Whom {
     fn remedy(self) -> String {
         match self {
-            Self::Pd => "name one that runs with --pd HOST:PORT".to_owned(),
+            Self::Pd => "start the servers, or name one that runs with --pd HOST:PORT".to_owned(),
             Self::Store(store) => format!("`raftyard ctl store {store}` shows its state"),
         }
     }
@@ -127,13 +154,47 @@ impl AskError {
         match source {
             HttpError::Address(_) => Self::Address { who, source },
             HttpError::Unreachable { .. } => Self::Unreachable { who, source },
+            HttpError::NeedsTls(_) | HttpError::Distrusted { .. } => Self::Tls { source },
             HttpError::NoAnswer { .. } => Self::NoAnswer { who, source, is_command },
         }
+    }
+
+    /// Why there was no answer, if the request surely had no effect. Another address may then get the request.
+    pub(super) fn unanswered(&self) -> Option<&HttpError> {
+        match self {
+            Self::Unreachable { source, .. }
+            | Self::Tls { source }
+            | Self::NoAnswer { source, is_command: false, .. } => Some(source),
+            _ => None,
+        }
+    }
+
+    /// One error for all addresses of the coordinator that have given no answer. `None` without such an address.
+    pub(super) fn of_addresses(failures: Vec<HttpError>) -> Option<Self> {
+        let (mut addresses, mut causes, mut any_listens) = (Vec::new(), Vec::new(), false);
+        for failure in failures {
+            let (address, cause, listens) = match failure {
+                HttpError::Unreachable { address, cause, listens } => (address, cause, listens),
+                HttpError::NoAnswer { address, cause } => (address, cause, true),
+                // A mistake of the caller says more than the silence of other servers.
+                mistake => return Some(Self::http(Whom::Pd, mistake, false)),
+            };
+            addresses.push(address);
+            if !causes.contains(&cause) {
+                causes.push(cause);
+            }
+            any_listens |= listens;
+        }
+        let source =
+            HttpError::Unreachable { address: addresses.join(", "), cause: causes.join("; "), listens: any_listens };
+        (!addresses.is_empty()).then_some(Self::Unreachable { who: Whom::Pd, source })
     }
 
     /// Whether it may be different in a moment, at another store, and surely was not done.
     pub fn may_pass(&self) -> bool {
         match self {
+            // The request has used up its timeout.
+            Self::Unreachable { who: Whom::Pd, source: HttpError::Unreachable { listens: true, .. } } => false,
             Self::Unreachable { .. } | Self::NoLeader(_) | Self::NoRegion(_) => true,
             Self::Refused { status, .. } => [404, 409, 503].contains(status),
             _ => false,
@@ -146,6 +207,7 @@ impl AskError {
             Self::Address { source, .. } | Self::Unreachable { source, .. } | Self::NoAnswer { source, .. } => {
                 source.to_string()
             }
+            Self::Tls { source } => source.to_string(),
             other => other.to_string(),
         }
     }
@@ -171,6 +233,8 @@ impl AskError {
             Self::Partly { .. } => "RY-CTL-012",
             Self::Stranger { .. } => "RY-CTL-014",
             Self::NotServed => "RY-CTL-018",
+            Self::Tls { .. } => "RY-CTL-030",
+            Self::NoQuorum { .. } => "RY-CTL-031",
         })
     }
 }

@@ -35,12 +35,16 @@ impl Cluster {
     /// # Errors
     /// When no address answers.
     pub async fn hosting(&self) -> Result<Hosting, AskError> {
-        let mut best = Err(AskError::NoPd);
+        let (mut best, mut unanswered) = (Err(AskError::NoPd), Vec::new());
         let rank = |view: &Result<Hosting, AskError>| {
             view.as_ref().ok().map(|view| (view.mode == Mode::Hosted, view.mode != Mode::Empty))
         };
         for address in &self.pd {
             let view = self.hosting_at(address).await;
+            if let Some(failure) = view.as_ref().err().and_then(AskError::unanswered) {
+                unanswered.push(failure.clone());
+                continue;
+            }
             let leader = view.as_ref().ok().filter(|view| view.leader != view.store_id);
             if let Some(leader) = leader.and_then(|view| view.address_of(view.leader?))
                 && let Ok(own) = self.hosting_at(leader).await
@@ -57,10 +61,13 @@ impl Cluster {
                 best = view;
             }
         }
-        best
+        match best {
+            Err(AskError::NoPd) => Err(AskError::of_addresses(unanswered).unwrap_or(AskError::NoPd)),
+            best => best,
+        }
     }
 
-    async fn hosting_at(&self, address: &str) -> Result<Hosting, AskError> {
+    pub(super) async fn hosting_at(&self, address: &str) -> Result<Hosting, AskError> {
         match self.ask(Whom::Pd, address, Method::Get, COORDINATOR, None).await {
             // A coordinator in a process of its own does not have this path.
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(Hosting::default()),

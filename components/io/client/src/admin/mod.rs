@@ -1,7 +1,7 @@
 //! Asks a running cluster over HTTP, for `raftyard ctl`, the playground and the status page.
 //!
 //! [`Cluster`] sends one request to the coordinator or to a store. [`Gathered`] sends the same request to many stores. [`Watch`] polls
-//! all processes, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
+//! all processes, makes a new client's first calls over gRPC, lets the crate `overview` judge their answers, and caches the verdict for a moment. While the coordinator is down,
 //! the verdict rests on the stores' answers alone. Requests and answers have borders as they are stored, and [`Borders`] converts them; the
 //! verdict has plain keys.
 //!
@@ -15,6 +15,8 @@ mod gathered;
 mod hosting;
 mod kind;
 mod probe;
+mod reach;
+mod trial;
 mod watch;
 
 pub use borders::Borders;

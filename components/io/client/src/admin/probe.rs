@@ -50,16 +50,16 @@ async fn probe_anew(cluster: &Cluster, stores: &[Store]) -> Probes {
 /// coordinator does not name the stores.
 pub async fn mark_regions(cluster: &Cluster, answers: &mut [Value]) {
     let (stores, settings, balance) = tokio::join!(cluster.stores(), cluster.settings(), cluster.balance_if_served());
-    let Ok(mut stores) = stores else { return };
+    let Ok(stores) = stores else { return };
     // Without the rules, the setting does not tell the number of a region's replicas.
     let (settings, balance) = settings.ok().zip(balance.ok()).unwrap_or_default();
     let regions: Vec<Region> = answers.iter().filter_map(|answer| Region::deserialize(answer).ok()).collect();
     // Other stores have no say in these regions.
     let holders: BTreeSet<u64> = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
-    stores.retain(|store| holders.contains(&store.store.id));
-    let mut probes = probe_anew(cluster, &stores).await;
+    let holders: Vec<Store> = stores.iter().filter(|store| holders.contains(&store.store.id)).cloned().collect();
+    let mut probes = probe_anew(cluster, &holders).await;
     probes.miss_lost_stores(&stores, &regions);
-    let poll = Poll { settings, balance, probes, regions, ..Poll::default() };
+    let poll = Poll { settings, balance, stores, probes, regions, ..Poll::default() };
     annotate(answers, &Overview::new(&poll, 0));
 }
 

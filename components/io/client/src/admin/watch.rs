@@ -13,13 +13,14 @@ use overview::hosting::Hosting;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
-use types::{ClusterKind, Instant};
+use types::{ClusterKind, Instant, StoreId};
 
 use super::borders::Borders;
 use super::cluster::{Cluster, read};
 use super::error::{AskError, Whom};
 use super::gathered::Gathered;
 use super::probe::{STATUS_TIMEOUT, probe};
+use super::trial;
 use crate::http::Method;
 
 /// Most regions in which problems are looked for. A cluster with more is not proven to be healthy.
@@ -75,9 +76,13 @@ impl Watch {
         let overview = loop {
             let unix_ms = SystemWallClock.unix_ms();
             let mut poll = self.poll(&mut last.stores).await;
+            poll.trial = trial::run(&self.cluster, &poll).await;
             let now = self.clock.now();
             last.doubts.weigh(&mut poll, now);
             if !last.doubts.is_open(*first.get_or_insert(now)) {
+                if poll.needs_led() {
+                    poll.led = self.led_regions(&poll).await;
+                }
                 break Arc::new(Overview::new(&poll, unix_ms));
             }
             sleep(AGAIN.max(AGAIN_BY_REGION * poll.regions.len() as u32)).await;
@@ -97,8 +102,8 @@ impl Watch {
         Gathered::ask(&self.cluster, stores, Method::Get, path).await
     }
 
-    /// Asks everything once. `known` are the stores of the previous poll.
-    async fn poll(&self, known: &mut Vec<Store>) -> Poll {
+    /// Asks for all paths of HTTP once. `known` are the stores of the previous poll.
+    pub(super) async fn poll(&self, known: &mut Vec<Store>) -> Poll {
         if known.is_empty() {
             *known = (self.address_cache)();
         }
@@ -143,7 +148,8 @@ impl Watch {
                 }
             }
             Err(error) => {
-                poll.pd_error = Some(error.cause());
+                // The caller's own certificates are the likely cause, so the advice belongs to the problem.
+                poll.pd_error = Some(if let AskError::Tls { .. } = error { error.to_string() } else { error.cause() });
                 poll.hosting = hosting.unwrap_or_default();
                 poll.coordinator = coordinator.unwrap_or_default();
                 // The coordinator's last state of these stores may be wrong by now.
@@ -181,16 +187,33 @@ impl Watch {
 
     /// The regions as the stores know them, while the coordinator tells nothing.
     async fn regions_of_stores(&self, poll: &Poll) -> Vec<Region> {
+        let mut merged = Merged::default();
+        self.list_regions(poll, |_, region| merged.add(region)).await;
+        merged.by_key()
+    }
+
+    /// The regions that each store leads, with their borders as they are stored.
+    async fn led_regions(&self, poll: &Poll) -> Vec<(StoreId, Region)> {
+        let mut led = Vec::new();
+        self.list_regions(poll, |store, listed| {
+            led.extend((listed.role == "leader").then_some((store, listed.region)))
+        })
+        .await;
+        led
+    }
+
+    /// Hands each region of each store that answers to `take`. The lists wake no region.
+    async fn list_regions(&self, poll: &Poll, mut take: impl FnMut(StoreId, StoreRegion)) {
         let answering = poll.stores.iter().filter(|store| poll.probes.answers.contains_key(&store.id()));
         let answering: Vec<Store> = answering.cloned().collect();
-        let mut merged = Merged::default();
         // The lists of all stores at once would take gigabytes in a large cluster.
         for few in answering.chunks(LISTS_AT_A_TIME) {
             let gathered = Gathered::ask(&self.cluster, few.to_vec(), Method::Get, "/regions").await;
-            let lists = gathered.answers.into_iter().filter_map(|(store, list)| read(Whom::Store(store), list).ok());
-            lists.flat_map(|list: Vec<StoreRegion>| list).for_each(|region| merged.add(region));
+            for (store, list) in gathered.answers {
+                let list: Vec<StoreRegion> = read(Whom::Store(store), list).unwrap_or_default();
+                list.into_iter().for_each(|region| take(store, region));
+            }
         }
-        merged.by_key()
     }
 }
 

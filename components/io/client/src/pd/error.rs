@@ -16,7 +16,7 @@ pub enum PdError {
     #[error("{0} is no coordinator; is it the address of a store? Name the coordinator's")]
     NoPd(String),
     /// Nobody answered in time.
-    #[error("coordinator did not answer {call} in time ({cause}): check that one of {endpoints:?} is running")]
+    #[error("coordinator did not answer {call} in time ({cause}) at {}: `raftyard ctl health` says why", .endpoints.join(", "))]
     Unreachable {
         /// The call.
         call: &'static str,

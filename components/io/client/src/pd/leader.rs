@@ -261,10 +261,16 @@ async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) ->
             Err(error) => last = Some(error),
         }
     }
-    Err(last.unwrap_or(PdError::NoEndpoints))
+    Err(match last {
+        Some(PdError::Unreachable { call, cause, .. }) => {
+            PdError::Unreachable { call, cause, endpoints: config.endpoints.clone() }
+        }
+        other => other.unwrap_or(PdError::NoEndpoints),
+    })
 }
 
-async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
+/// A client's first question, at one address.
+pub(crate) async fn members_at(config: &PdConfig, address: &str) -> Result<(Channel, GetMembersResponse), PdError> {
     const CALL: &str = "GetMembers";
     let channel = connect(config, address).await?;
     let members = match get_members(channel.clone(), config.attempt_timeout).await {
@@ -272,7 +278,11 @@ async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
         members => checked(CALL, members.map_err(|status| unreachable(CALL, told(&status), address))?),
     };
     // A member that is about to begin or to end refuses even this.
-    let members = members.map_err(|error| unreachable(CALL, error.to_string(), address))?;
+    Ok((channel, members.map_err(|error| unreachable(CALL, error.to_string(), address))?))
+}
+
+async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
+    let (channel, members) = members_at(config, address).await?;
     let cluster_id = members.header.map_or(0, |header| header.cluster_id);
     let addresses = addresses(&members.members);
     let leader = members.leader.unwrap_or_default();
@@ -284,7 +294,7 @@ async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
             return Ok(Found { channel, cluster_id, addresses });
         }
     }
-    Err(unreachable(CALL, "its leader cannot be reached, or there is none".to_owned(), address))
+    Err(unreachable("GetMembers", "its leader cannot be reached, or there is none".to_owned(), address))
 }
 
 async fn get_members(channel: Channel, limit: Duration) -> Result<GetMembersResponse, Status> {

@@ -19,4 +19,5 @@ pub use client::{Layout, PdClient, RegionRoute};
 pub use config::PdConfig;
 pub use error::PdError;
 pub use heartbeats::{HeartbeatEvent, RegionHeartbeats};
+pub(crate) use leader::members_at;
 pub use splits::SplitReason;

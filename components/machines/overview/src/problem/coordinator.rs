@@ -37,7 +37,14 @@ fn outage(poll: &Poll, error: &str) -> Problem {
         return Problem::new(Kind::PdSilent, text);
     }
     if hosting.mode == Mode::Single || hosting.serving.is_some() {
-        let text = format!("The coordinator does not answer ({error}). Stores go on serving, but no region is moved.");
+        // Without an answer of a store, the cluster may be down, or the caller may have made a mistake.
+        let text = if poll.probes.answers.is_empty() {
+            format!("The cluster cannot be examined: {error}.")
+        } else {
+            format!(
+                "The coordinator does not answer ({error}). Transactions and new clients wait, and no region is moved."
+            )
+        };
         return Problem::new(Kind::PdSilent, text);
     }
     let voters: BTreeSet<u64> = hosting.voters.iter().copied().collect();

@@ -16,11 +16,12 @@ const CAUSES: [(Kind, &str, &str); 4] = [
 ];
 
 /// These belong to an outage, unless they name only other stores.
-const EFFECTS: [Kind; 9] = [
+const EFFECTS: [Kind; 10] = [
     Kind::NoQuorum,
     Kind::RegionsStalled,
     Kind::NoRegion,
     Kind::CoordinatorLeaderless,
+    Kind::ClientsRefused,
     Kind::ReplicasMissing,
     Kind::CoordinatorVotersMissing,
     Kind::SchedulersWait,
@@ -75,6 +76,7 @@ fn effect(problems: &[Problem], unhealthy: Counts, regions: usize) -> String {
         with(Kind::NoRegion, "Clients find no region for some keys."),
         part(Ailment::LacksReplica, "lacks a replica", "lack a replica"),
         with(Kind::CoordinatorLeaderless, "The coordinator has no leader."),
+        with(Kind::ClientsRefused, "Calls of new clients fail."),
         with(Kind::CoordinatorVotersMissing, "The coordinator lacks a voter."),
     ];
     sentences.into_iter().flatten().collect::<Vec<_>>().join(" ")

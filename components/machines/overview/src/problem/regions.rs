@@ -6,8 +6,10 @@ use types::StoreId;
 use types::range::HexKey;
 
 use super::{Kind, Problem, agree, capital, last_resort, name};
+use crate::ailment::Ailment;
 use crate::answers::Region;
 use crate::census::{Census, is_missing};
+use crate::owners::{self, Claim};
 use crate::poll::{Doubt, Poll};
 use crate::quorum::Loss;
 
@@ -21,6 +23,7 @@ pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
     problems.extend(of_regions(Kind::RegionsStalled, stalled, || {
         format!("{} no write: the leader's entries are not committed or not applied.", agree(stalled, "takes", "take"))
     }));
+    problems.extend(with_two_owners(poll));
     problems.extend(without_region(poll));
     problems.extend(short_of_replicas(poll, census));
     problems.extend(members(poll, census));
@@ -53,6 +56,28 @@ fn without_quorum(poll: &Poll, census: &Census) -> Vec<Problem> {
         Some(of_regions(Kind::NoQuorum, &regions, rest)?.of_stores(&stores))
     };
     lost.into_iter().filter_map(problem).collect()
+}
+
+fn with_two_owners(poll: &Poll) -> Option<Problem> {
+    let claims = owners::overlapping(poll);
+    let stores: BTreeSet<u64> = claims.iter().map(|(store, _)| store.0).collect();
+    let regions: BTreeSet<u64> = claims.iter().map(|(_, region)| *region).collect();
+    let mut unknown: BTreeSet<Claim> = claims.clone();
+    for region in &poll.regions {
+        if let Some(leader) = region.leader_store() {
+            unknown.remove(&(leader, region.id));
+        }
+    }
+    let unknown: BTreeSet<u64> = unknown.iter().map(|(store, _)| store.0).collect();
+    let text = format!(
+        "{} lead the same keys, in {}: a client with an old route may write what other clients never read. The coordinator does \
+         not route to the leaders on {}. Stop {}, and keep the data.",
+        capital(&name("store", &stores)),
+        name("region", &regions),
+        name("store", &unknown),
+        agree(&unknown, "that store", "these stores")
+    );
+    (!claims.is_empty()).then(|| Problem::new(Kind::RegionsOverlap, text).of_stores(&stores).of_regions(&regions))
 }
 
 fn without_region(poll: &Poll) -> Option<Problem> {
@@ -99,7 +124,7 @@ fn members(poll: &Poll, census: &Census) -> Vec<Problem> {
     let mut lagging = BTreeSet::new();
     for region in &poll.regions {
         // Every member of a region that does not serve waits, and the region's problem says why.
-        let is_explained = !census.ailments(region.id).is_empty();
+        let is_explained = census.ailments(region.id).iter().any(|ailment| *ailment != Ailment::NotIsolated);
         let mut is_named = false;
         for peer in &region.peers {
             let store = StoreId(peer.store_id);

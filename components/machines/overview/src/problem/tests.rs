@@ -2,13 +2,13 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::answers::{Store, StoreNow, Vitals};
+use crate::answers::{Label, Region, Store, StoreNow, Vitals};
 use crate::collection::{Barrier, Collection, GcState, StaleLocks};
 use crate::doubts::GRACE;
 use crate::heat::Measure;
-use crate::hosting::{Clock, Hosting, Mode, Serving};
+use crate::hosting::{Address, Clock, Hosting, Mode, Serving};
 use crate::{Ailment, Doubts, Overview, Selection};
-use types::Instant;
+use types::{ClusterKind, Instant};
 
 const NOW_SECONDS: u64 = 1_800_000_000;
 
@@ -30,7 +30,8 @@ fn kinds(poll: &Poll) -> Vec<Kind> {
 }
 
 fn counts(poll: &Poll) -> [usize; 4] {
-    Ailment::ALL.map(|ailment| lasting(poll).unhealthy_regions.of(ailment))
+    let ailments = [Ailment::NoQuorum, Ailment::Frozen, Ailment::Stalled, Ailment::LacksReplica];
+    ailments.map(|ailment| lasting(poll).unhealthy_regions.of(ailment))
 }
 
 /// Regions 7 and 9, led by store 2, on stores that give their evidence.
@@ -165,7 +166,7 @@ fn members_and_replicas_in_trouble_are_named() {
     let expected = [
         "On store 1 the replicas of region 9 differ from those of the leaders.",
         "Store 1 does not serve: its state is \"starting\".",
-        "The coordinator does not answer (refused). Stores go on serving, but no region is moved.",
+        "The coordinator does not answer (refused). Transactions and new clients wait, and no region is moved.",
         "Regions 7 and 9 lack a replica: the members on store 3 are out of reach.",
         "The members of regions 7 and 9 on store 3 are down.",
         "The member of region 7 on store 1 is not up to date yet.",
@@ -652,6 +653,125 @@ fn a_clock_that_differs_is_named() {
     let mut poll = hosted();
     poll.hosting.serving.as_mut().unwrap().clocks = vec![Clock { store_id: 3, ahead_ms: -7400 }];
     assert_eq!(texts(&poll), ["The clock of store 3 is 7 s behind the cluster's clock: set the time on its machine."]);
+}
+
+#[test]
+fn without_any_answer_nothing_is_claimed_about_the_stores() {
+    let poll = Poll { pd_error: Some("no server answers at a:1, b:1".to_owned()), ..Poll::default() };
+    assert_eq!(texts(&poll), ["The cluster cannot be examined: no server answers at a:1, b:1."]);
+}
+
+#[test]
+fn calls_of_a_new_client_that_fail_for_long_are_critical() {
+    let mut poll = hosted();
+    poll.trial.refusals = [1, 3].map(|store| (StoreId(store), "not leader".to_owned())).into();
+    poll.trial.failure = Some("no timestamp".to_owned());
+    assert_eq!(Overview::new(&poll, 0).problems, [], "an election lets calls fail for a moment");
+    let expected = [
+        "A new client cannot connect at stores 1 and 3. GetMembers at store 1: not leader.",
+        "The coordinator does not serve a new client: no timestamp.",
+    ];
+    assert_eq!(texts(&poll), expected);
+    assert!(find(&poll).iter().all(|problem| problem.kind == Kind::ClientsRefused && problem.is_critical));
+}
+
+#[test]
+fn rosters_are_compared_with_the_records() {
+    let entry = |id: u64| Address { id, address: format!("store-{id}:1"), ..Address::default() };
+    let mut poll = hosted();
+    poll.trial.rosters = [1, 2, 3].map(|store| (StoreId(store), vec![entry(1), entry(2), entry(3)])).into();
+    assert_eq!(find(&poll), []);
+    poll.trial.rosters.get_mut(&StoreId(2)).unwrap().remove(0);
+    poll.trial.rosters.get_mut(&StoreId(1)).unwrap()[2].address = "elsewhere:1".to_owned();
+    let said = text(&poll, Kind::RosterDiffers);
+    assert!(said.starts_with("The rosters of stores 1 and 2 lack") && said.contains("for stores 1 and 3."), "{said}");
+    silence(&mut poll, &[3]);
+    assert!(text(&poll, Kind::RosterDiffers).starts_with("The roster of store 2 lacks"));
+}
+
+#[test]
+fn two_stores_that_lead_the_same_keys_are_named() {
+    let leading = |id: u64, from: &str, to: &str| {
+        let mut poll = hosted();
+        vitals(&mut poll, 3).led.insert(id);
+        let other: Region = serde_json::from_value(json!({ "id": id, "start_key": from, "end_key": to })).unwrap();
+        poll.led = poll.regions.iter().map(|region| (StoreId(2), region.clone())).collect();
+        poll.led.push((StoreId(3), other));
+        poll
+    };
+    let old = leading(4, "6E", "70");
+    assert!(!old.needs_led() && Overview::new(&old, 0).problems.is_empty(), "the claim may come of a split");
+    let [problem] = &find(&old)[..] else { panic!("{:?}", texts(&old)) };
+    assert_eq!(
+        (problem.kind, &problem.store_ids[..], &problem.region_ids[..]),
+        (Kind::RegionsOverlap, &[2, 3][..], &[4, 9][..])
+    );
+    assert!(problem.is_critical && problem.text.contains("the leaders on store 3. Stop that store"), "{problem:?}");
+    assert_eq!(find(&leading(7, "", "6D"))[0].region_ids, [7], "two leaders of one region");
+
+    let mut split = leading(4, "6E", "");
+    split.led[1].1.end_key.0 = "n".into();
+    assert_eq!(find(&split), [], "the coordinator has only missed a split");
+}
+
+#[test]
+fn timestamps_are_compared_with_most_clocks() {
+    const DAY: u64 = 86_400_000;
+    const NOW: u64 = NOW_SECONDS * 1000;
+    let at = |timestamp: u64, clocks: [Option<u64>; 3]| {
+        let mut poll = Poll { kind: ClusterKind::TXN, ..proven() };
+        poll.trial.timestamp_ms = Some(timestamp);
+        poll.stores[0].store.last_heartbeat = NOW * 1_000_000;
+        poll.probes.answers.values_mut().zip(clocks).for_each(|(now, clock)| now.unix_ms = clock);
+        poll
+    };
+    let right = [Some(NOW); 3];
+    assert_eq!(find(&at(NOW + 300_000, right)), [], "as after a recovery");
+    assert_eq!(find(&at(NOW, [Some(NOW), Some(0), Some(NOW + DAY)])), []);
+    assert_eq!(find(&at(NOW, [Some(0), None, None])), [], "one clock of three says nothing");
+    for clocks in [right, [None; 3]] {
+        let said = text(&at(NOW + 365 * DAY, clocks), Kind::TimestampsAhead);
+        assert!(said.starts_with("Timestamps are 365 days ahead"), "{said}");
+    }
+    assert!(text(&at(NOW - DAY, right), Kind::ClockDiffers).starts_with("Timestamps are 24 hours behind"));
+    let raw = lasting(&Poll { kind: ClusterKind::Raw, ..at(NOW + DAY, right) });
+    assert!(raw.problems.is_empty() && raw.notices[0].contains("24 hours ahead"), "{raw:?}");
+}
+
+/// Stores with the labels `zone` and `host`, each written as `zone/host`. An empty value is no label.
+fn located(mut poll: Poll, level: &str, locations: [&str; 3]) -> Poll {
+    poll.settings.location_labels = vec!["zone".to_owned(), "host".to_owned()];
+    poll.settings.isolation_level = level.to_owned();
+    for (store, location) in poll.stores.iter_mut().zip(locations) {
+        let labels = ["zone", "host"].into_iter().zip(location.split('/')).filter(|(_, value)| !value.is_empty());
+        store.store.labels = labels.map(|(key, value)| Label { key: key.into(), value: value.into() }).collect();
+    }
+    poll
+}
+
+#[test]
+fn replicas_that_fail_together_are_counted() {
+    // Whether the regions break the level, and whether their majority is in one zone.
+    for (level, locations, expected) in [
+        ("zone", ["a/1", "b/1", "c/1"], [false, false]),
+        ("zone", ["a/1", "A/2", "b/1"], [true, true]),
+        ("zone", ["a/1", "b/1", "/1"], [true, false]),
+        ("host", ["a/1", "a/2", "b/1"], [false, true]),
+        ("", ["a/1", "a/2", "b/1"], [false, true]),
+        ("host", ["a/1", "a/2", "a/3"], [false, false]),
+        ("host", ["a/1", "a/2", "a/2"], [true, false]),
+    ] {
+        let poll = located(proven(), level, locations);
+        let says =
+            |words: &str| texts(&poll).iter().any(|text| text.starts_with("Regions 7 and 9") && text.contains(words));
+        assert_eq!(["isolation-level", "most voters"].map(says), expected, "{level:?} {locations:?}");
+        let count = lasting(&poll).unhealthy_regions.of(Ailment::NotIsolated);
+        assert_eq!(count, if expected.contains(&true) { 2 } else { 0 }, "{level:?} {locations:?}");
+    }
+    let rule = json!({ "replicas": 3, "label_constraints": [{ "key": "zone", "op": "in", "values": ["a", "b"] }] });
+    assert_eq!(find(&located(balanced(json!({ "rules": [rule] })), "", ["a/1", "a/2", "b/1"])), []);
+    let hosted = located(hosted(), "", ["a/1", "a/2", "b/1"]);
+    assert!(texts(&hosted).iter().any(|text| text.starts_with("The coordinator has most voters")));
 }
 
 #[test]

@@ -1,0 +1,64 @@
+//! Which replicas can fail together, by the labels of their stores.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::answers::{Region, Store};
+use crate::poll::Poll;
+
+/// A store's value of each location label, the widest first.
+type Location = Vec<Option<String>>;
+
+/// The locations of all stores. A *zone* is a value of the widest label.
+pub(crate) struct Locations<'a> {
+    poll: &'a Poll,
+    of_store: BTreeMap<u64, Location>,
+    /// How many zones have a store.
+    pub(crate) zones: usize,
+}
+
+impl<'a> Locations<'a> {
+    pub(crate) fn of(poll: &'a Poll) -> Self {
+        let location = |store: &Store| -> Location {
+            let value = |level: &String| store.store.labels.iter().find(|label| label.key == *level);
+            let values = poll.settings.location_labels.iter().map(value);
+            values.map(|label| Some(label?.value.to_ascii_lowercase())).collect()
+        };
+        let of_store: BTreeMap<u64, Location> =
+            poll.stores.iter().map(|store| (store.store.id, location(store))).collect();
+        let zones = of_store.values().filter_map(|location| location.first()?.as_ref()).collect::<BTreeSet<_>>().len();
+        Self { poll, of_store, zones }
+    }
+
+    /// Whether two voters share a location at the isolation level. As for placement, a store without a label may be anywhere.
+    pub(crate) fn breaks_level(&self, region: &Region) -> bool {
+        let settings = &self.poll.settings;
+        let Some(level) = settings.location_labels.iter().position(|label| *label == settings.isolation_level) else {
+            return false;
+        };
+        let differ = |one: &Location, other: &Location| {
+            one[..=level].iter().zip(other).any(|(one, other)| one.is_some() && other.is_some() && one != other)
+        };
+        let voters: Vec<&Location> = voters(region).filter_map(|store| self.of_store.get(&store)).collect();
+        voters.iter().enumerate().any(|(place, one)| voters[..place].iter().any(|other| !differ(one, other)))
+    }
+
+    /// Whether a region has its majority in one zone. A rule that chooses zones is a decision, and no problem.
+    pub(crate) fn has_majority_in_zone(&self, region: &Region) -> bool {
+        let mut constraints = self.poll.rule_of(region).into_iter().flat_map(|rule| &rule.label_constraints);
+        let is_chosen =
+            constraints.any(|constraint| Some(&constraint.key) == self.poll.settings.location_labels.first());
+        self.zones > 1 && !is_chosen && self.are_mostly_in_zone(&voters(region).collect::<Vec<_>>())
+    }
+
+    /// Whether most of several voters are in one zone. A cluster that has only one zone cannot do better.
+    pub(crate) fn are_mostly_in_zone(&self, voters: &[u64]) -> bool {
+        let zones = || voters.iter().filter_map(|store| self.of_store.get(store)?.first()?.as_ref());
+        let has_majority = |zone: &String| 2 * zones().filter(|other| *other == zone).count() > voters.len();
+        self.zones > 1 && voters.len() > 1 && zones().any(has_majority)
+    }
+}
+
+/// The stores of the voters that stay. A move within a zone has two voters there for a moment.
+fn voters(region: &Region) -> impl Iterator<Item = u64> {
+    region.peers.iter().filter(|peer| !peer.is("learner") && !peer.is("demotingvoter")).map(|peer| peer.store_id)
+}

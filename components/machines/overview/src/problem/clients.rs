@@ -1,0 +1,39 @@
+//! Calls of a new client that fail, and rosters that would let them fail.
+
+use std::collections::BTreeSet;
+
+use super::{Kind, Problem, agree, name};
+use crate::poll::{Doubt, Poll};
+
+pub(super) fn find(poll: &Poll) -> Vec<Problem> {
+    let (trial, mut problems) = (&poll.trial, Vec::new());
+    let refusals = || trial.refusals.iter().filter(|(store, _)| poll.lasting.contains(&Doubt::Members(**store)));
+    if let Some((first, cause)) = refusals().next() {
+        let stores: BTreeSet<u64> = refusals().map(|(store, _)| store.0).collect();
+        let text =
+            format!("A new client cannot connect at {}. GetMembers at store {first}: {cause}.", name("store", &stores));
+        problems.push(Problem::new(Kind::ClientsRefused, text).of_stores(&stores));
+    }
+    if let Some(cause) = trial.failure.as_ref().filter(|_| poll.lasting.contains(&Doubt::Client)) {
+        problems
+            .push(Problem::new(Kind::ClientsRefused, format!("The coordinator does not serve a new client: {cause}.")));
+    }
+    problems.extend(rosters(poll));
+    problems
+}
+
+fn rosters(poll: &Poll) -> Option<Problem> {
+    let pair = |doubt: &Doubt| match doubt {
+        Doubt::Roster(server, store) => Some((server.0, store.0)),
+        _ => None,
+    };
+    let (servers, stores): (BTreeSet<u64>, BTreeSet<u64>) = poll.lasting.iter().filter_map(pair).unzip();
+    let text = format!(
+        "The {} of {} {} the address that the coordinator has for {}. Clients and stores may not find the coordinator there.",
+        agree(&servers, "roster", "rosters"),
+        name("store", &servers),
+        agree(&servers, "lacks", "lack"),
+        name("store", &stores)
+    );
+    (!servers.is_empty()).then(|| Problem::new(Kind::RosterDiffers, text).of_stores(&servers))
+}

@@ -1,0 +1,89 @@
+//! Says at once why a cluster cannot be used, while a command would try again until its timeout.
+//!
+//! Certificates that do not fit end each command. Servers that are down and a lost quorum end a command after [`GRACE`]. `init` and a
+//! command with `--timeout` go on waiting, and the reason is a line on standard error.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use client::admin::{AskError, Cluster, STATUS_TIMEOUT, mark_regions};
+use client::http::HttpError;
+use tokio::time::{Instant, sleep};
+
+use super::args::{CtlArgs, CtlCommand};
+use super::backup::{BackupCommand, BulkCommand};
+use super::data::DataCommand;
+use super::error::CtlError;
+use super::output::printable;
+
+/// A server that has just been started listens within this time, and an election ends within it.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// The pause before each check. Most commands have ended before the first one.
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// The time before a command says why it waits.
+const SILENCE: Duration = Duration::from_secs(1);
+
+/// Checks that a server answers, and that the coordinator can have a leader.
+pub async fn check(args: &CtlArgs, cluster: &Cluster) -> Result<(), AskError> {
+    cluster.check_reach().await?;
+    // A recovery is for a cluster without a quorum.
+    if matches!(args.command, CtlCommand::Recover(_)) { Ok(()) } else { cluster.check_quorum().await }
+}
+
+/// Ends when the command should no longer wait for the coordinator.
+pub async fn of_coordinator(args: &CtlArgs, cluster: &Cluster) -> CtlError {
+    let begin = Instant::now();
+    loop {
+        sleep(PAUSE).await;
+        match check(args, cluster).await {
+            Err(error @ AskError::Tls { .. }) => return error.into(),
+            Err(error) if ends_command(args, &error) && begin.elapsed() >= GRACE => return error.into(),
+            _ => {}
+        }
+    }
+}
+
+/// Ends when the command should no longer wait for the region with this border.
+pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> CtlError {
+    let is_write = !matches!(args.command, CtlCommand::Data(DataCommand::Get { .. } | DataCommand::Scan { .. }));
+    let cluster = cluster.with_timeout(STATUS_TIMEOUT);
+    let region = loop {
+        sleep(GRACE).await;
+        let mut found = [cluster.region_at_json(border).await.unwrap_or_default()];
+        mark_regions(&cluster, &mut found).await;
+        if let Some(region) = found[0]["id"].as_u64().filter(|_| found[0]["has_quorum"] == false) {
+            break region;
+        }
+    };
+    let error = CtlError::NoQuorum { region, is_write };
+    if args.has_timeout {
+        eprintln!("waiting: {error}");
+        return pending().await;
+    }
+    error
+}
+
+/// Says once why the command waits for the coordinator, unless that reason ends the command.
+pub async fn tell(args: &CtlArgs, cluster: &Cluster) -> Infallible {
+    let names_problems = matches!(args.command, CtlCommand::Health | CtlCommand::Top);
+    let is_local = matches!(args.command, CtlCommand::Bulk(BulkCommand::Backup(BackupCommand::Verify { .. })));
+    if !names_problems && !is_local {
+        sleep(SILENCE).await;
+        if let Some(error) = check(args, cluster).await.err().filter(|error| !ends_command(args, error)) {
+            eprintln!("waiting: {}", printable(&error.to_string()));
+        }
+    }
+    pending().await
+}
+
+fn ends_command(args: &CtlArgs, error: &AskError) -> bool {
+    match error {
+        AskError::Tls { .. } => true,
+        // A server listens before it opens its data, which may take long.
+        AskError::Unreachable { source: HttpError::Unreachable { listens: true, .. }, .. } => false,
+        _ => !args.has_timeout && !matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_)),
+    }
+}
