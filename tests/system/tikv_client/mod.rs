@@ -379,7 +379,7 @@ fn clients_speak_tls_and_show_certificates() {
         let answer = cluster.ask(&cluster.endpoints()[0], Method::Get, "/status").await.unwrap();
         assert!(String::from_utf8_lossy(&answer.body).contains("certificate_expires_at"), "{answer:?}");
 
-        // A status port answers every client, and takes commands only from clients that show a certificate.
+        // A status port answers probes without a certificate, and nothing else.
         let status = cluster.stores[1].status_address.clone();
         let command = cluster.ask(&status, Method::Post, "/regions/1/split").await.unwrap();
         assert_ne!(command.status, 403, "{command:?}");
@@ -391,6 +391,8 @@ fn clients_speak_tls_and_show_certificates() {
         match curl(&[&format!("{url}/readyz")]) {
             Ok(answer) => {
                 assert!(String::from_utf8_lossy(&answer.stdout).contains("ready"), "{answer:?}");
+                let regions = curl(&[&format!("{url}/regions")]).unwrap();
+                assert!(String::from_utf8_lossy(&regions.stdout).contains("show a certificate to read"), "{regions:?}");
                 let command = curl(&["-X", "POST", &format!("{url}/compact")]).unwrap();
                 let told = String::from_utf8_lossy(&command.stdout).into_owned();
                 assert!(told.contains("show a certificate to send commands"), "{told}");

@@ -23,10 +23,13 @@
 //! | `/regions/{id}/consistency-check` | has the replicas compared | 202 at once |
 //! | `/compact?start_key={hex}&end_key={hex}` | compacts a range of the state engine, or all | at its end |
 //!
+//! With TLS, only the paths of `access` are open to a caller without a certificate.
+//!
 //! Keys are hex. Everything else is 404. Errors are `{"error": "…"}`: 400 for what is wrong, 404 for a region that is not
 //! here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it was
 //! thought to be, 503 for what may be tried again later.
 
+mod access;
 mod collection;
 mod config;
 pub(crate) mod coordinator;
@@ -55,7 +58,7 @@ use std::time::Duration;
 
 use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -79,7 +82,9 @@ pub use readiness::Readiness;
 pub use source::{RegionAnswer, StatusSource};
 pub use starting::Starting;
 pub use store::StoreStatus;
+pub(crate) use succession::Succession;
 
+use access::Caller;
 use log_level::LogLevel;
 use refused::{Object, Refused, refuse};
 
@@ -121,20 +126,18 @@ impl StatusPort {
         self.log_level.attach(control);
     }
 
-    /// Answers at `listener` for as long as that stands. Where connections are encrypted, commands are taken only from callers that
-    /// show a certificate with an allowed name; probes and Prometheus need none.
+    /// Answers at `listener` for as long as that stands. Where connections are encrypted, only probes and Prometheus need no
+    /// certificate.
     ///
     /// # Errors
     /// When the listener fails for good.
     pub async fn serve(self, listener: TcpListener, security: Security, logger: Logger) -> io::Result<()> {
         let guard = self.guard.clone();
-        let (knows_all, own) = (!security.is_encrypted(), security.clone());
+        let own = security.clone();
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
-            let is_command = !matches!(*request.method(), Method::GET | Method::HEAD);
-            let mut response = if is_command && !knows_all && !caller.may_command {
-                let unknown = "show a certificate to send commands, with one of the names in security.cert-allowed-cn if that has any";
-                let reason = caller.read_only.map_or_else(|| unknown.to_owned(), |read_only| read_only.refusal());
-                Refused::from(refuse(StatusCode::FORBIDDEN, reason)).into_response()
+            let refusal = caller.refusal(request.method(), request.uri().path()).filter(|_| own.is_encrypted());
+            let mut response = if let Some(refusal) = refusal {
+                refusal.into_response()
             } else {
                 request.extensions_mut().insert(own.clone());
                 request.extensions_mut().insert(self.log_level.clone());
@@ -168,16 +171,9 @@ impl Listener for Doors {
     }
 }
 
-/// The other side of a connection.
-#[derive(Clone)]
-struct Caller {
-    may_command: bool,
-    read_only: Option<ReadOnly>,
-}
-
 impl Connected<IncomingStream<'_, Doors>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Doors>) -> Self {
-        Self { may_command: stream.io().has_allowed_certificate(), read_only: stream.io().read_only() }
+        Self::of(stream.io())
     }
 }
 

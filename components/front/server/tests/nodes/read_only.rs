@@ -3,11 +3,13 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use client::admin::{AskError, Cluster, Watch};
 use client::http::{Method, request};
 use client::{ClientConfig, PdClient, PdConfig, RawClient};
 use futures::stream;
 use net::{Protocol, Security};
 use observe::Registry;
+use overview::problem::Kind;
 use proto::kvrpcpb::{CommitRequest, Context, Mutation, PrewriteRequest, ResolveLockRequest};
 use proto::pdpb::{AllocIdRequest, GetRegionRequest, RequestHeader, pd_client};
 use proto::tikvpb::batch_commands_request::{self, request::Cmd};
@@ -21,6 +23,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
+use types::range::HexKey;
 use types::{ClusterKind, KeyRange};
 
 use super::cluster::{coordinator_config, logger, store_config};
@@ -28,22 +31,25 @@ use crate::certificates::{Authority, open};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The certificates of a cluster and of its two clients.
+/// The certificates of a cluster and of its clients.
 struct Certificates {
     writer: Security,
     reader: Security,
+    /// Of the cluster's authority, with a name that no list has.
+    stranger: Security,
     data: TempDir,
 }
 
 impl Certificates {
     fn new(config: impl FnOnce(&TempDir) -> Config) -> (Self, Config) {
         let (data, authority) = (TempDir::new().unwrap(), Authority::new("ours"));
-        let [own, reader] = ["raftyard", "reports"].map(|name| authority.issue(data.path(), name, |_| {}));
+        let [own, reader, stranger] =
+            ["raftyard", "reports", "other"].map(|name| authority.issue(data.path(), name, |_| {}));
         let (mut config, writer) = (config(&data), open(&own));
         let security = &mut config.security;
         (security.ca_path, security.cert_path, security.key_path) = (own.ca, own.cert, own.key);
         (security.cert_allowed_cn, security.cert_read_only_cn) = (vec!["raftyard".into()], vec!["reports".into()]);
-        (Self { writer, reader: open(&reader), data }, config)
+        (Self { writer, reader: open(&reader), stranger: open(&stranger), data }, config)
     }
 
     /// A cluster of one process, without a kind.
@@ -83,7 +89,7 @@ fn batch(command: Cmd) -> Request<impl futures::Stream<Item = BatchCommandsReque
 
 #[test]
 fn a_reader_reads_raw_keys_and_changes_nothing() {
-    let (Certificates { writer, reader, data: _data }, node) = Certificates::start();
+    let (Certificates { writer, reader, data: _data, .. }, node) = Certificates::start();
     Runtime::new().unwrap().block_on(async {
         RawClient::new(pd(&node, &writer).await, ClientConfig::default()).put("fruit", "apple").await.unwrap();
         for batch_commands in [true, false] {
@@ -125,6 +131,66 @@ fn a_reader_reads_raw_keys_and_changes_nothing() {
     });
 }
 
+#[test]
+fn a_status_port_shows_keys_only_to_known_certificates() {
+    const SECRET: &str = "token/secret";
+    let (Certificates { writer, reader, stranger, data: _data }, node) = Certificates::start();
+    Runtime::new().unwrap().block_on(async {
+        let raw = RawClient::new(pd(&node, &writer).await, ClientConfig::default());
+        raw.split(SECRET.into()).await.unwrap();
+        let region = node.handle().regions()[0].descriptor.id;
+        let get = async |path: &str, security| {
+            let answer = request(node.status_address(), Method::Get, path, None, TIMEOUT, security).await.unwrap();
+            (answer.status, String::from_utf8_lossy(&answer.body).into_owned())
+        };
+        let hex = HexKey(SECRET.as_bytes()).to_string();
+        let shown = async || get("/regions", &reader).await.1.contains(&hex);
+        testkit::wait::eventually_within(TIMEOUT, "a reader sees the border", shown).await;
+        for path in ["/", "/livez", "/readyz", "/metrics", "/targets"] {
+            let (status, text) = get(path, &stranger).await;
+            assert!(status != 403 && !text.contains(SECRET) && !text.contains(&hex), "{path}: {status} {text}");
+        }
+        let private = "/regions /overview /heat /status /status?vitals /config /snapshots /traffic /traffic/stores /log-level /new";
+        let of_region = [format!("/regions/{region}"), format!("/region/{region}")];
+        for path in private.split(' ').chain(of_region.iter().map(String::as_str)) {
+            let (status, text) = get(path, &stranger).await;
+            assert!(status == 403 && text.contains("needs_certificate"), "{path}: {status} {text}");
+            assert_ne!(get(path, &reader).await.0, 403, "{path}");
+        }
+    });
+}
+
+#[test]
+fn a_mistake_with_certificates_is_named_and_leaves_no_doubt_about_a_command() {
+    let (Certificates { stranger, data: _data, .. }, node) = Certificates::start();
+    Runtime::new().unwrap().block_on(async {
+        for (security, words) in
+            [(Security::plain(), "needs TLS; give the certificates"), (stranger, "not allowed there")]
+        {
+            let cluster = Cluster::new(vec![free_address(), node.address().to_owned()], TIMEOUT).secured(security);
+            for error in [cluster.init(None).await.unwrap_err(), cluster.check_reach().await.unwrap_err()] {
+                assert!(matches!(error, AskError::Tls { .. }) && error.to_string().contains(words), "{error}");
+            }
+        }
+    });
+}
+
+#[test]
+fn health_tries_a_client_and_decides_no_kind() {
+    let (Certificates { reader, data: _data, .. }, node) = Certificates::start();
+    Runtime::new().unwrap().block_on(async {
+        let watch =
+            Watch::new(&Cluster::new(vec![node.address().to_owned()], TIMEOUT).secured(reader.clone()), Vec::new);
+        let is_served = async || {
+            let overview = watch.overview().await;
+            // The disk is the machine's.
+            overview.problems.iter().all(|problem| !problem.is_critical || problem.kind == Kind::DiskFull)
+        };
+        testkit::wait::eventually_within(TIMEOUT, "health finds that clients are served", is_served).await;
+        assert_eq!(node.handle().kind(), ClusterKind::Open);
+    });
+}
+
 fn said(status: tonic::Status) -> String {
     assert_eq!(status.code(), Code::PermissionDenied);
     status.message().to_owned()
@@ -138,7 +204,7 @@ async fn node_metric(node: &StoreNode, security: &Security, name: &str) -> Strin
 
 #[test]
 fn the_store_resolves_locks_for_a_reader_of_transactions() {
-    let (Certificates { writer, reader, data: _data }, node) = Certificates::start();
+    let (Certificates { writer, reader, data: _data, .. }, node) = Certificates::start();
     Runtime::new().unwrap().block_on(async {
         let connect = async |security| client::layer::transactions(pd(&node, security).await).with_timeout(TIMEOUT);
         let (writes, reads) = (connect(&writer).await, connect(&reader).await);
