@@ -91,6 +91,7 @@ mod tests {
             include_str!("../docs/alerts.md"),
             include_str!("../docs/failures.md"),
             include_str!("../docs/configuration.md"),
+            include_str!("../docs/kubernetes.md"),
             include_str!("../docs/transactions.md"),
             include_str!("../docs/tour.md"),
             include_str!("../README.md"),

@@ -1,4 +1,4 @@
-# A cluster of three servers. docs/configuration.md, "Probes and Kubernetes", has the commands.
+# A cluster of three servers. docs/kubernetes.md has the commands.
 
 # Gives each pod its name, raftyard-N.raftyard.NAMESPACE.svc. Stores and clients connect to these names.
 apiVersion: v1
@@ -31,8 +31,11 @@ metadata:
 spec:
   serviceName: raftyard
   replicas: 3
-  # The first pod is not ready before the others run. Updates still go pod by pod.
+  # The first pod is not ready before the others run.
   podManagementPolicy: Parallel
+  # A rolling update of parallel pods stops a pod while a lower one is down, and ignores the disruption budget. So a change of the
+  # template restarts nothing: evict the pods instead. The null clears the default in a StatefulSet that exists.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app.kubernetes.io/name: raftyard}
   template:
@@ -72,6 +75,7 @@ spec:
           ports:
             - {name: main, containerPort: 20160}
             - {name: status, containerPort: 20180}
+          # With certificates, add `scheme: HTTPS` to both probes.
           livenessProbe:
             httpGet: {path: /livez, port: status}
             timeoutSeconds: 5

@@ -42,6 +42,8 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
     let volume = tempfile::tempdir().unwrap();
     let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let (first, all) = (&addresses[0], &addresses.join(","));
+    ctl(all, "get fruit", 3, &format!("no server answers at {}", addresses.join(", ")));
+    ctl(all, "health", 6, &format!("cannot be examined: no server answers at {}", addresses.join(", ")));
     let mut pods = vec![start_pod(0, &addresses, volume.path()), start_pod(1, &addresses, volume.path())];
     // Both, because `init` names only the first seed that is silent.
     for address in &addresses[..2] {
@@ -76,4 +78,18 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
     health_says(first, "The coordinator has no leader");
     // The system region is no user region.
     health_says(first, "no-quorum: 16 of 16 regions");
+    for command in ["get fruit", "store"] {
+        ctl(all, command, 3, "the coordinator has no quorum: 2 of its 3 voters do not answer");
+    }
+}
+
+/// Under `Parallel` a rolling update deletes pods without a look at lower pods, or at the budget. Only evictions are safe.
+#[test]
+fn an_upgrade_stops_a_pod_only_within_the_disruption_budget() {
+    let settings: Vec<&str> = MANIFEST.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
+    for needed in ["updateStrategy: {type: OnDelete", "maxUnavailable: 1", "httpGet: {path: /readyz"] {
+        assert!(settings.iter().any(|line| line.starts_with(needed)), "{needed}");
+    }
+    let commands: String = include_str!("../../docs/kubernetes.md").split("```").skip(1).step_by(2).collect();
+    assert!(commands.contains("/eviction") && !commands.contains(" delete ") && !commands.contains(" rollout "));
 }

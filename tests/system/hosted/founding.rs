@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 use testkit::ports::free_address;
+use types::KeyRange;
 
 use crate::support::hosted::health;
 use crate::support::process::Process;
@@ -111,10 +112,17 @@ async fn lose_a_disk(cluster: &mut Cluster) {
     // The empty seed must not found a second cluster.
     let (_, said) = cluster.start_ctl(&cluster.endpoints()[..1], &["init", "--json"]).end();
     assert!(!said.replace(' ', "").contains("\"founded\":true"), "{said}");
-    cluster.stores[0].ready().await;
+    // A rolling restart must not go on: each region has only two replicas.
+    waits_for(&cluster.stores[0], &format!("raftyard ctl store remove {old} --lost")).await;
     assert!(cluster.store_id(0).await > old, "a new disk is a new store (C8)");
     let remove = ["store", "remove", &old.to_string(), "--lost", "--yes"];
     until("the old store is given up", async || cluster.ctl(&remove)).await;
+    cluster.stores[0].ready().await;
+    let regions = http::json(&cluster.stores[0].status_address, "/regions").await.unwrap();
+    assert_eq!(
+        regions.as_array().unwrap().len(),
+        cluster.pd().await.scan_regions(&KeyRange::all(), 0).await.unwrap().len()
+    );
     cluster.healthy().await;
 }
 

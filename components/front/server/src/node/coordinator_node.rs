@@ -3,10 +3,11 @@
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
 use client::layer::TokioExecutor;
-use coordinator::{Coordinator, Leadership, Recovery, StoreJournal, home_region};
+use coordinator::{Coordinator, CoordinatorError, Leadership, Recovery, StoreJournal, home_region};
 use engine::StoreIdent;
 use futures::future::BoxFuture;
 use net::{Bounds, Port, Security, grpc};
@@ -211,6 +212,7 @@ async fn start(
         security: security.clone(),
         cluster: ident.cluster,
         started,
+        has_failed: Arc::default(),
     });
     let move_in = MoveIn::new(coordinator.clone(), security.clone(), logger.clone());
     let move_in_routes = move_in.routes(guard.clone());
@@ -308,6 +310,18 @@ struct CoordinatorStatus {
     security: Security,
     cluster: ClusterId,
     started: u64,
+    has_failed: Arc<AtomicBool>,
+}
+
+impl CoordinatorStatus {
+    /// Whether the machine refuses all requests for good. While another thread steps the machine, its answer counts for the next call.
+    fn has_failed(&self) -> bool {
+        let has_failed = Arc::clone(&self.has_failed);
+        self.coordinator.query(move |view| {
+            has_failed.store(matches!(view, Err(CoordinatorError::Failed { .. })), Ordering::Relaxed);
+        });
+        self.has_failed.load(Ordering::Relaxed)
+    }
 }
 
 impl StatusSource for CoordinatorStatus {
@@ -341,11 +355,13 @@ impl StatusSource for CoordinatorStatus {
     }
 
     fn is_ready(&self) -> bool {
-        self.store.state() == StoreState::Serving && self.store.counts().leaders > 0
+        self.store.state() == StoreState::Serving && self.store.counts().leaders > 0 && !self.has_failed()
     }
 
     fn waits_for(&self) -> String {
-        "the coordinator loads its records".to_owned()
+        // Not the error's own text: a record that cannot be read may hold keys.
+        let failed = "the coordinator has failed, and refuses all requests: `raftyard ctl health` and the log say why (RY-COORDINATOR-005)";
+        if self.has_failed() { failed } else { "the coordinator loads its records" }.to_owned()
     }
 
     fn is_disk_full(&self) -> bool {

@@ -41,7 +41,9 @@ use crate::kv::{Forwarder, TikvService};
 use crate::moves::Splits;
 use crate::pd::PdServices;
 use crate::read_only;
-use crate::status::{CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, page, process};
+use crate::status::{
+    CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, Succession, page, process,
+};
 use crate::{health, status};
 
 /// The version that the store tells the coordinator: pd-server enables features by it.
@@ -204,7 +206,7 @@ async fn start(
     let data_dir = &server.data_dir;
     let joiner =
         Joiner { data_dir, engines: &engines, hosted: &hosted, config: pd_config, starting: &starting, logger };
-    let (pd, Membership { ident, unregistered }) = joiner.join(description, api).await?;
+    let (pd, Membership { ident, unregistered }) = joiner.join(description.clone(), api).await?;
     drop(early);
 
     // The store adds its id to its own lines.
@@ -264,6 +266,9 @@ async fn start(
     hosted.attach(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
+    let own = metapb::Store { id: ident.store.0, ..description };
+    let succession =
+        Succession::watch(own, handle.regions().is_empty(), server.endpoints(), pd.clone(), hosted.clone());
     let running = store.start(&ThreadSpawner)?;
 
     let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
@@ -307,6 +312,7 @@ async fn start(
     process::register(registry);
     let version = env!("CARGO_PKG_VERSION");
     let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
+    let source = source.with_succession(succession);
     let operations = StoreOperations::new(handle, splits, logger.clone()).routes();
     runtime.spawn(readiness.clone().watch());
     if let Some(collection) = collection.clone() {

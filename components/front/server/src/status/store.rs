@@ -16,6 +16,7 @@ use super::readiness::Readiness;
 use super::region;
 use super::snapshots;
 use super::source::{RegionAnswer, StatusSource};
+use super::succession::Succession;
 use super::{Differing, differing};
 use crate::moves::inspect;
 
@@ -29,6 +30,7 @@ pub struct StoreStatus {
     version: &'static str,
     start_timestamp: u64,
     readiness: Option<Readiness>,
+    succession: Option<Succession>,
     collection: Option<CollectionStatus>,
     hosted: Option<HostedMetrics>,
 }
@@ -54,6 +56,7 @@ impl StoreStatus {
             version,
             start_timestamp,
             readiness: None,
+            succession: None,
             collection: None,
             hosted: None,
         }
@@ -63,6 +66,12 @@ impl StoreStatus {
     #[must_use]
     pub fn with_readiness(self, readiness: Readiness) -> Self {
         Self { readiness: Some(readiness), ..self }
+    }
+
+    /// The store is ready only when no region depends on its predecessor.
+    #[must_use]
+    pub(crate) fn with_succession(self, succession: Succession) -> Self {
+        Self { succession: Some(succession), ..self }
     }
 
     /// The status also tells of the collection of old versions, if the store can serve transactions.
@@ -87,7 +96,10 @@ impl StoreStatus {
             StoreState::Serving if self.store.is_cut_off() => {
                 "no region of the store has a leader: most of the other stores are away".to_owned()
             }
-            StoreState::Serving => self.readiness.as_ref()?.waits_for()?,
+            StoreState::Serving => {
+                let backlog = self.readiness.as_ref().and_then(Readiness::waits_for);
+                backlog.or_else(|| self.succession.as_ref()?.waits_for())?
+            }
             other => format!("the store is {}", state_name(other)),
         })
     }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod forwarding;
+mod health;
 mod moves;
 mod read_only;
 mod restarts;

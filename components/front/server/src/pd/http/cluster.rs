@@ -2,11 +2,12 @@
 
 use axum::Json;
 use axum::extract::State;
-use coordinator::{StoreHealth, View};
+use axum::http::StatusCode;
+use coordinator::{CoordinatorError, StoreHealth, View};
 use serde_json::{Value, json};
 use types::StoreId;
 
-use super::Answer;
+use super::{Answer, Refused};
 use crate::pd::bridge::Bridge;
 use crate::pd::member::Member;
 
@@ -46,7 +47,13 @@ pub(super) async fn leader(State(bridge): State<Bridge>) -> Answer {
     Ok(Json(shown(&bridge.members()?.leader)))
 }
 
-/// A coordinator that does not serve is refused here like everywhere: who asks may look at the status alone.
+fn unavailable(error: CoordinatorError) -> Refused {
+    let mut refused = Refused::from(error);
+    refused.status = StatusCode::SERVICE_UNAVAILABLE;
+    refused
+}
+
+/// A coordinator that does not serve answers 503, for any reason: a probe looks at the status alone.
 pub(super) async fn health(State(bridge): State<Bridge>) -> Answer {
     let members = bridge.members()?;
     let query = move |view: View<'_>| {
@@ -58,7 +65,7 @@ pub(super) async fn health(State(bridge): State<Bridge>) -> Answer {
         };
         Ok(members.all().map(with_health).collect())
     };
-    Ok(Json(bridge.query(query).await?))
+    Ok(Json(bridge.query(query).await.map_err(unavailable)?))
 }
 
 pub(super) async fn version() -> Json<Value> {
