@@ -3,7 +3,8 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{coordinator, manual, server};
 use crate::{ctl, playground};
@@ -34,18 +35,24 @@ enum Command {
 
 /// Does what the command line asks for. Each error is one line on standard error.
 pub fn run() -> ExitCode {
-    let cli = Cli::try_parse().unwrap_or_else(|error| {
+    let refuse = |error: clap::Error| -> ! {
         if error.use_stderr() && names_export(std::env::args_os()) {
             ctl::mark_failed_export();
         }
         error.exit()
-    });
+    };
+    let matches = Cli::command().try_get_matches().unwrap_or_else(|error| refuse(error));
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| refuse(error));
     let is_export = matches!(&cli.command, Command::Ctl(args) if ctl::exports_to_standard_output(args));
     let done = match cli.command {
         Command::Server(args) => server::run(&args),
         Command::Coordinator(args) => coordinator::run(&args),
         Command::Playground(args) => playground::run(&args).map_err(Into::into),
-        Command::Ctl(args) => ctl::run(&args).map_err(Into::into),
+        Command::Ctl(args) => {
+            let source = matches.subcommand_matches("ctl").and_then(|ctl| ctl.value_source("timeout"));
+            let has_timeout = source == Some(ValueSource::CommandLine);
+            ctl::run(&ctl::CtlArgs { has_timeout, ..args }).map_err(Into::into)
+        }
         Command::Completions(args) => manual::completions(&args, Cli::command()),
         Command::Man(args) => manual::man(&args, Cli::command()),
     };
@@ -103,6 +110,7 @@ mod tests {
             include_str!("../docs/alerts.md"),
             include_str!("../docs/failures.md"),
             include_str!("../docs/configuration.md"),
+            include_str!("../docs/kubernetes.md"),
             include_str!("../docs/transactions.md"),
             include_str!("../docs/tour.md"),
             include_str!("../README.md"),

@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use types::range::HexKey;
 use types::{ClusterKind, KeyRange, Timestamp};
 
-pub use self::args::BulkCommand;
-use self::args::{BackupCommand, FolderArgs, ImportArgs, RangeDeleteArgs};
+pub use self::args::{BackupCommand, BulkCommand};
+use self::args::{FolderArgs, ImportArgs, RangeDeleteArgs};
 use self::input::Input;
 use self::regions::ClusterRegions;
 pub use self::sink::mark_failed_export;
