@@ -30,7 +30,8 @@ pub struct ServerArgs {
     /// Be a whole cluster: found one with one replica in an empty data directory, and admit no other server.
     #[arg(long, conflicts_with = "pd_endpoints")]
     single: bool,
-    /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart.
+    /// The store's labels, such as zone=a,rack=1. The coordinator uses them to keep replicas apart. They replace the labels of
+    /// earlier starts; KEY= takes the last label away.
     #[arg(long, value_name = "KEY=VALUE,…", value_delimiter = ',', value_parser = label)]
     labels: Option<Vec<(String, String)>>,
     /// The kind of the cluster (storage.api). Needed for transactions under TiKV's pd-server; a cluster of the other kind refuses the store.
@@ -40,7 +41,7 @@ pub struct ServerArgs {
 
 fn label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() && !value.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("a label is written KEY=VALUE".to_owned()),
     }
 }

@@ -151,6 +151,29 @@ fn members_with_replicas(yard: &Yard) {
     write(&joined[1], "without the survivor");
 }
 
+/// Member 4 joins while the survivor is closed. One id is as large as a hash.
+#[test]
+fn a_lost_member_that_no_survivor_knew_stops_when_it_returns() {
+    const LARGE: u64 = 0x9e37_79b9_7f4a_7c15;
+    let yard = Yard::new(Some(3), Some(LocalNetwork::new()));
+    let founder = |id| yard.config(id, &[1, 2, LARGE]);
+    let [one, two, three] = [1, 2, LARGE].map(|id| Store::open(founder(id).first_start(true)).unwrap());
+    let is_known = |at: &Store| at.cluster().stores().wait().is_ok_and(|stores| stores.len() >= 3);
+    until("a coordinator", || [&one, &two, &three].into_iter().all(is_known));
+    write(&one, "early");
+    drop(one);
+    let newcomer = || Store::open(yard.config(4, &[4, 1, 2]).joins(true));
+    let four = newcomer().unwrap();
+    check(&four, "early");
+    drop((two, three, four));
+
+    let one = Store::open(founder(1)).unwrap();
+    one.recover([StoreId(2), StoreId(LARGE)], Loss::All).wait().unwrap();
+    let four = newcomer().unwrap();
+    assert_eq!(until("the refusal", || four.failure()).code().0, "RY-STORE-008");
+    assert!(one.cluster().stores().wait().unwrap().iter().all(|store| store.id != StoreId(4)));
+}
+
 /// The simulator has no time of day for the new coordinator. A scenario cannot lose stores for good, so an error ends the run.
 #[test]
 fn a_simulated_member_recovers_its_coordinator() {

@@ -44,7 +44,8 @@ pub async fn raw(mut shape: ClusterShape) {
     assert_eq!(row(&plan, "[z, (last))"), "nowhere ALL");
     assert!(plan.contains("add: --accept all") && plan.contains("\ncoordinator") == cluster.shape.is_hosted);
     assert!(failed.run(&cluster, &["--accept", "old"], 4).contains("RY-RECOVERY-009"));
-    assert!(Failed(format!("{},777777", failed.0)).run(&cluster, &["--accept", "all"], 2).contains("no store 777777"));
+    let status = if cluster.shape.is_hosted { 0 } else { 2 };
+    assert!(Failed(format!("{},777777", failed.0)).run(&cluster, &[], status).contains("no store 777777"));
     let (one, _) = failed.0.split_once(',').unwrap();
     assert!(Failed(one.to_owned()).run(&cluster, &["--accept", "all"], 3).contains("RY-RECOVERY-008"));
     assert_eq!((traces(&cluster.stores[0]).await, format_of(&cluster.stores[0])), ((json!([]), json!(0)), format));

@@ -43,6 +43,7 @@ pub fn kind(field: &str) -> Result<ClusterKind, CoordinatorError> {
 /// What a store says of itself when it registers.
 pub fn store_description(store: metapb::Store) -> StoreDescription {
     StoreDescription {
+        has_joined: store.instance != 0 && store.node_state() == metapb::NodeState::Serving,
         id: store.id.into(),
         address: store.address,
         peer_address: store.peer_address,
@@ -324,7 +325,7 @@ pub fn header_type(error: &CoordinatorError) -> Option<ErrorType> {
         }
         E::NotBootstrapped { .. } | E::BootstrapByStore { .. } => Some(ErrorType::NotBootstrapped),
         E::AlreadyBootstrapped => Some(ErrorType::AlreadyBootstrapped),
-        E::StoreTombstone { .. } => Some(ErrorType::StoreTombstone),
+        E::StoreTombstone { .. } | E::StoreBanned { .. } => Some(ErrorType::StoreTombstone),
         E::IncompatibleVersion { .. } => Some(ErrorType::IncompatibleVersion),
         E::DuplicateAddress { .. } | E::AddressInUse { .. } => Some(ErrorType::DuplicatedEntry),
         E::RangeNotCovered => Some(ErrorType::RegionsNotContainAllKeyRange),

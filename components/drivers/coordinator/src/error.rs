@@ -70,6 +70,15 @@ pub enum CoordinatorError {
         /// The store.
         store: StoreId,
     },
+    /// A recovery has gone on without the store (U11).
+    #[error(
+        "store {store} {}: keep its data if they may hold lost writes, and start an empty store",
+        node::agent::WAS_BANNED
+    )]
+    StoreBanned {
+        /// The store.
+        store: StoreId,
+    },
     /// Another live store has this address.
     #[error(
         "address {address} belongs to store {holder}: if the disk of that store is lost, free the address with `raftyard ctl \
@@ -146,13 +155,13 @@ pub enum CoordinatorError {
     },
     /// Too few stores would be left for the replicas.
     #[error(
-        "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; add a store first, \
-         or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
+        "store {store} cannot leave: the cluster has {up} stores, and each region has {replicas} replicas; silent and \
+         exclusive stores do not count; add a store first, or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
     )]
     TooFewStores {
         /// The store.
         store: StoreId,
-        /// How many are up, this one included.
+        /// How many can have replicas, this one included.
         up: usize,
         /// On how many stores each region lies.
         replicas: usize,
@@ -165,7 +174,7 @@ pub enum CoordinatorError {
     TooFewStoresForRule {
         /// The store.
         store: StoreId,
-        /// How many are up, this one included.
+        /// How many can have replicas, this one included.
         up: usize,
         /// The rule's id.
         rule: String,
@@ -341,6 +350,7 @@ impl CoordinatorError {
             Self::Exhausted { .. } => "RY-COORDINATOR-008",
             Self::StoreNotFound { .. } => "RY-COORDINATOR-009",
             Self::StoreTombstone { .. } => "RY-COORDINATOR-010",
+            Self::StoreBanned { .. } => "RY-COORDINATOR-041",
             Self::DuplicateAddress { .. } => "RY-COORDINATOR-011",
             Self::InvalidStore { .. } => "RY-COORDINATOR-012",
             Self::IncompatibleVersion { .. } => "RY-COORDINATOR-013",

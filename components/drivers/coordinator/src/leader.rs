@@ -9,6 +9,7 @@ use placement::{
     AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
     Slowness, SplitPolicy, StoreLoad, StoreMerges,
 };
+use types::cordon::CORDON_STEP;
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
 
 use crate::config::{Admission, CoordinatorConfig};
@@ -23,7 +24,7 @@ use crate::record::{ClusterRecord, Record, RecordWrite};
 use crate::request::{Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
 use crate::scheduling::Scheduling;
 use crate::store_info::{DISCONNECTED_AFTER, Heard, SplitSize, StoreRecord, StoreStats};
-use crate::timestamp::{MAX_TIMESTAMPS, TimestampOracle};
+use crate::timestamp::{MAX_TIMESTAMPS, TimestampOracle, believed};
 
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
@@ -265,6 +266,10 @@ impl Leader {
 
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let (store, load) = (stats.store, load(&stats));
+        // A hosted coordinator tells bans by the roster, which shows whose ban it is (U11).
+        if self.admission.is_none() && self.meta.stores.get(&store).is_some_and(|record| record.is_banned()) {
+            return Err(CoordinatorError::StoreBanned { store });
+        }
         let StoreRecord { state, instance: known, .. } = **self.meta.live_store(store)?;
         if let (Some(_), Some(known), Some(instance)) = (self.admission, known, stats.instance)
             && known != instance
@@ -272,7 +277,11 @@ impl Leader {
             return Err(CoordinatorError::InstanceMismatch { store, known, instance });
         }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
-        if let Some(known) = stats.known.filter(|known| known.max(bounds) != bounds) {
+        let higher = stats.known.filter(|known| known.max(bounds) != bounds);
+        if let Some(known) = higher.filter(|known| self.is_recovered() && known.ids <= bounds.ids) {
+            // U7: the lost coordinator has given later timestamps than the recovery knew of.
+            self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
+        } else if let Some(known) = higher {
             let cause = format!(
                 "store {store} was told of ids up to {}, this coordinator has given none above {}: its directory is an old \
                  copy, or the cluster has a newer coordinator",
@@ -291,6 +300,11 @@ impl Leader {
         self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
         Ok(StoreAnswer { state, cluster_version, bounds })
+    }
+
+    /// The terms of a system region's successor begin at its version (U7).
+    fn is_recovered(&self) -> bool {
+        self.admission.is_some() && self.term.0 >= CORDON_STEP
     }
 
     /// Regions merge while every store of the cluster has said that it understands merges.
@@ -430,6 +444,7 @@ impl Leader {
         let mut meta_update = MetaUpdate {
             config,
             admission: self.admission,
+            is_recovered: self.is_recovered(),
             heard: &self.heard,
             ids: &mut self.ids,
             id_ceiling,

@@ -315,6 +315,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
         start_timestamp: reader.u64()?.cast_signed(),
         labels: read_labels(reader)?,
         instance: None,
+        has_joined: false,
     };
     Ok(StoreRecord { description, state, instance: (instance != 0).then_some(InstanceId(instance)), bootstrapped })
 }

@@ -12,8 +12,8 @@
 //! - A store of an earlier release has no bound, and the bound of a store that does not answer is unknown. In these
 //!   cases the new ids begin a thousand blocks above the largest id that any store has met or was told.
 //!
-//! New timestamps begin above the clock and above every known bound, with a margin that is longer than the interval
-//! between two heartbeats.
+//! New timestamps begin above the clock, above the time at which most stores started, and above every known bound, with a
+//! margin that is longer than the interval between two heartbeats.
 //!
 //! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the new
 //! timestamps: a lost store may have swept further than any other store knows (T18).
@@ -46,6 +46,19 @@ const BLOCKS_BEHIND_MET: u64 = 1000;
 /// How far ahead of the clock and of every bound that was told the timestamps go on, in milliseconds.
 pub(crate) const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 
+/// A clock that is so far behind a known timestamp was never set.
+const UNSET_CLOCK_MS: u64 = 24 * 3_600_000;
+
+/// The latest time that most of these clocks have reached; 0 without one. `known_ms` is a bound of earlier timestamps.
+pub(crate) fn agreed_time_ms(clocks_ms: impl Iterator<Item = u64>, known_ms: u64) -> u64 {
+    let mut times: Vec<u64> = clocks_ms.collect();
+    times.sort_unstable();
+    let unset = times.partition_point(|time| *time < known_ms.saturating_sub(UNSET_CLOCK_MS));
+    // Most clocks may also be right, and the timestamps ahead.
+    let times = if 2 * unset > times.len() { &times[..] } else { &times[unset..] };
+    times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+}
+
 /// What one store says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreSurvey {
@@ -63,7 +76,7 @@ pub struct StoreSurvey {
     pub largest_id: u64,
     /// The regions that it has a peer of.
     pub regions: Vec<RegionDescriptor>,
-    /// Other stores, as the lost coordinator described them to it.
+    /// Other stores, as the lost coordinator described them to it. The stores that it has banned have the banned instance.
     pub others: Vec<StoreDescription>,
 }
 
@@ -192,7 +205,11 @@ pub fn recover(
     unix_ms: u64,
     incomplete: bool,
 ) -> Result<Recovery, RecoveryError> {
-    let surveys = by_store(surveys)?;
+    let mut surveys = by_store(surveys)?;
+    let others = surveys.values().flat_map(|survey| &survey.others);
+    let banned: BTreeSet<StoreId> =
+        others.filter(|other| other.instance == Some(InstanceId::BANNED)).map(|other| other.id).collect();
+    surveys.retain(|store, _| !banned.contains(store));
     let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
     let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RecoveryError::Nothing)?;
     let (cluster, kind) = (first.cluster, kind(&surveys)?);
@@ -211,6 +228,11 @@ pub fn recover(
         instance: survey.instance,
         description: survey.description,
         bootstrapped: true,
+    });
+    missing.retain(|store| !banned.contains(&store.id));
+    let banned = banned.into_iter().map(|id| {
+        let description = StoreDescription { id, ..StoreDescription::default() };
+        StoreRecord { description, ..StoreRecord::default() }.banned()
     });
     for unknown in missing.iter_mut().filter(|store| store.address.is_empty()) {
         own_address.clone_into(&mut unknown.address);
@@ -233,7 +255,7 @@ pub fn recover(
     let safe_points = SafePoints { gc: Timestamp::ZERO, txn: Timestamp::from_parts(bounds.timestamps_ms, 0) };
     records.extend((kind != ClusterKind::Raw).then_some(Record::SafePoints(safe_points)));
     records.extend(is_halted.then(|| Record::Setting("schedule.halt-scheduling".to_owned(), "true".to_owned())));
-    records.extend(found.chain(missing).map(Record::Store));
+    records.extend(found.chain(missing).chain(banned).map(Record::Store));
     records.extend(layout.into_iter().map(Record::LayoutRegion));
     let records = records.iter().map(|record| (record.key(), record.encode())).collect();
     Ok(Recovery { cluster, records, roll, bounds, is_halted })
@@ -341,9 +363,13 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     let met = surveys.values().map(|survey| survey.largest_id).max().unwrap_or(0);
     let all_told = is_complete && surveys.values().all(|survey| survey.told.is_some());
     let blocks = if all_told { BLOCKS_BEHIND_TOLD } else { BLOCKS_BEHIND_MET };
+    // This machine's clock may be behind. A store that restarted may have missed all later bounds.
+    let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
+    let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), told.timestamps_ms);
+    let known_ms = told.timestamps_ms.max(believed(unix_ms)).max(believed(started_ms));
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),
-        timestamps_ms: bound_behind(told.timestamps_ms.max(believed(unix_ms)), TIMESTAMPS_AHEAD_MS),
+        timestamps_ms: bound_behind(known_ms, TIMESTAMPS_AHEAD_MS),
     }
 }
 

@@ -110,7 +110,7 @@ pub enum Change {
         /// Told which.
         reply: Reply<IdBatch>,
     },
-    /// A store registers, at each of its starts. Its id was allocated here; labels are merged into the known ones.
+    /// A store registers, at each of its starts. Its id was allocated here; its labels replace the known ones, if it names any.
     PutStore {
         /// What it says of itself.
         store: Box<StoreDescription>,

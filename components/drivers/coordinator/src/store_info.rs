@@ -42,6 +42,8 @@ pub struct StoreDescription {
     /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own field, and
     /// `None` here.
     pub instance: Option<InstanceId>,
+    /// Whether it says that it is a member already. False in a [`StoreRecord`].
+    pub has_joined: bool,
 }
 
 impl StoreDescription {
@@ -101,6 +103,16 @@ impl StoreRecord {
     /// Whether the store was not removed.
     pub fn is_live(&self) -> bool {
         self.state != StoreState::Tombstone
+    }
+
+    /// Whether a recovery has gone on without the store (U11).
+    pub fn is_banned(&self) -> bool {
+        !self.is_live() && self.instance == Some(InstanceId::BANNED)
+    }
+
+    /// The record of the same store after its ban. An earlier release reads it as a removed store.
+    pub(crate) fn banned(self) -> Self {
+        Self { state: StoreState::Tombstone, instance: Some(InstanceId::BANNED), ..self }
     }
 
     /// Whether the store was told to leave, and is being emptied.

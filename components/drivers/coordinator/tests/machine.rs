@@ -279,7 +279,7 @@ fn stores_register_by_the_rules() {
     bench.put_store(labelled.clone()).unwrap();
     bench.put_store(description(1)).unwrap();
     let view = bench.machine.view(bench.at).unwrap();
-    assert_eq!(view.store(StoreId(1)).unwrap().record.description.labels, labelled.labels, "labels are merged");
+    assert_eq!(view.store(StoreId(1)).unwrap().record.description.labels, labelled.labels, "labels are kept");
     assert_eq!(view.cluster_version().unwrap().to_string(), "8.5.6");
     assert!(matches!(view.store(StoreId(5)), Err(CoordinatorError::StoreNotFound { .. })));
 
@@ -514,4 +514,18 @@ fn queues_are_bounded() {
     assert_eq!(ids.lock().unwrap().len(), 5000 - 4096);
     bench.settle();
     assert_eq!((outcomes.lock().unwrap().len(), ids.lock().unwrap().len()), (20_000, 5000));
+}
+
+#[test]
+fn the_labels_of_a_start_replace_the_earlier_ones() {
+    let mut bench = Bench::serving();
+    bench.lay_out();
+    for (value, kept) in [("a", 1), ("", 0)] {
+        for (key, value) in [("exclusive", "coordinator"), ("zone", value)] {
+            let labels = [(key.to_owned(), value.to_owned())].into();
+            bench.put_store(coordinator::StoreDescription { labels, ..description(1) }).unwrap();
+        }
+        let labels = &bench.view().store(StoreId(1)).unwrap().record.description.labels;
+        assert!(labels.len() == kept && !labels.contains_key("exclusive"), "{labels:?}");
+    }
 }

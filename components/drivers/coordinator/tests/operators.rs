@@ -315,6 +315,21 @@ fn an_empty_store_leaves_at_once_and_too_few_are_never_left() {
     assert_eq!(state(&bench, 3), StoreState::Up);
 }
 
+#[test]
+fn silent_and_exclusive_stores_are_no_places_for_a_store_that_leaves() {
+    let too_few = Err(CoordinatorError::TooFewStores { store: StoreId(3), up: 3, replicas: 3 });
+    let mut exclusive = bench();
+    let labels = [("exclusive".to_owned(), "coordinator".to_owned())].into();
+    exclusive.put_store(coordinator::StoreDescription { labels, ..description(16) }).unwrap();
+    assert_eq!(remove(&mut exclusive, 3), too_few);
+    assert_eq!(remove(&mut exclusive, 16), Ok(StoreState::Tombstone));
+
+    let mut silent = bench();
+    silent.pass(Duration::from_secs(21));
+    hear_stores(&mut silent, &[(1, 3), (2, 3), (3, 3)]);
+    assert_eq!(remove(&mut silent, 3), too_few);
+}
+
 fn lose(bench: &mut Bench, store: u64) -> Result<(), CoordinatorError> {
     bench.ask(|reply| Change::LoseStore { store: StoreId(store), reply })
 }

@@ -322,3 +322,21 @@ fn the_kind_is_the_one_that_any_store_has_learned() {
         }
     }
 }
+
+#[test]
+fn timestamps_begin_after_the_starts_of_most_stores_although_the_clock_is_behind() {
+    let mut surveys = surveys(0);
+    for (survey, hours) in surveys.iter_mut().zip([0, 1, 9000]) {
+        survey.description.start_timestamp = (NOW_MS / 1000 + hours * 3600) as i64;
+    }
+    assert_eq!(recover(surveys, 5, false).unwrap().bounds.timestamps_ms, NOW_MS + 3_600_000 + 60_000);
+}
+
+#[test]
+fn the_bans_of_the_stores_outlive_the_coordinator() {
+    let mut surveys = surveys(0);
+    surveys[0].others =
+        vec![StoreDescription { id: StoreId(3), instance: Some(InstanceId::BANNED), ..Default::default() }];
+    let mut bench = serving(&recover(surveys, NOW_MS, false).unwrap());
+    assert_eq!(bench.put_store(description(3)), Err(CoordinatorError::StoreTombstone { store: StoreId(3) }));
+}

@@ -124,6 +124,44 @@ fn a_server_joins_with_its_instance() {
     assert!(is_invalid(single.put_store(joiner(2))));
 }
 
+/// The terms of a successor begin at its version.
+fn recovered(admission: Admission) -> Bench {
+    let mut bench = hosted(&founded(&config()).0, admission);
+    bench.term.0 = 2_000_000;
+    bench.restart();
+    bench
+}
+
+#[test]
+fn a_recovered_coordinator_takes_no_member_that_it_does_not_know() {
+    let returning = |store| StoreDescription { has_joined: true, ..joiner(store) };
+    for admission in [Admission::Servers, Admission::Members] {
+        let mut bench = recovered(admission);
+        assert!(bench.put_store(returning(2)).unwrap_err().to_string().contains("was recovered without it"));
+        bench.put_store(returning(1)).unwrap();
+        bench.put_store(joiner(3)).unwrap();
+    }
+
+    // A single coordinator that was made anew may lack stores, and takes them until a recovery.
+    let mut bench = Bench::serving();
+    bench.lay_out();
+    let [early, late] = [0, 0].map(|_| next_id(&mut bench));
+    bench.put_store(returning(early)).unwrap();
+    bench.ask(|reply| Change::BanStore { store: StoreId(3), reply }).unwrap();
+    assert!(matches!(bench.put_store(returning(late)), Err(CoordinatorError::InvalidStore { .. })));
+    assert_eq!(hear(&mut bench, 3, None), Err(CoordinatorError::StoreBanned { store: StoreId(3) }));
+}
+
+#[test]
+fn a_recovered_coordinator_goes_on_above_a_later_bound_of_timestamps() {
+    let mut bench = recovered(Admission::Servers);
+    let timestamps_ms = timestamp(&mut bench).unwrap().physical_ms() + 600_000;
+    let known = Some(types::Bounds { ids: 0, timestamps_ms });
+    let stats = Box::new(StoreStats { store: StoreId(1), known, ..StoreStats::default() });
+    bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).unwrap();
+    assert!(timestamp(&mut bench).unwrap().physical_ms() >= timestamps_ms);
+}
+
 #[test]
 fn a_new_disk_waits_for_the_holder_of_its_address_and_does_not_bury_it() {
     let mut bench = hosted(&founded(&config()).0, Admission::Servers);

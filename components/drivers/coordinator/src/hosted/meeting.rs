@@ -1,7 +1,7 @@
 //! A meeting of two stores, and the meetings that keep a store in touch with its cluster (C7).
 //!
 //! The caller sends the digest of its roster. The answer has the other roster if that differs. A second call then has the merged
-//! roster, or only its digest if both are the same now.
+//! roster, or only its digest if both are the same now. A banned store is not heard, but it gets the roster, and stops (U11).
 
 use std::future::pending;
 use std::time::Duration;
@@ -53,14 +53,46 @@ pub(super) fn tell(shared: &Shared, other: Option<&Meet>) -> Meet {
     meet
 }
 
+/// The store has a ban before the roster has it (U3), and the roster is there before the store opens.
+fn has_banned(shared: &Shared, other: StoreId) -> bool {
+    shared.read(|state| state.known.roster().is_some_and(|roster| roster.bans(other)))
+        || shared.store().is_some_and(|store| store.is_banned(other))
+}
+
+/// Takes the other side of a meeting. Returns whether that side is known to be of the same cluster.
 fn hear(shared: &Shared, meet: &mut Meet) -> Result<bool, HostedError> {
-    if shared.store().is_some_and(|store| store.is_banned(meet.store_id.into())) {
-        return Err(HostedError::Roster {
-            cause: format!("it is of store {}, which a recovery has banned", meet.store_id),
-        });
-    }
     let roster = meet.roster.take().map(Roster::from_message).transpose()?;
-    Ok(shared.change(|state| state.known.hear(meet, roster.as_ref())))
+    if has_banned(shared, meet.store_id.into()) {
+        return Ok(false);
+    }
+    Ok(shared.change(|state| {
+        if let Some((own, theirs)) = state.known.roster().zip(roster.as_ref()) {
+            if state.known.ident().is_some_and(|ident| theirs.shuts_out(ident.store, ident.instance, own)) {
+                state.banned_by = Some(meet.store_id.into());
+                // No merge: a lost coordinator that still runs here would add its records to the new roster.
+                if !planted!("old-roster-merged") {
+                    return false;
+                }
+            } else if theirs.version() < own.version() {
+                meet.leader = None;
+            } else if theirs.version() > own.version() && theirs.stores.is_empty() {
+                // It would replace all addresses. Its store is about to read the first records.
+                return false;
+            }
+        }
+        state.known.hear(meet, roster.as_ref())
+    }))
+}
+
+/// Stops the store as soon as it is open, if a meeting has told of its ban. Never ends.
+async fn obey_ban(shared: &Shared) {
+    loop {
+        let by = shared.until(&|state| state.store.as_ref().and(state.banned_by)).await;
+        shared.change(|state| state.banned_by = None);
+        if let Some(store) = shared.store() {
+            shared.job(move || store.hear_of_ban(by)).await;
+        }
+    }
 }
 
 /// Answers the caller of a meeting.
@@ -91,6 +123,10 @@ async fn exchange(shared: &Shared, to: &Destination) -> Result<Met, String> {
     let mut theirs = call(shared, to, Meet { is_for_seed, ..tell(shared, None) }).await?;
     let clock = (theirs.unix_ms, shared.around.machine.clock.now());
     theirs.is_for_seed = false;
+    if has_banned(shared, theirs.store_id.into()) {
+        call(shared, to, tell(shared, Some(&theirs))).await?;
+        return Err(format!("a recovery has banned store {}", theirs.store_id));
+    }
     let has_differed = theirs.roster.is_some();
     let is_ours = hear(shared, &mut theirs).map_err(|error| error.to_string())?;
 
@@ -108,8 +144,13 @@ async fn exchange(shared: &Shared, to: &Destination) -> Result<Met, String> {
     Ok(Met { store, digest, clock })
 }
 
-/// Meets the seeds and the leader now and then, and searches while there is no leader. Never ends.
+/// Meets other stores, and obeys a ban that they tell of. Never ends.
 pub(super) async fn keep_in_touch(shared: &Shared) {
+    join(meet_regularly(shared), obey_ban(shared)).await;
+}
+
+/// Meets the seeds and the leader now and then, and searches while there is no leader. Never ends.
+async fn meet_regularly(shared: &Shared) {
     shared.until(&|state| (state.known.roster().is_some() || state.known.searches).then_some(())).await;
     loop {
         unless(shared.until(&|state| state.known.leader()), search(shared)).await;

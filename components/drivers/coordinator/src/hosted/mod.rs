@@ -247,7 +247,8 @@ impl Hosted {
         Box::pin(async move {
             let mut answer = reply.await?;
             if let Some(answer::Kind::Recovery(recovery::Response { report: Some(report), .. })) = &mut answer.kind {
-                report.unix_ms = wall_clock.unix_ms();
+                // The driver takes 0 for a member without a coordinator.
+                report.unix_ms = wall_clock.unix_ms().max(1);
             }
             Ok(answer)
         })

@@ -1,14 +1,16 @@
 //! The roster: the address cache of a cluster with a hosted coordinator (C7).
 //!
 //! A merge takes the greater of two values, for the descriptor and for each store. So the order of merges does not matter, and all
-//! stores that meet end with the same roster.
+//! stores that meet end with the same roster. A recovery gives the system region a higher version, and its roster replaces all
+//! earlier ones (U11).
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::cluster;
-use types::{ClusterId, InstanceId, PeerRole, RegionDescriptor, StoreId};
+use types::{ClusterId, InstanceId, PeerRole, RegionDescriptor, StoreId, planted};
 
 use super::error::HostedError;
 use crate::store_info::{MAX_DESCRIPTION_BYTES, StoreRecord};
@@ -27,7 +29,7 @@ pub struct Roster {
 /// A store in a roster. Of two entries the greater one wins, so the order of the fields matters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// Whether the store was removed. All other fields are then empty.
+    /// Whether the store was removed. All other fields are then empty, except for the instance of a banned store.
     pub is_removed: bool,
     /// Its disk; 0 if the coordinator does not know the disk.
     pub instance: InstanceId,
@@ -40,13 +42,21 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn removed() -> Self {
-        Self { is_removed: true, ..Self::default() }
+    fn removed(is_banned: bool) -> Self {
+        Self {
+            is_removed: true,
+            instance: if is_banned { InstanceId::BANNED } else { InstanceId(0) },
+            ..Self::default()
+        }
+    }
+
+    fn is_banned(&self) -> bool {
+        self.is_removed && self.instance == InstanceId::BANNED
     }
 
     pub(super) fn of_record(record: &StoreRecord) -> Self {
         if !record.is_live() {
-            return Self::removed();
+            return Self::removed(record.is_banned() && !planted!("old-roster-merged"));
         }
         Self {
             instance: record.instance.unwrap_or_default(),
@@ -79,18 +89,52 @@ impl Roster {
         entry.is_some_and(|entry| entry.instance == instance || entry.instance == InstanceId(0))
     }
 
-    /// Whether another roster can be of the same cluster. Two embedded clusters may have the same id, but never the same disks.
+    /// The stores that a recovery has banned.
+    pub(crate) fn banned(&self) -> impl Iterator<Item = StoreId> {
+        self.stores.iter().filter(|(_, entry)| entry.is_banned()).map(|(store, _)| *store)
+    }
+
+    pub(super) fn bans(&self, store: StoreId) -> bool {
+        self.stores.get(&store).is_some_and(Entry::is_banned)
+    }
+
+    /// The version of the system region. Only a recovery raises it.
+    pub(super) fn version(&self) -> u64 {
+        self.system.epoch.version
+    }
+
+    /// Whether this roster shows that a recovery has gone on without a member, whose own roster is `own` (U11).
+    ///
+    /// The first records of a recovery name all survivors, and no earlier roster names a store that has joined later. A roster
+    /// without stores shows nothing: its store has not read these records yet.
+    pub(super) fn shuts_out(&self, store: StoreId, instance: InstanceId, own: &Self) -> bool {
+        let is_newer = self.version() > own.version() && !self.stores.is_empty();
+        let is_left_out = is_newer && own.names(store, instance) && !self.names(store, instance);
+        let is_banned = self.version() >= own.version() && self.bans(store);
+        own.fits(self) && (is_banned || is_left_out && !planted!("unknown-store-admitted"))
+    }
+
+    /// Whether another roster can be of the same cluster. Two embedded clusters may have the same id, but never the same disks. Two
+    /// sides that have recovered without each other may have the same version, but not the same system region.
     pub(super) fn fits(&self, other: &Self) -> bool {
-        let disk = |entry: &Entry| Some(entry.instance).filter(|instance| *instance != InstanceId(0));
+        let disk = |entry: &Entry| Some(entry.instance).filter(|disk| !entry.is_removed && *disk != InstanceId(0));
+        let is_other_side = self.version() == other.version() && self.system.id != other.system.id;
         let differs = |(store, entry): (&StoreId, &Entry)| {
             disk(entry).zip(other.stores.get(store).and_then(disk)).is_some_and(|(own, theirs)| own != theirs)
         };
-        self.cluster == other.cluster && !self.stores.iter().any(differs)
+        self.cluster == other.cluster && !is_other_side && !self.stores.iter().any(differs)
     }
 
     /// Takes all that is newer in another roster of the same cluster.
     pub(crate) fn merge(&mut self, other: &Self) {
         assert_eq!(self.cluster, other.cluster, "rosters of different clusters are never merged");
+        // A recovery may bring a removed store back, and gives up stores that it does not know.
+        match other.version().cmp(&self.version()) {
+            _ if planted!("old-roster-merged") => {}
+            Ordering::Less => return,
+            Ordering::Equal => {}
+            Ordering::Greater => self.stores.clear(),
+        }
         let age = |region: &RegionDescriptor| (region.epoch.version, region.epoch.conf_ver);
         if age(&other.system) > age(&self.system) {
             self.system = other.system.clone();
@@ -130,7 +174,7 @@ impl Roster {
         for cluster::Entry { store_id, instance, address, status_address, start, is_removed } in message.stores {
             let is_sound = store_id != 0 && address.len() + status_address.len() <= MAX_DESCRIPTION_BYTES;
             let entry = Entry { is_removed, instance: instance.into(), start, address, status_address };
-            let entry = if is_removed { Entry::removed() } else { entry };
+            let entry = if is_removed { Entry::removed(entry.is_banned()) } else { entry };
             if !is_sound || stores.insert(StoreId(store_id), entry).is_some() {
                 return Err(invalid(format!("the entry of store {store_id} is impossible or repeated")));
             }
@@ -150,4 +194,61 @@ impl Roster {
 
 fn invalid(cause: impl ToString) -> HostedError {
     HostedError::Roster { cause: cause.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{KeyRange, Peer, RegionEpoch};
+
+    use super::*;
+
+    const RECOVERED: u64 = 2_000_000;
+
+    /// Each store's disk has the number of the store.
+    fn roster(version: u64, live: &[u64], removed: &[u64], banned: &[u64]) -> Roster {
+        let (epoch, peers) = (RegionEpoch { conf_ver: 1, version }, vec![Peer::voter(9.into(), 1.into())]);
+        let system = RegionDescriptor { id: version.into(), range: KeyRange::system(), epoch, peers };
+        let live = live.iter().map(|id| (*id, Entry { instance: InstanceId(*id), ..Entry::default() }));
+        let gone = removed.iter().chain(banned).map(|id| (*id, Entry::removed(banned.contains(id))));
+        let stores = live.chain(gone).map(|(id, entry)| (StoreId(id), entry)).collect();
+        Roster { cluster: ClusterId(7), system, stores }
+    }
+
+    #[test]
+    fn the_roster_of_a_recovery_replaces_all_earlier_ones() {
+        let (old, new) = (roster(1, &[2, 3, 4], &[1], &[]), roster(RECOVERED, &[1], &[], &[2, 3]));
+        for (mut own, other) in [(old.clone(), &new), (new.clone(), &old)] {
+            own.merge(other);
+            assert_eq!(own, new);
+        }
+    }
+
+    #[test]
+    fn a_ban_wins_against_a_removal_and_stays_on_disk() {
+        let mut own = roster(1, &[1], &[2, 3], &[]);
+        own.merge(&roster(1, &[1, 3], &[], &[2]));
+        assert_eq!(Roster::decode(&own.encode()), Ok(roster(1, &[1], &[3], &[2])));
+    }
+
+    #[test]
+    fn only_a_later_roster_of_the_same_cluster_shuts_a_store_out() {
+        let is_out = |own: &Roster, other: Roster| other.shuts_out(StoreId(4), InstanceId(4), own);
+        let own = roster(1, &[1, 2, 4], &[], &[]);
+        assert!(is_out(&own, roster(RECOVERED, &[1], &[], &[2])), "no survivor knew it");
+        assert!(is_out(&own, roster(1, &[1, 2], &[], &[4])), "the coordinator has kept its quorum");
+        assert!(!is_out(&own, roster(RECOVERED, &[1, 4], &[], &[2])), "a survivor");
+        assert!(!is_out(&own, roster(RECOVERED, &[], &[], &[])), "the records are not read yet");
+        assert!(!is_out(&own, roster(1, &[1, 2], &[], &[])), "it has just joined");
+        let before_it_joined = roster(1, &[1, 2], &[], &[]);
+        assert!(!is_out(&before_it_joined, roster(RECOVERED, &[1], &[], &[2])), "it has joined after the recovery");
+        let mut stranger = roster(RECOVERED, &[1], &[], &[4]);
+        stranger.stores.insert(StoreId(1), Entry { instance: InstanceId(99), ..Entry::default() });
+        assert!(!is_out(&own, stranger), "another cluster with the same id");
+
+        let own = roster(RECOVERED, &[1, 4], &[], &[2]);
+        assert!(is_out(&own, roster(RECOVERED + 1_000_000, &[1], &[], &[2])), "a second recovery");
+        let mut other_side = roster(RECOVERED, &[5], &[], &[1, 4]);
+        other_side.system.id.0 += 1;
+        assert!(!is_out(&own, other_side), "a lost disk was recovered alone");
+    }
 }

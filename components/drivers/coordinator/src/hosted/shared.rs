@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) store: Option<WeakStoreHandle>,
     /// Whether the observer has seen the store's system peer.
     pub(super) has_seen_peer: bool,
+    /// The store whose roster has shut this one out, until the open store has heard of that (U11).
+    pub(super) banned_by: Option<StoreId>,
     pub(super) coordinator: Option<Coordinator>,
     /// Whether the coordinator has asked to hand the leadership over.
     pub(super) must_hand_over: bool,
@@ -69,6 +71,7 @@ impl Shared {
             known,
             store: None,
             has_seen_peer: false,
+            banned_by: None,
             coordinator: None,
             must_hand_over: false,
             clocks_off_ms: None,

@@ -8,7 +8,7 @@ use futures::future::join4;
 use layer::BoxFuture;
 use slog::{error, warn};
 use store::{RegionView, StoreError, StoreHandle, StoreObserver};
-use types::{InstanceId, RegionId, StoreId};
+use types::{InstanceId, RegionDescriptor, RegionId, StoreId};
 
 use super::clock::ClusterClock;
 use super::leading::lead;
@@ -32,16 +32,15 @@ pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
 /// This must not need a coordinator, because a coordinator serves only after it has met its voters (C13).
 async fn complete_roster(shared: &Shared) {
     loop {
-        let roster = shared
+        shared
             .until(&|state| {
                 let roster = state.store.as_ref().and(state.known.roster())?;
                 let lacks_one = roster.system.peers.iter().any(|peer| !roster.stores.contains_key(&peer.store_id));
-                lacks_one.then(|| Arc::clone(roster))
+                lacks_one.then_some(())
             })
             .await;
         let Some(store) = shared.store() else { return };
-        if let Some(Some(stores)) = shared.job(move || recorded_stores(&store)).await {
-            let roster = Roster { stores, ..Roster::clone(&roster) };
+        if let Some(Some(roster)) = shared.job(move || recorded_roster(&store)).await {
             shared.change(|state| state.known.merge(&roster));
         }
         shared.sleep(READ_PAUSE).await;
@@ -49,19 +48,20 @@ async fn complete_roster(shared: &Shared) {
 }
 
 /// All applied records are committed. A store's record comes before its peer in the log.
-fn recorded_stores(store: &StoreHandle) -> Option<BTreeMap<StoreId, Entry>> {
-    let region = store.system_region()?.descriptor.id;
+/// The roster has the peer's own descriptor, because the peer may be of a region that a recovery has replaced (U11).
+fn recorded_roster(store: &StoreHandle) -> Option<Roster> {
+    let system = RegionDescriptor::clone(&store.system_region()?.descriptor);
     let mut stores = BTreeMap::new();
-    for (key, value) in engine::meta::read_records(&*store.engines().state, region).ok()? {
+    for (key, value) in engine::meta::read_records(&*store.engines().state, system.id).ok()? {
         if let Ok(Record::Store(record)) = Record::decode(&key, &value) {
             stores.insert(record.description.id, Entry::of_record(&record));
         }
     }
-    Some(stores)
+    Some(Roster { cluster: store.ident().cluster, system, stores })
 }
 
-/// Writes each new roster to the log engine, with its instances (C8). A roster on disk makes its store a member at the next
-/// start, so only a roster that names the store's disk is written.
+/// Writes each new roster to the log engine, with its instances (C8) and bans (U11). A roster on disk makes its store a member at
+/// the next start, so only a roster that names the store's disk is written.
 async fn keep_on_disk(shared: &Shared) {
     let mut written: Option<Arc<Roster>> = None;
     loop {
@@ -83,6 +83,10 @@ async fn keep_on_disk(shared: &Shared) {
 fn write(store: &StoreHandle, roster: &Roster) -> Result<(), StoreError> {
     let others = roster.live().filter(|(id, entry)| *id != store.ident().store && entry.instance != InstanceId(0));
     store.remember_instances(&others.map(|(id, entry)| (id, entry.instance)).collect::<Vec<_>>())?;
+    let new_bans: Vec<StoreId> = roster.banned().filter(|other| !store.is_banned(*other)).collect();
+    if !new_bans.is_empty() {
+        store.adopt_bans(&new_bans)?;
+    }
     store.remember_roster(roster.encode())
 }
 

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use layer::BoxFuture;
 use proto::recovery::request::Kind;
 use proto::recovery::{Ban, Cordon, Member};
-use types::cordon::CORDON_STEP;
 use types::{ClusterKind, KeyRange, KeySet, StoreId, planted};
 
 use super::clean_up::clean_up;
@@ -15,7 +14,7 @@ use super::error::RecoverError;
 use super::outcome::{Loss, LostRange, Recovery};
 use super::plan::Part;
 use super::stores::{Stores, Surroundings};
-use super::successors::{give_up_stores, start_successors};
+use super::successors::{give_up_stores, rehearse, start_successors};
 use super::survey::Survey;
 
 /// The driver gives up after so many failed rounds without a step between them, and after so many rounds in all.
@@ -115,6 +114,9 @@ impl Driver {
         }
         let parts = survey.plan();
         let planned = self.describe(&survey, &parts);
+        if self.cordon.is_none() {
+            rehearse(&self.stores, &survey, &parts).await?;
+        }
         if self.accept.is_none() || !planned.is_needed {
             return Ok(Some(planned));
         }
@@ -155,12 +157,16 @@ impl Driver {
         let (named, hearsay): (Vec<StoreId>, Vec<_>) =
             stores.failed.iter().partition(|store| self.named.contains(store));
         let mut new: Vec<StoreId> = named.into_iter().filter(|store| survey.bans_of(*store) == 0).collect();
-        if let Some(unknown) =
-            new.iter().find(|store| !stores.knows(**store) && survey.views_of(**store).next().is_none())
-        {
-            return Err(RecoverError::Usage(format!(
-                "the cluster knows no store {unknown}: name the failed stores by their ids, and give the addresses of all others"
-            )));
+        for unknown in new.iter().filter(|store| !stores.knows(**store) && survey.views_of(**store).next().is_none()) {
+            // Only a lost coordinator takes the knowledge of a store along. Any other one might give the id to a new store.
+            if !survey.lost.overlaps(&KeyRange::system()) {
+                return Err(RecoverError::Usage(format!(
+                    "the cluster knows no store {unknown}: name the failed stores by their ids, and give the addresses of all others"
+                )));
+            }
+            if !self.is_checked {
+                stores.tell(&format!("the survivors know no store {unknown}: it counts as failed all the same"));
+            }
         }
         // These bans may be those of a banned disk that was recovered alone.
         new.extend(hearsay.into_iter().filter(|store| survey.bans_of(*store) < survey.reports.len()));
@@ -210,12 +216,7 @@ impl Driver {
     /// Cordons the lost keys at all survivors, and gives the version (U4).
     async fn cordon(&self, survey: &Survey) -> Result<u64, RecoverError> {
         self.stores.tell("stopping the replicas of the lost keys");
-        let versions = survey.descriptors().map(|region| region.epoch.version);
-        // The terms of a new system region begin at its version.
-        let terms =
-            survey.replicas.iter().filter(|replica| replica.region.is_system()).map(|replica| replica.told.last_term);
-        let version =
-            (versions.chain(terms).fold(survey.cordons.newest(), u64::max) + CORDON_STEP).next_multiple_of(CORDON_STEP);
+        let version = survey.next_version();
         self.stores
             .ask_all(Kind::Cordon(Cordon { version, keys: survey.lost.ranges().map(Into::into).collect() }))
             .await?;

@@ -1,6 +1,6 @@
 //! The first records of a new system region, from the best replica of the lost one and from the rosters (U7).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use types::{ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, Timestamp, planted};
 
@@ -9,6 +9,7 @@ use super::stores::Stores;
 use super::survey::Survey;
 use crate::config::CoordinatorConfig;
 use crate::first_records::{FirstRecords, empty_layout, raw};
+use crate::hosted::Roster;
 use crate::ids::blocks_behind;
 use crate::record::{ClusterRecord, RawRecord, Record};
 use crate::recovery::TIMESTAMPS_AHEAD_MS;
@@ -32,8 +33,9 @@ pub(super) fn renew(
     survey: &Survey,
 ) -> Result<Vec<RawRecord>, RecoverError> {
     let (id, unix_ms) = (survey.largest(|report| report.cluster_id).into(), survey.unix_ms());
-    // Too many replicas cost space, and too few lose data. Successors of an earlier recovery have only one.
-    let replicas = survey.voters().unwrap_or(0).max(CoordinatorConfig::new(id).replicas) as u32;
+    // Too many replicas cost space, and too few lose data.
+    let least = if survey.shows_replicas() { 1 } else { CoordinatorConfig::new(id).replicas };
+    let replicas = survey.voters().unwrap_or(0).max(least) as u32;
     let mut cluster = ClusterRecord { id, replicas, created_unix_ms: unix_ms, kind: ClusterKind::Open };
     let (mut old_bound_ms, mut safe_points) = (0, SafePoints::default());
     let (mut members, mut records) = (BTreeMap::new(), Vec::new());
@@ -75,10 +77,13 @@ pub(super) fn renew(
         empty_layout(),
     ]);
     records.extend(store_records(members, stores, survey).map(Record::Store));
-    Ok(FirstRecords::read(system, records.iter().map(raw).collect()).map_err(unusable)?.records)
+    let first = FirstRecords::read(system, records.iter().map(raw).collect()).map_err(|cause| {
+        RecoverError::Usage(format!("no new coordinator can be made ({cause}): restore a backup into a new cluster"))
+    })?;
+    Ok(first.records)
 }
 
-/// The old records may lack stores, and their addresses may have changed.
+/// Only the survivors stay (U11). The old records may lack stores, and their addresses may have changed.
 fn store_records(
     mut known: BTreeMap<StoreId, StoreRecord>,
     stores: &Stores,
@@ -87,17 +92,24 @@ fn store_records(
     let entries = || stores.roster.iter().flat_map(|roster| &roster.stores);
     for &id in survey.reports.keys().chain(&stores.failed).chain(entries().map(|(id, _)| id)) {
         let description = StoreDescription { id, ..StoreDescription::default() };
-        let record = known.entry(id).or_insert(StoreRecord { description, ..StoreRecord::default() });
+        known.entry(id).or_insert(StoreRecord { description, ..StoreRecord::default() });
+    }
+    let banned: BTreeSet<StoreId> = stores.roster.iter().flat_map(Roster::banned).collect();
+    for (id, record) in &mut known {
+        let entry = stores.roster.as_ref().and_then(|roster| roster.stores.get(id));
+        let has_left = !record.is_live() || entry.is_some_and(|entry| entry.is_removed);
         record.bootstrapped = true;
-        let Some(report) = survey.reports.get(&id) else {
+        if let Some(report) = survey.reports.get(id) {
+            // A store that was leaving is needed now.
+            (record.state, record.instance) = (StoreState::Up, Some(InstanceId(report.instance)));
+            if let Some(entry) = entry {
+                record.description.address.clone_from(&entry.address);
+                record.description.status_address.clone_from(&entry.status_address);
+            }
+        } else if has_left && !stores.failed.contains(id) && !banned.contains(id) {
             record.state = StoreState::Tombstone;
-            continue;
-        };
-        // A store that was leaving is needed now.
-        (record.state, record.instance) = (StoreState::Up, Some(InstanceId(report.instance)));
-        if let Some((_, entry)) = entries().find(|(store, _)| **store == id) {
-            record.description.address.clone_from(&entry.address);
-            record.description.status_address.clone_from(&entry.status_address);
+        } else {
+            *record = record.clone().banned();
         }
     }
     known.into_values().map(StoreRecord::shrunk)

@@ -16,6 +16,7 @@ use super::plan::{Part, Replica};
 use super::records;
 use super::stores::{Stores, senseless};
 use super::survey::Survey;
+use crate::ids::BLOCK;
 
 /// Most regions for which ids are taken at once, and most orders in a request. The orders of a request share their fences.
 const BATCH: usize = 256;
@@ -23,6 +24,19 @@ const BATCH: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 /// New ids begin so many times the cordon's version above the known ones: billions, and further with each cordon.
 const IDS_PER_VERSION: u64 = 1000;
+
+/// Makes the order for the region that gives ids, and does not send it. So its refusals come before the first change.
+pub(super) async fn rehearse(stores: &Stores, survey: &Survey, parts: &[Part]) -> Result<(), RecoverError> {
+    let Some(part) = parts.iter().find(|part| part.ranges.iter().any(|range| gives_ids(stores, range))) else {
+        return Ok(());
+    };
+    let store = part.source().store.or(survey.reports.keys().next().copied()).expect("a survey has a survivor");
+    first_order(stores, survey, survey.next_version(), part, store).await.map(drop)
+}
+
+fn gives_ids(stores: &Stores, range: &KeyRange) -> bool {
+    if stores.directory().is_some() { range.is_system() } else { range.contains(&RESERVED_KEY) }
+}
 
 pub(super) async fn start_successors(
     stores: &Stores,
@@ -38,13 +52,15 @@ pub(super) async fn start_successors(
     let spare = survivors[stores.around.executor.seed() as usize % survivors.len()];
     let store_of = |part: &Part| part.source().store.unwrap_or(spare);
     let directory = stores.directory();
-    let gives_ids =
-        |range: &KeyRange| if directory.is_some() { range.is_system() } else { range.contains(&RESERVED_KEY) };
+    let gives_ids = |range: &KeyRange| gives_ids(stores, range);
     let mut counter =
         survey.served.values().find(|(_, region)| gives_ids(&region.range)).map_or(spare, |(leader, _)| *leader);
     if let Some(at) = parts.iter().position(|part| part.ranges.iter().any(gives_ids)) {
         let part = parts.swap_remove(at);
         counter = store_of(&part);
+        if stores.roster.is_some() {
+            stores.tell("starting a new coordinator");
+        }
         let order = first_order(stores, survey, version, &part, counter).await?;
         send(stores, version, vec![(counter, order)]).await?;
     }
@@ -87,20 +103,28 @@ async fn first_order(
     part: &Part,
     store: StoreId,
 ) -> Result<Order, RecoverError> {
+    // Such a member runs no coordinator, and tells no time.
+    if let Some(member) = survey.reports.values().find(|report| report.roster.is_some() && report.unix_ms == 0) {
+        let id = member.store_id;
+        return Err(RecoverError::Usage(format!(
+            "store {id} runs without Config::replicas: open it with that setting"
+        )));
+    }
     let mut old = Vec::new();
     if let Some(winner) = part.winner.as_ref().filter(|winner| winner.region.is_system()) {
         let read = stores.ask(store, Kind::ReadRecords(winner.region.id.0)).await?.records;
         old = records::decode(read.into_iter().map(|record| (record.key, record.value.unwrap_or_default())))?;
     }
-    let margin = if planted!("bounds-not-raised") { 1 } else { version * IDS_PER_VERSION };
-    let known = survey.largest(|report| report.largest_id).max(records::id_bound(&old));
+    // By chance, so that two sides that recover without each other get different system regions (U11).
+    let offset = if stores.roster.is_some() { stores.around.executor.seed() % BLOCK } else { 0 };
+    let margin = if planted!("bounds-not-raised") { 1 } else { version * IDS_PER_VERSION + offset };
+    let known = survey.largest_id().max(records::id_bound(&old));
     let first = known.checked_add(margin).filter(|first| *first < u64::MAX / 2);
     let mut ids = first.ok_or_else(|| {
         RecoverError::Usage(format!("no ids are left above {known}: restore a backup into a new cluster"))
     })?..;
     let mut order = order(part, store, version, &mut ids);
     if stores.roster.is_some() {
-        stores.tell("starting a new coordinator");
         let system = order.successors[0].clone().try_into().expect("the order was made from a descriptor");
         let records = records::renew(old, system, ids.start, stores, survey)?;
         order.records = records.into_iter().map(|(key, value)| RecordChange { key, value: Some(value) }).collect();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use placement::Members;
 use proto::recovery::{Neighbour, Report};
+use types::cordon::CORDON_STEP;
 use types::{ClusterKind, Cordons, KeyRange, KeySet, RegionDescriptor, RegionId, StoreId, planted};
 
 use super::directory::Directory;
@@ -12,6 +13,7 @@ use super::error::RecoverError;
 use super::plan::{Part, Replica, plan};
 use super::stores::{Stores, senseless};
 use crate::hosted::MAX_MESSAGE_BYTES;
+use crate::recovery::agreed_time_ms;
 
 /// A store that replays its logs has so many times the patience.
 const REPLAY_FACTOR: u32 = 30;
@@ -97,7 +99,10 @@ impl Survey {
         self.served.retain(|_, (_, region)| !self.cordons.cover(region));
         self.lost = all_keys(is_hosted);
         self.served.values().for_each(|(_, region)| self.lost.remove(&region.range));
-        let ranges = self.cordons.iter().flat_map(|(_, keys)| keys.ranges()).chain(self.lost.ranges());
+        // As the stores will keep them, so that the next cordon does not change the verdict.
+        let mut cordons = self.cordons.clone();
+        cordons.add(u64::MAX, &self.lost);
+        let ranges = cordons.iter().flat_map(|(_, keys)| keys.ranges());
         if ranges.map(|range| range.start.len() + range.end.len() + RANGE_FRAME_BYTES).sum::<usize>() > MAX_RANGE_BYTES
         {
             return Err(RecoverError::Usage(format!(
@@ -137,6 +142,21 @@ impl Survey {
         self.replicas.iter().map(|replica| &replica.region).chain(served).chain(&self.routes)
     }
 
+    /// The version of the next cordon (U4).
+    pub(super) fn next_version(&self) -> u64 {
+        let versions = self.descriptors().map(|region| region.epoch.version);
+        // The terms of a new system region begin at its version.
+        let system = self.replicas.iter().filter(|replica| replica.region.is_system());
+        let terms = system.map(|replica| replica.told.last_term);
+        (versions.chain(terms).fold(self.cordons.newest(), u64::max) + CORDON_STEP).next_multiple_of(CORDON_STEP)
+    }
+
+    /// The largest id of a region or a peer that a survivor has met, or was told of.
+    pub(super) fn largest_id(&self) -> u64 {
+        // A roster may have the only trace of an earlier recovery's ids.
+        self.descriptors().map(|region| region.id.0).fold(self.largest(|report| report.largest_id), u64::max)
+    }
+
     /// The cordoned replicas.
     pub(super) fn cordoned(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| self.cordons.cover(&replica.region))
@@ -164,9 +184,8 @@ impl Survey {
 
     /// The latest time of day that most survivors have reached. One wrong clock must not carry timestamps into the future (C13).
     pub(super) fn unix_ms(&self) -> u64 {
-        let mut times: Vec<u64> = self.reports.values().map(|report| report.unix_ms).collect();
-        times.sort_unstable();
-        times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+        let known_ms = self.largest(|report| report.timestamp_bound_ms);
+        agreed_time_ms(self.reports.values().map(|report| report.unix_ms), known_ms)
     }
 
     /// The kind that any survivor has learned.
@@ -180,6 +199,13 @@ impl Survey {
         let voters =
             |region: &RegionDescriptor| region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count();
         self.descriptors().filter(|region| !region.is_system()).map(voters).max()
+    }
+
+    /// Whether the descriptors show how many replicas the cluster keeps. Unknown keys may have had more, and a successor begins
+    /// with one.
+    pub(super) fn shows_replicas(&self) -> bool {
+        let regions = self.descriptors().filter(|region| !region.is_system() && region.epoch.version < CORDON_STEP);
+        regions.map(|region| region.range.clone()).collect::<KeySet>().encloses(&all_keys(false))
     }
 }
 

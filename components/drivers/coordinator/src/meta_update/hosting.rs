@@ -9,23 +9,25 @@ use crate::config::Admission;
 use crate::error::CoordinatorError;
 use crate::first_records::{MAX_FIRST_VOTERS, system_region};
 use crate::record::Record;
-use crate::store_info::{DISCONNECTED_AFTER, StoreRecord};
+use crate::store_info::{DISCONNECTED_AFTER, StoreDescription, StoreRecord};
 
 /// A known store must be able to register at a new address when no new record fits. A snapshot has twice this space.
 const SPARE_BYTES: usize = 512 << 10;
 
 impl MetaUpdate<'_> {
     /// The instance that a store's record has after the store has registered. A hosted coordinator commits it with the id.
-    pub(super) fn admit(
-        &self,
-        store: StoreId,
-        instance: Option<InstanceId>,
-    ) -> Result<Option<InstanceId>, CoordinatorError> {
+    pub(super) fn admit(&self, description: &StoreDescription) -> Result<Option<InstanceId>, CoordinatorError> {
+        let StoreDescription { id: store, instance, has_joined, .. } = *description;
         let refuse = |reason: &str| Err(CoordinatorError::InvalidStore { store, reason: reason.to_owned() });
         let known = self.meta.stores.get(&store);
         match (self.admission, known) {
             (Some(Admission::Closed), None) => {
                 return refuse("the cluster's only server runs with --single: restart that server with --join");
+            }
+            (_, None) if has_joined && self.had_recovery() && !planted!("unknown-store-admitted") => {
+                return refuse(
+                    "the cluster was recovered without it: stop it, and start a store with an empty directory",
+                );
             }
             (Some(Admission::Members), None) if store.0 == 0 => return refuse("its id must not be 0"),
             (None | Some(Admission::Servers), None) if !self.ids.knows(store.0) => {
@@ -41,6 +43,11 @@ impl MetaUpdate<'_> {
             }
             (_, instance) => Ok(instance),
         }
+    }
+
+    /// Each store that ran at a recovery has a record, so a member without a record was lost (U11).
+    fn had_recovery(&self) -> bool {
+        self.is_recovered || self.meta.stores.values().any(|store| store.is_banned())
     }
 
     /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.

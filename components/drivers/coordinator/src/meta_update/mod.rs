@@ -43,6 +43,8 @@ pub(crate) struct MetaUpdate<'a> {
     pub(crate) config: &'a CoordinatorConfig,
     /// `None` for the single coordinator.
     pub(crate) admission: Option<Admission>,
+    /// Whether this coordinator's system region is a successor (U7).
+    pub(crate) is_recovered: bool,
     pub(crate) heard: &'a BTreeMap<StoreId, Heard>,
     pub(crate) ids: &'a mut IdAllocator,
     /// The largest bound that may be written for them.
@@ -67,8 +69,8 @@ impl MetaUpdate<'_> {
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
             Change::BanStore { store, reply } => {
-                if let Ok(record) = self.meta.live_store(store) {
-                    self.set_store(StoreRecord { state: StoreState::Tombstone, ..(**record).clone() });
+                if let Some(record) = self.meta.stores.get(&store) {
+                    self.set_store((**record).clone().banned());
                 }
                 reply.hold(Ok(()))
             }
@@ -168,7 +170,7 @@ impl MetaUpdate<'_> {
         if known.as_ref().is_some_and(|known| !known.is_live()) {
             return Err(CoordinatorError::StoreTombstone { store: id });
         }
-        let instance = self.admit(id, description.instance)?;
+        let instance = self.admit(&description)?;
         if let Some(version) = version {
             self.check_version(id, &version)?;
         }
@@ -176,8 +178,12 @@ impl MetaUpdate<'_> {
         let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
         let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
         let mut labels = std::mem::take(&mut record.description.labels);
-        labels.extend(description.labels.clone());
-        record.description = StoreDescription { labels, instance: None, ..description };
+        // A start that has forgotten its labels must not move replicas. An empty value takes the last label away.
+        if !description.labels.is_empty() {
+            labels = description.labels.clone();
+            labels.retain(|_, value| !value.is_empty());
+        }
+        record.description = StoreDescription { labels, instance: None, has_joined: false, ..description };
         record.description.validate_member().map_err(invalid)?;
         self.check_space_for_store(&record)?;
         if let Some(replaced) = replaced {
@@ -232,7 +238,7 @@ impl MetaUpdate<'_> {
         let record = (**self.meta.live_store(store)?).clone();
         let has_layout = self.meta.layout.is_some();
         if has_layout && record.state == StoreState::Up {
-            self.check_others_suffice(store)?;
+            self.check_others_suffice(now, store)?;
         }
         let is_gone = !has_layout || self.placement.is_empty(now, store);
         let state = if is_gone { StoreState::Tombstone } else { StoreState::Offline };
@@ -241,15 +247,25 @@ impl MetaUpdate<'_> {
     }
 
     /// Checks that the other stores can take the replicas and the leaders of a store that is up.
-    fn check_others_suffice(&self, store: StoreId) -> Result<(), CoordinatorError> {
-        let up = 1 + self.others_up(store).count();
+    fn check_others_suffice(&self, now: Instant, store: StoreId) -> Result<(), CoordinatorError> {
+        let cluster = self.placement.cluster();
+        let is_exclusive = cluster.store(store).is_some_and(|known| known.is_exclusive());
+        // Only a rule with constraints puts replicas on exclusive stores.
+        let places = |has_constraints: bool| {
+            let others = self.others_up(store).filter_map(|other| cluster.store(other));
+            let others = others.filter(|other| is_exclusive || has_constraints || !other.is_exclusive());
+            1 + others.filter(|other| other.is_connected(now)).count()
+        };
         let replicas = self.placement.config().max_replicas;
-        if up <= replicas {
-            return Err(CoordinatorError::TooFewStores { store, up, replicas });
+        if places(false) <= replicas {
+            return Err(CoordinatorError::TooFewStores { store, up: places(false), replicas });
         }
-        if let Some(rule) = self.meta.scheduling.rules.values().find(|rule| up <= rule.replicas) {
-            let (rule, replicas) = (rule.id.clone(), rule.replicas);
-            return Err(CoordinatorError::TooFewStoresForRule { store, up, rule, replicas });
+        for rule in self.meta.scheduling.rules.values() {
+            let up = places(!rule.constraints.is_empty());
+            if up <= rule.replicas {
+                let (rule, replicas) = (rule.id.clone(), rule.replicas);
+                return Err(CoordinatorError::TooFewStoresForRule { store, up, rule, replicas });
+            }
         }
         if self.others_up(store).all(|other| self.meta.scheduling.evicted.contains(&other)) {
             return Err(CoordinatorError::NoStoreToLead { store });

@@ -83,7 +83,9 @@ impl Life {
                 link.sleep(pauses.pause()).await;
                 continue;
             }
-            let Err(error) = link.call(Asked::PutStore(self.description.clone())).await else { return true };
+            let state = if is_guest { metapb::NodeState::Preparing } else { metapb::NodeState::Serving };
+            let description = metapb::Store { node_state: state.into(), ..self.description.clone() };
+            let Err(error) = link.call(Asked::PutStore(description)).await else { return true };
             let id = self.member.id();
             match error.kind {
                 CallErrorKind::Refused(ErrorType::StoreTombstone) => self.member.turn_away(removed(id)),

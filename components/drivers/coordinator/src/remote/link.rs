@@ -13,7 +13,7 @@ use node::agent::{CallError, CallErrorKind};
 use node::members::{AskResponder, Coordination, Member};
 use parking_lot::Mutex;
 use prost::Message;
-use proto::cluster::{Answer, answer, question};
+use proto::cluster::{Answer, Meet, Question, answer, question};
 use proto::members::ClusterQuestion;
 use proto::pdpb;
 use proto::remote::request::Kind as Asked;
@@ -149,6 +149,12 @@ impl Coordination for Link {
             // Strangers too: the answer tells them why they cannot join.
             Some(question::Kind::Request(remote::Request { kind: Some(Asked::Survey(_)) })) => {
                 give(responder, Ok(response(Told::Standing(self.standing(member)))));
+            }
+            // A banned member is not heard, and the answer tells it of its ban (U11).
+            Some(question::Kind::Meet(meet)) if member.store().is_banned(from.store) => {
+                let meet = Meet { store_id: from.store.0, ..meet };
+                let answer = self.hosted.answer(Question { kind: Some(question::Kind::Meet(meet)), ..question });
+                self.executor.spawn(Box::pin(answer.map(move |answer| give(responder, answer))));
             }
             _ if is_stranger => refuse(responder, "the caller has another disk or cluster"),
             Some(question::Kind::Request(remote::Request { kind: Some(Asked::Orders(orders)) })) => {

@@ -52,6 +52,13 @@ impl Agent {
         }
     }
 
+    /// Gives the agent what the store says of itself, for a coordinator that has lost the store's record.
+    #[must_use]
+    pub fn with_description(mut self, description: metapb::Store) -> Self {
+        self.registration.describe(description, &self.around.store);
+        self
+    }
+
     /// The list for each [`RequestedSplit`](super::RequestedSplit) of this store.
     pub fn split_requests(&self) -> SplitRequests {
         self.id_calls.requests().clone()
@@ -79,7 +86,10 @@ impl Agent {
     pub fn step(&mut self, now: Instant, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Wake => {}
-            Input::StreamOpened => self.region_reports.report_all(&self.around.store),
+            Input::StreamOpened => {
+                self.registration.renew(now, &self.around.store);
+                self.region_reports.report_all(&self.around.store);
+            }
             Input::OperatorStep(message) => {
                 if let Some(message) = self.kind.hold(&self.around.store, *message) {
                     self.operators.begin(&self.around, &message, out);

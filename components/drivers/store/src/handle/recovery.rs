@@ -8,7 +8,9 @@ use proto::log::RecordChange;
 use proto::recovery::request::Kind;
 use proto::recovery::{Ban, Cordon, Member, Members, Neighbour, Report, Request, Response, Survey};
 use slog::warn;
-use types::{InstanceId, KeySet, MemberChange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
+use types::{
+    InstanceId, KeyRange, KeySet, MemberChange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId,
+};
 
 use super::StoreHandle;
 use crate::env::ids::SplitIdsAnswer;
@@ -95,8 +97,8 @@ impl StoreHandle {
         self.shared.instances.ban(stores, &*self.engines().log).map_err(|error| self.fail_by_log(error))
     }
 
-    /// Another store says that it has banned this one. The store marks its disk and stops, unless it has banned the other store too.
-    /// Blocks on the disk.
+    /// Another store says that it has banned this one, or a single coordinator does, with the id 0. The store marks its disk and
+    /// stops, unless it has banned the other store too. Blocks on the disk.
     pub fn hear_of_ban(&self, by: StoreId) {
         if self.is_banned(by) || !self.shared.env.status.is_running() {
             return;
@@ -106,6 +108,11 @@ impl StoreHandle {
             warn!(self.shared.env.logger, "the file BANNED is not written: keep the store from starting again"; "error" => %error);
         }
         self.shared.supervisor.fail(StoreError::Banned { store: self.ident().store });
+    }
+
+    /// Whether the store has taken part in a recovery of the system region (U7). Does not block.
+    pub fn has_recovered_coordinator(&self) -> bool {
+        self.shared.lifecycle.cordons().cover_range(&KeyRange::system(), 0)
     }
 
     /// How many of the store's regions a recovery has cordoned, and not ended yet (U4). Walks over all regions after a recovery.

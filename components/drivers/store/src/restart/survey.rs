@@ -32,17 +32,19 @@ pub fn survey(engines: &Engines) -> Result<Option<Survey>, StoreError> {
     }
     let regions = meta::read_regions(&*engines.state)?.into_iter().map(|region| region.descriptor);
     let regions: Vec<RegionDescriptor> = regions.collect();
-    let largest_id = largest_id(engines, &regions)?.max(ident.store.0);
+    let met = engines.log.instances()?.into_iter().map(|(store, _)| store.0);
+    let hosts = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id.0);
+    let largest_id = met.chain(hosts).chain([ident.store.0]).fold(largest_id(engines, &regions)?, u64::max);
     Ok(Some(Survey { ident, told: engines.log.told()?, largest_id, regions }))
 }
 
-/// The largest id of another store, a region or a peer that the engines and these regions name.
+/// The largest id of a region or a peer that the engines and these regions name. Stores do not count, because programs choose the ids
+/// of their members.
 pub(crate) fn largest_id(engines: &Engines, regions: &[RegionDescriptor]) -> Result<u64, StoreError> {
-    let met = engines.log.instances()?.into_iter().map(|(store, _)| store.0);
     let in_log = engines.log.regions()?.into_iter().flat_map(ids_in_log);
     let gone = meta::read_gone(&*engines.state)?.into_iter().flat_map(|gone| [gone.region.0, gone.peer.0]);
     let in_state = regions.iter().flat_map(ids_in_state);
-    Ok(met.chain(in_log).chain(gone).chain(in_state).fold(0, u64::max))
+    Ok(in_log.chain(gone).chain(in_state).fold(0, u64::max))
 }
 
 /// The next peer's id stands behind those of all peers that ever were here.
@@ -51,5 +53,5 @@ fn ids_in_log(log: RegionLog) -> [u64; 2] {
 }
 
 fn ids_in_state(region: &RegionDescriptor) -> impl Iterator<Item = u64> {
-    region.peers.iter().flat_map(|peer| [peer.id.0, peer.store_id.0]).chain([region.id.0])
+    region.peers.iter().map(|peer| peer.id.0).chain([region.id.0])
 }

@@ -52,7 +52,8 @@ pub(super) async fn survey_stores(
                     info!(logger, "a store tells what it knows"; "store_id" => survey.description.id.0,
                         "address" => &address, "cluster_id" => survey.cluster.0, "regions" => survey.regions.len(),
                         "told" => ?survey.told, "largest_id" => survey.largest_id);
-                    next.extend(survey.others.iter().map(|other| other.address.clone()));
+                    let addresses = survey.others.iter().map(|other| other.address.clone());
+                    next.extend(addresses.filter(|address| !address.is_empty()));
                     surveys.push(survey);
                 }
                 Err(NoAnswer::Hosted) => return Err(NodeError::HostedAlready { address }),

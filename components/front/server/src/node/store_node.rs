@@ -204,7 +204,7 @@ async fn start(
     let data_dir = &server.data_dir;
     let joiner =
         Joiner { data_dir, engines: &engines, hosted: &hosted, config: pd_config, starting: &starting, logger };
-    let (pd, Membership { ident, unregistered }) = joiner.join(description, api).await?;
+    let (pd, Membership { ident, unregistered }) = joiner.join(description.clone(), api).await?;
     drop(early);
 
     // The store adds its id to its own lines.
@@ -275,7 +275,7 @@ async fn start(
         server_metrics: Arc::clone(&metrics),
         logger: logger.clone(),
     };
-    let agent = Agent::new(clock.now(), agent_config, around, unregistered);
+    let agent = Agent::new(clock.now(), agent_config, around, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));

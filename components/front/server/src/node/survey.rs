@@ -8,9 +8,10 @@ use coordinator::hosted::Hosted;
 use proto::coordinator::witness_server::{Witness, WitnessServer};
 use proto::coordinator::{TestifyRequest, TestifyResponse};
 use proto::metapb;
-use store::{Engines, Survey};
+use store::{Engines, StoreError, Survey};
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status};
+use types::{InstanceId, StoreId};
 
 use super::address_cache::AddressCache;
 
@@ -43,10 +44,13 @@ impl SurveyService {
         WitnessServer::new(self)
     }
 
-    fn response(&self, survey: Survey) -> TestifyResponse {
+    fn response(&self, survey: Survey, disks: Vec<(StoreId, InstanceId)>) -> TestifyResponse {
         let Survey { ident, told, largest_id, regions } = survey;
         // The numbers of the states are the same.
         let state = told.unwrap_or_default().state as i32;
+        // U11: the bans outlive the coordinator's disk.
+        let banned = disks.into_iter().filter(|(_, disk)| *disk == InstanceId::BANNED);
+        let banned = banned.map(|(store, disk)| metapb::Store { id: store.0, instance: disk.0, ..Default::default() });
         TestifyResponse {
             cluster_id: ident.cluster.0,
             store: Some(metapb::Store {
@@ -59,7 +63,7 @@ impl SurveyService {
             bounds: told.map(|told| told.bounds.into()),
             largest_id,
             regions: regions.iter().map(metapb::Region::from).collect(),
-            others: self.addresses.all(),
+            others: self.addresses.all().into_iter().chain(banned).collect(),
         }
     }
 }
@@ -75,11 +79,11 @@ impl Witness for SurveyService {
         let engines = self.engines.clone();
         let read = move || {
             let _turn = turn;
-            store::survey(&engines)
+            Ok::<_, StoreError>((store::survey(&engines)?, engines.log.instances()?))
         };
         let survey = tokio::task::spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
-        let survey = survey.map_err(|error| Status::internal(error.to_string()))?;
+        let (survey, disks) = survey.map_err(|error| Status::internal(error.to_string()))?;
         let survey = survey.ok_or_else(|| Status::failed_precondition("no store was made here yet"))?;
-        Ok(Response::new(self.response(survey)))
+        Ok(Response::new(self.response(survey, disks)))
     }
 }

@@ -99,6 +99,7 @@ pub(super) fn status(error: &CoordinatorError) -> Status {
         | E::SafePointAhead { .. }
         | E::Placement(PlacementError::SplitKeys { .. }) => Status::invalid_argument(message),
         E::StoreTombstone { .. }
+        | E::StoreBanned { .. }
         | E::DuplicateAddress { .. }
         | E::IncompatibleVersion { .. }
         | E::InstanceMismatch { .. }

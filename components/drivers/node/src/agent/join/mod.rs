@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use engine::{StoreIdent, fail_point};
-use proto::metapb;
+use proto::metapb::{self, NodeState};
 use proto::pdpb::ErrorType;
 use slog::{Logger, info, warn};
 use types::{ClusterId, ClusterKind, InstanceId, RegionDescriptor, StoreId};
@@ -307,7 +307,10 @@ impl Join {
     fn store(&self) -> metapb::Store {
         let decided = self.records.bootstrapped.map(|ident| ident.kind).filter(|kind| *kind != ClusterKind::Open);
         let kind = decided.or(self.api).unwrap_or(ClusterKind::Open).to_string();
-        metapb::Store { id: self.ident.store.0, kind, instance: self.ident.instance.0, ..self.description.clone() }
+        let (id, instance) = (self.ident.store.0, self.ident.instance.0);
+        // U11: a coordinator that has lost the record of a member must not take the member for a new store.
+        let state = if self.records.member().is_some() { NodeState::Serving } else { NodeState::Preparing };
+        metapb::Store { id, kind, instance, node_state: state.into(), ..self.description.clone() }
     }
 
     fn check_api(&self, kind: ClusterKind) -> Result<(), JoinError> {

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use proto::metapb;
+use proto::metapb::{self, NodeState};
 use slog::{Logger, error, info, warn};
+use store::StoreHandle;
 use types::Instant;
 
 use crate::agent::call::{Call, CallErrorKind, Caller, Outcome};
@@ -24,8 +25,9 @@ pub(super) fn call(store: metapb::Store) -> Call {
 /// Tries to register a running store until the coordinator takes it. The store serves meanwhile, also when it is refused: the
 /// refusal may come from another cluster.
 pub(in crate::agent) struct Registration {
+    /// Has the id 0 while the description is not known.
     store: metapb::Store,
-    /// `None` during an attempt, and after the last one.
+    /// `None` while no further attempt is planned.
     next_attempt: Option<Instant>,
     last_refusal: String,
 }
@@ -38,6 +40,21 @@ impl Registration {
         }
         let next_attempt = unregistered.is_some().then_some(now);
         Self { store: unregistered.unwrap_or_default(), next_attempt, last_refusal: String::new() }
+    }
+
+    pub(in crate::agent) fn describe(&mut self, description: metapb::Store, store: &StoreHandle) {
+        if self.store.id == 0 {
+            let (id, instance) = (store.ident().store.0, store.ident().instance.0);
+            let kind = store.kind().to_string();
+            self.store = metapb::Store { id, instance, kind, node_state: NodeState::Serving.into(), ..description };
+        }
+    }
+
+    /// The store has reached a new leader. A recovered coordinator may lack its labels and its version (U7).
+    pub(in crate::agent) fn renew(&mut self, now: Instant, store: &StoreHandle) {
+        if self.store.id != 0 && store.has_recovered_coordinator() {
+            self.next_attempt = Some(now);
+        }
     }
 
     pub(in crate::agent) fn deadline(&self) -> Option<Instant> {
