@@ -58,6 +58,8 @@ kinds! {
     AwaitsCopies = "awaits-copies",
     /// Keys can be neither read nor written.
     NoQuorum = "no-quorum",
+    /// A store leads regions whose keys a recovery has given to other regions.
+    SecondOwner = "second-owner",
     /// Replicas wait for a recovery to go on.
     RecoveryUnfinished = "recovery-unfinished",
     /// Regions have waited for a merge for long, and do not serve.
