@@ -63,6 +63,7 @@ impl Simulation {
     /// Gives a store that has just opened its agent.
     pub(crate) fn start_agent(&mut self, at: usize, unregistered: Option<metapb::Store>) -> Result<(), Wrong> {
         let config = self.shape.agent_config(self.nodes[at].time.unix_ms(self.now) / 1000);
+        let description = self.description(at);
         let Some(running) = self.nodes[at].running_mut() else { return Ok(()) };
         let cell = &running.life.cell;
         let around = Surroundings {
@@ -73,7 +74,7 @@ impl Simulation {
             server_metrics: Arc::new(ServerMetrics::new(&Registry::new(), cell.store)),
             logger: observe::discard_logger(),
         };
-        let agent = Agent::new(cell.now(), config, around, unregistered);
+        let agent = Agent::new(cell.now(), config, around, unregistered).with_description(description);
         if let Some(transactions) = &mut self.transactions {
             let layer = transactions.layer(&running.life);
             running.server = Some(layer.serve(&running.stepper.handle(), &running.life, Some(agent.kinds())));

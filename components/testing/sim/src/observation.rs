@@ -62,6 +62,8 @@ impl DiskContent {
 pub enum RecoveryEvent {
     /// It is lost for good, although it may run again.
     GivenUp,
+    /// It returns after the recovery, and reaches the other failed stores.
+    Returned,
     /// It has told a driver that these stores are banned (U3).
     Banned(Vec<StoreId>),
     /// It has told a driver of all its replicas (U5).

@@ -205,7 +205,7 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
     } else {
         is_static.then(|| Growth::draw(&mut shape, settings.topic, &mut Dice::fork(seed, "growth", 0))).flatten()
     };
-    let shape = if is_disaster { shape.with_disaster() } else { shape };
+    let shape = if is_disaster { shape.with_disaster(is_static) } else { shape };
     let mut simulation = Simulation::new(seed, shape, faults, Some(workload), Box::new(NoGuests), settings.verbose);
     simulation.moves = Moves::new(Dice::fork(seed, "moves", 0), settings.topic);
     if is_static {

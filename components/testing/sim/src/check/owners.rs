@@ -19,6 +19,8 @@ pub struct Owners {
     taken: Cordons,
     /// Each survivor with each store that it has banned.
     bans: BTreeSet<(StoreId, StoreId)>,
+    /// The failed stores that reach each other.
+    returned: BTreeSet<StoreId>,
 }
 
 impl Owners {
@@ -39,8 +41,9 @@ impl Owners {
         sign: &str,
         ledger: &Ledger,
     ) -> Result<(), Violation> {
-        // No recovery can stop a failed store that is a quorum by itself.
-        let is_alone = ledger.is_given_up(store) && keeps_majority(region, &|other| other != store);
+        // Failed stores that are a quorum by themselves serve until they hear of their bans. `disaster` bounds that time.
+        let is_absent = |other| other != store && !self.returned.contains(&other);
+        let is_alone = ledger.is_given_up(store) && keeps_majority(region, &is_absent);
         ensure(NAME, is_alone || !self.taken.cover(region), || {
             format!("region {}: store {store} {sign}, and a successor has keys of {}", region.id, region.range)
         })
@@ -65,6 +68,10 @@ impl Checker for Owners {
             }
             Event::Recovery(RecoveryEvent::Banned(stores)) => {
                 self.bans.extend(stores.iter().map(|banned| (store, *banned)));
+                Ok(())
+            }
+            Event::Recovery(RecoveryEvent::Returned) => {
+                self.returned.insert(store);
                 Ok(())
             }
             Event::Received { message, .. } => {

@@ -1,14 +1,17 @@
-//! The profile `disaster`: most stores are lost for good, and a person recovers the cluster while the faults go on (U1 to U10).
+//! The profile `disaster`: most stores are lost for good, and a person recovers the cluster while the faults go on (U1 to U11).
 //!
 //! Invariants:
 //! - Nothing here plans an event or draws a number in a run of another profile.
-//! - A failed store may come back. It then reaches the survivors, but no client and no other failed store: no recovery can stop
-//!   stores that keep their own quorum.
+//! - During the recovery a failed store may come back. It then reaches the survivors, but no client and no other failed store: no
+//!   recovery can stop stores that keep their own quorum. After the recovery they return together, and reach all others.
 //! - This module makes things happen. `check::salvage` and `check::owners` judge them.
 //!
-//! Reading order: this file, `person` (the runs of the driver), `wire` (the driver's requests).
+//! Reading order: this file, `newcomers` (before the loss), `person` (the runs of the driver), `wire` (the driver's requests),
+//! `returns` (after the recovery).
 
+mod newcomers;
 mod person;
+mod returns;
 mod wire;
 
 use std::collections::BTreeSet;
@@ -16,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::hosted::Roster;
-use types::{RegionDescriptor, StoreId};
+use types::{Instant, RegionDescriptor, StoreId};
 
 pub(crate) use self::person::Person;
 pub(crate) use self::wire::Letter;
@@ -35,14 +38,18 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// In one step of so many, a failed store comes back or goes off again, or one more store fails.
 const RETURNS_ONE_IN: u64 = 15;
 const FAILS_ONE_IN: u64 = 25;
-/// How long a failed store runs after the recovery.
-const LAST_RETURN: Duration = Duration::from_secs(3);
 
 /// The stores that fail in a run, and the person who recovers the cluster.
 pub(crate) struct Disaster {
     dice: Dice,
-    /// The stores that are lost for good. The person names all of them.
+    /// The stores that are lost for good, and that the person names.
     failed: BTreeSet<StoreId>,
+    /// The lost newcomers that the person has forgotten.
+    unnamed: BTreeSet<StoreId>,
+    /// Whether the failed stores have removed a survivor. They stay off until the recovery has ended, or the survivor would hear of that.
+    has_removed_survivor: bool,
+    /// Since when the failed stores are back together.
+    returned_at: Option<Instant>,
     /// Whether one more store fails during the recovery.
     strikes_again: bool,
     pub(crate) person: Person,
@@ -51,14 +58,28 @@ pub(crate) struct Disaster {
 impl Disaster {
     pub(crate) fn new(mut dice: Dice) -> Self {
         let person = Person::new(Dice::fork(dice.number(), "person", 0));
-        Self { failed: BTreeSet::new(), strikes_again: dice.one_in(3), person, dice }
+        Self {
+            failed: BTreeSet::new(),
+            unnamed: BTreeSet::new(),
+            has_removed_survivor: false,
+            returned_at: None,
+            strikes_again: dice.one_in(3),
+            person,
+            dice,
+        }
+    }
+
+    /// A driver misses a store. If the store is lost, the person names it from now on.
+    fn name(&mut self, store: StoreId) {
+        self.failed.extend(self.unnamed.take(&store));
     }
 }
 
 impl Shape {
-    /// The same cluster with a spare machine for each store that may fail, and no newcomer.
-    pub(crate) fn with_disaster(mut self) -> Self {
-        (self.machines, self.has_newcomer) = (2 * self.stores - 1, false);
+    /// The same cluster with a spare machine for each store that may fail. Servers get their newcomers just before the loss.
+    pub(crate) fn with_disaster(mut self, is_embedded: bool) -> Self {
+        self.machines = 2 * self.stores - 1 + if is_embedded { 0 } else { newcomers::MOST };
+        self.has_newcomer = false;
         self
     }
 }
@@ -88,14 +109,12 @@ impl Simulation {
         self.moves.are_over = true;
         self.heal();
         self.await_recovery()?;
-        let failed = self.pick_failed();
-        if self.disaster().dice.one_in(2) && self.is_banned_everywhere(failed) {
-            self.switch(failed, true);
-            self.pass(LAST_RETURN)?;
-            self.switch(failed, false);
+        if self.disaster().dice.one_in(3) {
+            self.return_together()?;
         }
         self.excuse_transactions();
-        self.replace_failed()
+        self.replace_failed()?;
+        if self.disaster().dice.one_in(4) { Ok(()) } else { self.return_together() }
     }
 
     /// From now on the person takes steps.
@@ -119,6 +138,9 @@ impl Simulation {
         let mut survivors: Vec<usize> = (0..stores).collect();
         let count = if dice.one_in(4) { 2 } else { stores / 2 + 1 };
         let doomed: Vec<usize> = (0..count).map(|_| survivors.remove(dice.place(survivors.len()))).collect();
+        if self.static_cluster.is_none() && self.disaster().dice.one_in(2) {
+            return self.strike_with_newcomers(&survivors, &doomed);
+        }
         for node in survivors {
             let dice = &mut self.disaster().dice;
             let lasts = if dice.one_in(2) { dice.millis(5, 200) } else { dice.millis(200, 3000) };
@@ -162,7 +184,8 @@ impl Simulation {
     }
 
     fn pick_failed(&mut self) -> usize {
-        let failed = self.failed_nodes();
+        let mut failed = self.failed_nodes();
+        failed.retain(|at| self.may_return(*at));
         *self.disaster().dice.pick(&failed)
     }
 
@@ -170,23 +193,22 @@ impl Simulation {
         (0..self.shape.machines).filter(|at| self.nodes[*at].is_expected()).collect()
     }
 
-    fn is_banned_everywhere(&self, failed: usize) -> bool {
-        let bans = |at: usize| self.nodes[at].running().map(|running| running.stepper.handle().banned());
-        self.survivors().into_iter().all(|at| bans(at).is_some_and(|bans| bans.contains(&self.nodes[failed].store)))
-    }
-
     /// Whether no packet passes between two endpoints, because one of them is a failed store.
     pub(crate) fn is_severed(&self, from: Endpoint, to: Endpoint) -> bool {
         let has_failed = |end: Endpoint| self.nodes.get(end.0).is_some_and(|node| node.loss == Some(Loss::Failed));
         let is_outside = |end| has_failed(end) || end == self.clients_endpoint();
-        self.disaster.is_some() && from != to && is_outside(from) && is_outside(to)
+        let Some(disaster) = self.disaster.as_ref().filter(|_| from != to && is_outside(from) && is_outside(to)) else {
+            return false;
+        };
+        let has_client = [from, to].contains(&self.clients_endpoint());
+        disaster.returned_at.is_none_or(|at| has_client && self.now < at + returns::FIRST_MEETING)
     }
 
     /// One step of the person, and the mishaps of a recovery.
     pub(crate) fn recover(&mut self) -> Result<(), Wrong> {
         self.plan(INTERVAL, Happening::Recover);
         if !self.faults.are_over && self.disaster().person.has_sent_ban() {
-            if self.disaster().dice.one_in(RETURNS_ONE_IN) {
+            if self.disaster().dice.one_in(RETURNS_ONE_IN) && !self.disaster().has_removed_survivor {
                 let at = self.pick_failed();
                 self.switch(at, self.nodes[at].is_away);
             }
@@ -224,7 +246,7 @@ impl Simulation {
     /// A spare machine takes the place of each failed store.
     fn replace_failed(&mut self) -> Result<(), Wrong> {
         self.hosting.seeds = self.survivors().into_iter().map(|at| self.nodes[at].address.clone()).collect();
-        for _ in self.failed_nodes() {
+        for _ in self.failed_nodes().into_iter().filter(|at| *at < self.shape.stores).collect::<Vec<_>>() {
             self.buy(Duration::ZERO);
             // A static cluster takes one new member at a time.
             if self.static_cluster.as_ref().is_some_and(|cluster| !cluster.is_hosted()) {

@@ -133,7 +133,10 @@ impl Simulation {
             Err(RecoverError::Usage(cause)) => return Err(format!("recovery: a right command is refused: {cause}")),
             Err(error) => {
                 let is_alive = matches!(error, RecoverError::Alive(_));
-                person.last_error = Some(error);
+                person.last_error = Some(error.clone());
+                if let RecoverError::Survivor { store, .. } = error {
+                    self.disaster().name(store);
+                }
                 if is_alive {
                     self.switch_failed_off();
                 }

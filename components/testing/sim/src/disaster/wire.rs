@@ -197,7 +197,8 @@ impl Simulation {
         let Some(kind) = request.kind.as_ref().filter(|kind| !matches!(kind, Kind::Survey(_))) else { return Ok(()) };
         self.recorder.tell(request.store_id, "is asked", format!("{kind:?}"));
         if is_dry {
-            return Err(format!("recovery: a dry run sends {kind:?}"));
+            let only_reads = matches!(kind, Kind::ReadRecords(_));
+            return if only_reads { Ok(()) } else { Err(format!("recovery: a dry run sends {kind:?}")) };
         }
         let (is_disturbed, person) = (!self.faults.are_over, self.person());
         person.post.lock().has_sent_ban |= matches!(kind, Kind::Ban(_));

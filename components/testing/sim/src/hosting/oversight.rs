@@ -12,6 +12,11 @@ use crate::simulation::{Happening, Simulation, Wrong};
 const VOTERS: usize = 3;
 
 impl Simulation {
+    /// A store is removed as lost, with its voters.
+    pub(crate) fn excuse_burial(&mut self, store: StoreId) {
+        self.hosting.buried.insert(store);
+    }
+
     /// Comes as often as the single coordinator's tick. A hosted coordinator ticks by itself.
     pub(crate) fn oversee(&mut self) -> Result<(), Wrong> {
         self.plan(TICK, Happening::Oversee);

@@ -8,6 +8,7 @@ use types::Term;
 use super::WayIn;
 use crate::cell::Outgoing;
 use crate::coordinator_node::ToCoordinator;
+use crate::node::{Loss, Node};
 use crate::simulation::{Due, Simulation, Wrong};
 use crate::wire::{Cargo, Endpoint, Packet};
 
@@ -37,7 +38,9 @@ impl Simulation {
         if let Some(entrance) = self.hosting.entrance.or((!is_hosted).then_some(home)) {
             return Endpoint(entrance);
         }
-        let listeners: Vec<usize> = (0..=home).filter(|at| self.nodes[*at].running().is_some()).collect();
+        // A lost coordinator that returns gives old timestamps, until its store hears of its ban.
+        let listens = |node: &Node| node.running().is_some() && node.loss != Some(Loss::Failed);
+        let listeners: Vec<usize> = (0..=home).filter(|at| listens(&self.nodes[*at])).collect();
         Endpoint(listeners.get(self.hosting.dice.place(listeners.len().max(1))).copied().unwrap_or(home))
     }
 

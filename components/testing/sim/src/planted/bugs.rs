@@ -1,7 +1,7 @@
 // The one list of planted bugs. `mod.rs` makes a `Hunt` of each entry, and `tests/planted.rs` makes a test.
 //
 // test's name: the name in `planted!`, the rule that the bug breaks or the report of another project that had it,
-//     the profile [about a topic] [with an api] [in a scene],
+//     the profile [about a topic] [with an api] [by a way in] [in a scene],
 //     what goes wrong,
 //     the checkers that may find the bug, each with a part of its message;
 
@@ -559,6 +559,12 @@ bugs! {
     a_ban_that_is_forgotten: "ban-forgotten", "U3, U4", Calm in a_failed_store_returns,
         "A restart forgets bans and cordons.",
         &[("owners", "which it has banned")];
+    a_lost_newcomer_that_is_admitted: "unknown-store-admitted", "U11", Disaster by Init,
+        "A lost store that no survivor knew returns, and is taken for a member.",
+        &[("owners", "has returned, and still runs")];
+    an_old_roster_that_is_merged: "old-roster-merged", "U11", Disaster by Init,
+        "A store that joins after a recovery has no bans, and merges the roster of a failed store.",
+        &[("owners", "lacks the member")];
     a_promise_that_is_not_awaited: "no-wait-for-promise", "U3", Calm in a_failed_store_has_a_lease,
         "A successor starts while the lease of a failed store still rests on a survivor.",
         &[("owners", "holds a lease")];
