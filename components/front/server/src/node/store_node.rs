@@ -280,7 +280,7 @@ async fn start(
         server_metrics: Arc::clone(&metrics),
         logger: logger.clone(),
     };
-    let agent = Agent::new(clock.now(), agent_config, around, unregistered);
+    let agent = Agent::new(clock.now(), agent_config, around, unregistered).with_description(description);
     let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
 
     let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
