@@ -196,9 +196,9 @@ fn lock_key(
             value: None,
         };
         changes.add(|changes| {
-changes.put_lock(row, &lock);
-Ok(())
-})?;
+            changes.put_lock(row, &lock);
+            Ok(())
+        })?;
     }
     Ok(Found { present, newer: newer.map(|newer| newer.commit_ts) })
 }
