@@ -8,8 +8,9 @@ use types::{Instant, RequestError, Responder, Timestamp, planted};
 use crate::client::Client;
 use crate::cluster::Cluster;
 
-/// How far a timestamp may lie ahead of the estimate. pd-server moves its clock only every 50 ms, and its answers take time.
-const SLACK: Duration = Duration::from_millis(100);
+/// How far a timestamp may lie ahead of the estimate, because the oracle's answers take time. A client that uses the slack delays the
+/// commits of other clients by so much.
+const SLACK: Duration = Duration::from_millis(10);
 /// A request waits at most so long for the oracle to reach its timestamp.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
 
@@ -117,7 +118,7 @@ impl Gate {
             if ahead > MAX_AHEAD {
                 return Err(Refusal::Future { timestamp, ahead });
             }
-            let again = host.now() + ahead.max(SLACK / 10);
+            let again = host.now() + ahead.max(SLACK);
             host.executor().sleep_until(again.min(deadline)).await;
             if again >= deadline {
                 return Err(busy("the cluster's time has not reached the request's timestamp"));

@@ -50,14 +50,20 @@ fn a_caller_does_not_join_a_question_that_has_left() {
 }
 
 #[test]
-fn a_given_timestamp_passes_the_gate_without_a_question() {
+fn given_timestamps_cost_the_gate_few_questions() {
     let mut world = World::new(&[]);
     let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
     assert!(gate.admits(&read_at(Timestamp::MAX)) && !gate.admits(&read_at(Timestamp(1))));
+    let mut asked = 0;
     for _ in 0..700 {
         world.pass(Duration::from_millis(37));
-        assert!(gate.admits(&read_at(world.run(client.timestamp()).unwrap())));
+        let read = read_at(now(&mut world));
+        asked += usize::from(!gate.admits(&read));
+        assert_eq!(world.run(gate.admit(&read, client.host().now() + SECOND / 100)), Ok(()));
     }
+    // This oracle's clock moves in steps, so the estimate may be behind until a question has come just after a step.
+    assert!(asked < 35, "{asked}");
+    assert!(!gate.admits(&read_at(now(&mut world).plus(Duration::from_millis(70)))));
 }
 
 #[test]
@@ -78,7 +84,7 @@ fn a_stale_read_gets_no_slack() {
     let mut world = World::new(&[]);
     world.pass(SECOND);
     let (client, gate) = (world.client.clone(), world.tasks.gate().clone());
-    let soon = world.run(client.timestamp()).unwrap().plus(Duration::from_millis(80));
+    let soon = world.run(client.timestamp()).unwrap().plus(Duration::from_millis(5));
     let context = Some(Context { stale_read: true, ..Default::default() });
     let stale = GetRequest { context, version: soon.get(), ..Default::default() }.into();
     assert!(gate.admits(&read_at(soon)) && !gate.admits(&stale));
@@ -99,10 +105,9 @@ fn now(world: &mut World) -> Timestamp {
     world.run(client.timestamp()).unwrap()
 }
 
-/// Serves a request as a server does, when the gate passes it at once. `write` is the time that the region takes.
+/// Serves a request as a server does, after an estimate that is ahead has let it pass. `write` is the time that the region takes.
 fn enter(world: &World, request: impl Into<Request>, write: Duration) -> Reply<Answer> {
     let (request, host) = (request.into(), world.client.host().clone());
-    assert!(world.tasks.gate().admits(&request));
     let (sender, answer) = oneshot::channel();
     let responder = Responder::new(|result| drop(sender.send(result)));
     let responder = world.tasks.gate().hold(&request, host.now() + SECOND, responder);

@@ -11,8 +11,6 @@ use super::stage::{MOMENT, Played, Stage, require};
 use crate::faults::Fault;
 
 const AN_HOUR_BACK: Fault = Fault::WallJump { by_ms: -3_600_000 };
-/// The gate passes a timestamp that lies so far ahead.
-const WITHIN_SLACK: Duration = Duration::from_millis(80);
 
 /// The answer to a client's question is late. Another client commits, and then the first one begins a second transaction.
 pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
@@ -27,20 +25,19 @@ pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
     stage.wait(second).map(drop)
 }
 
-/// The oracle's time stands still for a second.
-fn stop_the_oracle(stage: &mut Stage<'_>) -> Played {
+/// The oracle's time falls a second behind the stores' estimates, so the gate passes a read from the future.
+fn read_ahead_of_a_slow_oracle(stage: &mut Stage<'_>) -> Played {
     stage.simulation.carry_out(AN_HOUR_BACK)?;
-    let (home, now) = (stage.simulation.home(), stage.simulation.now);
-    stage.simulation.nodes[home].time.stop(now, Duration::from_secs(1));
-    Ok(())
+    stage.pass(Duration::from_secs(2))?;
+    let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_millis(500));
+    stage.send(get("b", ahead.get())).map(drop)
 }
 
 /// A read has moved a commit ahead of the oracle. A blind write of the same key follows in two phases.
 pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
     stage.open()?;
-    stop_the_oracle(stage)?;
+    read_ahead_of_a_slow_oracle(stage)?;
     let (first, second) = (stage.timestamp()?, stage.timestamp()?);
-    stage.send(get("b", Timestamp(second).plus(WITHIN_SLACK).get()))?;
     let moved = stage.start(one_phase("a", first))?;
     stage.send(blind(prewrite("a", second)))?;
     let commit_ts = stage.timestamp()?;
@@ -50,20 +47,19 @@ pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
     stage.wait(moved).map(drop)
 }
 
-/// A client reads a little ahead, and then five seconds ahead. Each time another one commits, and reads.
+/// A client reads five seconds ahead, and then within the gate's estimate. Each time another one commits, and reads.
 pub(super) fn a_read_lies_ahead(stage: &mut Stage<'_>) -> Played {
     stage.open()?;
-    for ahead in [WITHIN_SLACK, Duration::from_secs(5)] {
-        let ahead = Timestamp(stage.timestamp()?).plus(ahead);
-        let began = stage.simulation.now;
-        stage.post_to_leader(get("b", ahead.get()).into())?;
-        stage.pass(WITHIN_SLACK / 8)?;
-        stage.write_now("a")?;
-        let took = stage.simulation.now.since(began);
-        require(took < Duration::from_secs(1), "a commit must not wait for a read far ahead", took)?;
-        stage.read_now("a")?;
-    }
-    Ok(())
+    let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_secs(5));
+    let began = stage.simulation.now;
+    stage.start(get("b", ahead.get()))?;
+    stage.write_now("a")?;
+    let took = stage.simulation.now.since(began);
+    require(took < Duration::from_secs(1), "a commit must not wait for a read far ahead", took)?;
+    stage.read_now("a")?;
+    read_ahead_of_a_slow_oracle(stage)?;
+    stage.write_now("a")?;
+    stage.read_now("a")
 }
 
 /// The oracle's clock is set back an hour, and a client dies with a lock.

@@ -190,7 +190,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    pub(super) fn post_to_leader(&mut self, request: Request) -> Played<Sent> {
+    fn post_to_leader(&mut self, request: Request) -> Played<Sent> {
         let key: Bytes = first_key(&request);
         let (node, _) = self.leader(&key)?;
         self.post(node, request, BOUND)
