@@ -87,7 +87,9 @@ fn what_is_proposed_in_one_round_leaves_in_messages_of_bounded_size() {
 
 #[test]
 fn a_refusal_behind_the_answer_to_a_heartbeat_gets_an_append_that_the_follower_takes() {
-    let mut cluster = one_away();
+    let mut cluster = Cluster::new(RegionConfig::default(), &[1, 2, 3], &[]);
+    cluster.elect(1);
+    cluster.cut.insert((1, 3));
     let write = |cluster: &mut Cluster, key| {
         let write = cluster.proposal(cluster.header(), key);
         cluster.round(1, vec![write]);
