@@ -57,8 +57,10 @@ use output::{Output, Side, table, tell_decision};
 /// [`CtlError`].
 pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     let runtime = match args.command {
-        // These commands block on pipes, and a task must renew their barrier meanwhile (K9).
-        CtlCommand::Bulk(_) => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?,
+        // An export blocks on its pipe, and a task must renew its barrier meanwhile (K9).
+        CtlCommand::Bulk(backup::BulkCommand::Export { .. }) => {
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?
+        }
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
     };
     let security = args.security.open()?;

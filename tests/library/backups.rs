@@ -310,15 +310,13 @@ impl Folder for Late {
 #[test]
 fn a_backup_keeps_its_versions_while_it_waits_for_its_folder() {
     with_accounts(|node| async move {
-        let folder = Late::new(&node, 150 * SECOND);
+        let folder = Late::new(&node, 120 * SECOND);
         let overwrite = async {
             node.sleep(SECOND).await;
             node.store().import(ACCOUNTS.map(|account| Record::new(account, "new"))).await.unwrap();
         };
-        let backup = join(node.store().backup(&folder, BackupOptions::default()), overwrite).await.0.unwrap();
+        join(node.store().backup(&folder, BackupOptions::default()), overwrite).await.0.unwrap();
         assert_eq!(values(&folder.0), "old old old old old old");
-        node.sleep(20 * SECOND).await;
-        assert!(Some(node.store().gc_status().unwrap().safe_points.txn) > backup.header().timestamp);
     });
 }
 

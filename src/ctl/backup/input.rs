@@ -13,8 +13,8 @@ use types::limits::MAX_ENTRY_BYTES;
 use super::args::ImportArgs;
 use super::{BUFFER_BYTES, STANDARD_STREAM, failed};
 
-/// The bytes of a raft entry beside the key and the value of one large raw pair.
-const ENTRY_OVERHEAD_BYTES: u64 = 54;
+/// The least bytes of a raft entry beside a long key and a large value.
+const ENTRY_OVERHEAD_BYTES: u64 = 53;
 
 /// An input that is checked as far as it allows: a regular file to its end, and a pipe to its first record.
 pub struct Input<'a> {

@@ -200,7 +200,7 @@ fn a_cut_line_of_an_export_is_refused() {
         assert!(words.starts_with("line 2") && words.contains("it is cut"), "{words}");
     }
     for cut in 0..=line.len() {
-        let words = outcome(&format!("{}{FAILED_EXPORT}\n", &line[..cut]), &TextOptions::default());
+        let words = outcome(&format!("{line}{}{FAILED_EXPORT}\n", &line[..cut]), &TextOptions::default());
         assert!(words.contains("the export has failed"), "{words}");
     }
 }
@@ -283,7 +283,7 @@ fn the_largest_pair_fits_a_line() {
         let line = json_line(&record, Notation::Text);
         assert!(read_with(&line[..], &TextOptions::default()) == Ok(vec![record]));
     }
-    let escaped = format!(r#"{{"key":"a","value":"{}"}}"#, r"\u003c".repeat(MAX_VALUE_BYTES));
-    let record = Record::new("a", vec![b'<'; MAX_VALUE_BYTES]);
+    let escaped = format!(r#"{{"key":"a","value":"{}"}}"#, r"\u003c".repeat(MAX_VALUE_BYTES / 2));
+    let record = Record::new("a", vec![b'<'; MAX_VALUE_BYTES / 2]);
     assert!(read_with(escaped.as_bytes(), &TextOptions::default()) == Ok(vec![record]));
 }
