@@ -1,6 +1,7 @@
 //! Clusters that begin, move to other addresses and lose a disk, with no command beyond those of the manual.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 use testkit::ports::free_address;
@@ -28,6 +29,12 @@ async fn waits_for(server: &Process, words: &str) {
         if body.contains(words) { Ok(()) } else { Err(body) }
     })
     .await;
+}
+
+async fn refuses(server: &mut Process, flags: &[&str], words: &str) {
+    server.start_once_with(flags);
+    let ended = server.end().await;
+    assert!(!ended.status.success() && ended.log.contains(words), "{}", ended.log);
 }
 
 #[test]
@@ -106,7 +113,8 @@ async fn lose_a_disk(cluster: &mut Cluster) {
     cluster.lead_coordinator(0).await;
     let old = cluster.store_id(0).await;
     cluster.stores[0].kill();
-    fs::remove_dir_all(&cluster.stores[0].data_dir).unwrap();
+    let mut lost = Process::new("lost", "server", cluster.stores[0].data_dir.parent().unwrap());
+    fs::rename(&cluster.stores[0].data_dir, &lost.data_dir).unwrap();
     cluster.stores[0].start();
     // The empty seed must not found a second cluster.
     let (_, said) = cluster.start_ctl(&cluster.endpoints()[..1], &["init", "--json"]).end();
@@ -115,6 +123,7 @@ async fn lose_a_disk(cluster: &mut Cluster) {
     assert!(cluster.store_id(0).await > old, "a new disk is a new store (C8)");
     let remove = ["store", "remove", &old.to_string(), "--lost", "--yes"];
     until("the old store is given up", async || cluster.ctl(&remove)).await;
+    refuses(&mut lost, &["--join", &cluster.endpoints().join(",")], "RY-SERVER-014").await;
     cluster.healthy().await;
 }
 
@@ -128,11 +137,6 @@ fn a_single_server_is_a_cluster_until_it_grows() {
         let ctl = |words: &[&str]| match program::run(&[&["ctl", "--pd", &seed], words].concat(), "") {
             (Some(0), said) => Ok(said),
             (_, said) => Err(said),
-        };
-        let refuses = async |server: &mut Process, flags: &[&str], words: &str| {
-            server.start_once_with(flags);
-            let ended = server.end().await;
-            assert!(!ended.status.success() && ended.log.contains(words), "{}", ended.log);
         };
         first.start_once_with(&["--single"]);
         first.ready().await;
@@ -161,5 +165,26 @@ fn a_single_server_is_a_cluster_until_it_grows() {
         first.kill();
         refuses(&mut first, &["--single"], "start with --join instead").await;
         [first, second].iter().for_each(Process::assert_no_panic);
+    });
+}
+
+#[test]
+fn seeds_of_two_clusters_and_a_copied_directory_are_refused() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let [mut first, mut second, mut third, mut copy] = ["first", "second", "third", "copy"]
+            .map(|name| Process::new(name, "server", dir.path()).setting("COORDINATOR__INITIAL_REGIONS", "1"));
+        for server in [&mut first, &mut second] {
+            server.start_once_with(&["--single"]);
+            server.ready().await;
+        }
+        third.start_once_with(&["--join", &format!("{},{}", first.address, second.address)]);
+        waits_for(&third, "RY-HOSTED-009").await;
+
+        first.pause();
+        assert!(Command::new("cp").arg("-r").args([&first.data_dir, &copy.data_dir]).status().unwrap().success());
+        first.resume();
+        refuses(&mut copy, &["--single"], "RY-HOSTED-012").await;
+        first.ready().await;
     });
 }

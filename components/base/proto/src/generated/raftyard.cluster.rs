@@ -126,6 +126,12 @@ pub struct Meet {
     /// In the answer of an empty store.
     #[prost(message, optional, tag = "8")]
     pub empty: ::core::option::Option<Empty>,
+    /// Its seeds, sorted (C14). An earlier release tells none.
+    #[prost(string, repeated, tag = "9")]
+    pub seeds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long its process has run (C15). An earlier release does not tell that.
+    #[prost(uint64, optional, tag = "10")]
+    pub uptime_us: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leader {
@@ -148,6 +154,19 @@ pub struct Empty {
     pub seeds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "3")]
     pub is_founding: bool,
+    /// The kind that its settings ask for. An earlier release tells none.
+    #[prost(string, tag = "4")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub caller: ::core::option::Option<Caller>,
+}
+/// A member with other seeds that has lately called an empty store as its seed (C14).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Caller {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
 }
 /// The address cache of a cluster (C7). Stores keep it on disk in this form: docs/format.md.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -20,7 +20,7 @@ use super::wire::Destination;
 use crate::Coordinator;
 
 /// How far a store's clock may differ from the cluster's clock.
-const MAX_OFFSET_MS: u64 = 5000;
+pub(super) const MAX_OFFSET_MS: u64 = 5000;
 /// The time between two readings of the voters' clocks.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The first and the longest pause while no quorum answers.

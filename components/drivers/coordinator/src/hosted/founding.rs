@@ -5,14 +5,17 @@
 
 use engine::StoreIdent;
 use futures::future::join_all;
+use proto::cluster::Empty;
 use slog::{error, info};
 use store::Engines;
 use types::{ClusterKind, InstanceId, planted};
 
+use super::clock::MAX_OFFSET_MS;
 use super::decision::Decision;
 use super::error::HostedError;
 use super::knowledge::{Knowledge, Stage};
 use super::meeting::{call, tell};
+use super::seeds;
 use super::shared::Shared;
 use super::wire::Destination;
 use crate::config::CoordinatorConfig;
@@ -49,10 +52,10 @@ pub(super) async fn found(shared: &Shared, founding: Founding) -> Result<StoreId
 
     let asks_first = asks_seeds && planted!("asks-before-marking");
     if asks_first {
-        ask_seeds(shared).await?;
+        ask_seeds(shared, kind).await?;
     }
     shared.change(|state| check_empty(&state.known, own).map(|()| state.known.stage = Stage::Asking))?;
-    let agreed = if asks_seeds && !asks_first { ask_seeds(shared).await } else { Ok(()) };
+    let agreed = if asks_seeds && !asks_first { ask_seeds(shared, kind).await } else { Ok(()) };
     shared.change(|state| {
         // A member may have met this store meanwhile.
         state.known.stage = Stage::Empty;
@@ -88,34 +91,66 @@ fn check_empty(known: &Knowledge, address: &str) -> Result<(), HostedError> {
 }
 
 /// Of several refusals, a cluster that exists comes first, and then a mistake that a person must mend.
-async fn ask_seeds(shared: &Shared) -> Result<(), HostedError> {
+async fn ask_seeds(shared: &Shared, kind: ClusterKind) -> Result<(), HostedError> {
     let answers = join_all(shared.around.seeds.iter().map(|seed| ask_seed(shared, seed))).await;
+    let others = answers.iter().filter_map(|answer| match answer {
+        Ok(Seed::Other { address, kind }) => Some((address, *kind)),
+        _ => None,
+    });
+    let checks =
+        [check_kinds([(&shared.around.address, kind)].into_iter().chain(others)), seeds::check_callers(shared)];
     let refusals = answers.iter().filter_map(|answer| answer.clone().err());
+    let refusals = refusals.chain(checks.into_iter().filter_map(Result::err));
     match refusals.min_by_key(|refusal| (!matches!(refusal, HostedError::InCluster { .. }), refusal.is_retryable())) {
         Some(refusal) => Err(refusal),
-        None if answers.contains(&Ok(true)) => Ok(()),
+        None if answers.contains(&Ok(Seed::Founder)) => Ok(()),
         None => Err(HostedError::NoSeed { seeds: shared.seed_list().join(",") }),
     }
 }
 
-/// Whether a seed that agrees is the founder itself.
-async fn ask_seed(shared: &Shared, seed: &Destination) -> Result<bool, HostedError> {
+/// A seed that agrees.
+#[derive(Clone, PartialEq, Eq)]
+enum Seed {
+    Founder,
+    Other { address: String, kind: ClusterKind },
+}
+
+async fn ask_seed(shared: &Shared, seed: &Destination) -> Result<Seed, HostedError> {
     let address = seed.address.clone();
     if address == shared.around.address {
-        return Ok(true);
+        return Ok(Seed::Founder);
     }
-    let meet = match call(shared, seed, tell(shared, None)).await {
+    let own = tell(shared, None);
+    let meet = match call(shared, seed, own.clone()).await {
         Ok(meet) => meet,
         Err(cause) => return Err(HostedError::SeedSilent { address, cause }),
     };
-    let seeds = shared.seed_list();
+    // The seed has read its clock at some moment during the call.
+    let nearest_ms = meet.unix_ms.max(own.unix_ms).min(shared.around.machine.wall_clock.unix_ms());
+    let ahead_ms = meet.unix_ms.wrapping_sub(nearest_ms).cast_signed();
     match meet.empty {
         None => Err(HostedError::InCluster { cluster: meet.cluster_id.into(), address }),
-        Some(empty) if empty.process == shared.process => Ok(true),
-        Some(empty) if empty.seeds != seeds => {
-            Err(HostedError::OtherSeeds { address, theirs: empty.seeds.join(","), own: seeds.join(",") })
+        Some(empty) if empty.process == shared.process => Ok(Seed::Founder),
+        Some(empty) if empty.seeds != own.seeds => {
+            Err(HostedError::OtherSeeds { address, theirs: empty.seeds.join(","), own: own.seeds.join(",") })
+        }
+        Some(Empty { caller: Some(caller), .. }) => Err(seeds::called(address, caller)),
+        // At first the founder is the only voter, so no quorum corrects its clock (C13).
+        Some(_) if ahead_ms.unsigned_abs() > MAX_OFFSET_MS => {
+            Err(HostedError::OtherClock { address, ahead_ms, founder: shared.around.address.clone() })
         }
         Some(empty) if empty.is_founding => Err(HostedError::Founding { address }),
-        Some(_) => Ok(false),
+        Some(empty) => {
+            Ok(Seed::Other { address, kind: ClusterKind::from_name(&empty.kind).unwrap_or(ClusterKind::Open) })
+        }
     }
+}
+
+/// The first seed that asks for a kind decides an open cluster (T21), so the seeds must agree with each other too.
+fn check_kinds<'a>(seeds: impl Iterator<Item = (&'a String, ClusterKind)>) -> Result<(), HostedError> {
+    let mut decided = seeds.filter(|(_, kind)| *kind != ClusterKind::Open);
+    let Some((address, kind)) = decided.next() else { return Ok(()) };
+    decided.find(|(_, other)| *other != kind).map_or(Ok(()), |(other_address, other)| {
+        Err(HostedError::OtherKinds { address: address.clone(), kind, other_address: other_address.clone(), other })
+    })
 }

@@ -53,6 +53,8 @@ pub(super) struct Knowledge {
     pub(super) searches: bool,
     /// The store's own addresses. The start number is 0 until this process has written the entry into the roster.
     own: Entry,
+    /// Another address that the store's entry has had, until it is checked (C15).
+    pub(super) other_address: Option<String>,
     /// With its digest.
     roster: Option<(Arc<Roster>, u32)>,
     /// The leader with the highest term.
@@ -66,7 +68,17 @@ pub(super) struct Knowledge {
 impl Knowledge {
     pub(super) fn new(stage: Stage, address: String, status_address: String) -> Self {
         let own = Entry { address, status_address, ..Entry::default() };
-        Self { stage, has_founded: false, searches: false, own, roster: None, newest: None, former: None, leads: None }
+        Self {
+            stage,
+            has_founded: false,
+            searches: false,
+            own,
+            other_address: None,
+            roster: None,
+            newest: None,
+            former: None,
+            leads: None,
+        }
     }
 
     pub(super) fn ident(&self) -> Option<StoreIdent> {
@@ -140,6 +152,9 @@ impl Knowledge {
     fn write_own_entry(&mut self, roster: &mut Roster) {
         let Some(ident) = self.ident().filter(|_| self.is_in(roster)) else { return };
         let entry = roster.stores.get_mut(&ident.store).expect("the roster names the store");
+        if entry.address != self.own.address && !entry.address.is_empty() {
+            self.other_address = Some(entry.address.clone());
+        }
         if *entry != self.own || self.own.start == 0 {
             (self.own.instance, self.own.start) = (ident.instance, entry.start.saturating_add(1));
             *entry = self.own.clone();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use layer::BoxFuture;
 use proto::cluster::refusal::Code;
-use proto::cluster::{Answer, Empty, Meet, Question, answer, question};
+use proto::cluster::{Answer, Meet, Question, answer, question};
 use slog::{debug, info};
 use types::backoff::Backoff;
 use types::{Instant, StoreId, planted};
@@ -43,12 +43,14 @@ pub(super) fn tell(shared: &Shared, other: Option<&Meet>) -> Meet {
     let (mut meet, roster, stage) =
         shared.read(|state| (state.known.tell(), state.known.roster().cloned(), state.known.stage.clone()));
     meet.unix_ms = shared.around.machine.wall_clock.unix_ms();
+    meet.seeds = shared.seed_list();
+    meet.uptime_us = Some(shared.uptime_us());
     if other.is_some_and(|other| other.digest != meet.digest && [0, meet.cluster_id].contains(&other.cluster_id)) {
         meet.roster = roster.map(|roster| roster.to_message());
     }
     if meet.cluster_id == 0 {
         let is_founding = !matches!(stage, Stage::Empty);
-        meet.empty = Some(Empty { process: shared.process, seeds: shared.seed_list(), is_founding });
+        meet.empty = Some(super::seeds::describe(shared, is_founding));
     }
     meet
 }

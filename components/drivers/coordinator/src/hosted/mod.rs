@@ -6,16 +6,19 @@
 //! [joins](Hosted::join); open the store with the [observer](Hosted::observer); [attach](Hosted::attach) it.
 //!
 //! Invariants:
-//! - Without a roster, a store sends nothing and writes nothing, unless it is told to found, to adopt or to search.
+//! - Without a roster, a store sends nothing and writes nothing, unless it is told to found, to join, to adopt or to search.
 //! - **C7.** A meeting needs no coordinator, and waits for no disk.
 //! - **C8.** A store enters a roster only from the coordinator's records. Afterwards only the store itself changes its addresses.
 //! - **C13.** A coordinator gets the cluster's clock only from a quorum of the voters.
+//! - **C14.** An empty store takes a roster only from a member with the same seeds.
 //! - A store founds or joins, never both. Of the stores with the same seeds, at most one founds.
 //!
-//! Reading order: `roster`, `wire`, `knowledge`, `shared`, `meeting`, `asking`, `clock`, `leading`, `decision`, `founding`, `tasks`.
+//! Reading order: `roster`, `wire`, `knowledge`, `shared`, `meeting`, `seeds`, `copies`, `asking`, `clock`, `leading`, `decision`,
+//! `founding`, `tasks`.
 
 mod asking;
 mod clock;
+mod copies;
 mod decision;
 mod error;
 mod founding;
@@ -23,6 +26,7 @@ mod knowledge;
 mod leading;
 mod meeting;
 mod roster;
+mod seeds;
 mod shared;
 mod tasks;
 mod wire;
@@ -103,7 +107,10 @@ impl Hosted {
     pub fn answer(&self, question: Question) -> Reply<Answer> {
         let cluster = self.0.read(|state| state.known.cluster()).unwrap_or_default();
         let answer = match question.kind {
-            Some(question::Kind::Meet(meet)) => meeting::answer(&self.0, meet),
+            Some(question::Kind::Meet(mut meet)) => {
+                seeds::screen(&self.0, &mut meet);
+                meeting::answer(&self.0, meet)
+            }
             // The store compares the clusters itself, because a driver begins without an id.
             Some(question::Kind::Recovery(request)) => return self.answer_recovery(request),
             _ if question.cluster_id != cluster.0 => {
@@ -135,6 +142,30 @@ impl Hosted {
     /// Ends when this process has founded a cluster.
     pub fn founded(&self) -> BoxFuture<'static, StoreIdent> {
         self.until(|state| state.known.ident().filter(|_| state.known.has_founded))
+    }
+
+    /// Checks that no member with other seeds calls this empty store (C14).
+    ///
+    /// # Errors
+    /// [`HostedError::SeedOfOther`].
+    pub fn check_callers(&self) -> Result<(), HostedError> {
+        seeds::check_callers(&self.0)
+    }
+
+    /// Asks the seeds of an empty store whether one of them knows another cluster than the one that the store has found (C14).
+    pub fn check_cluster(&self, found: ClusterId) -> BoxFuture<'static, Result<(), HostedError>> {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move { seeds::check_cluster(&shared, found).await })
+    }
+
+    /// Checks that the store does not still run at its former address (C15). Takes at most 2 s, and no time without a new address.
+    pub fn check_original(&self) -> BoxFuture<'static, Result<(), HostedError>> {
+        self.until(|state| state.original.clone())
+    }
+
+    /// Ends when an earlier process is found that runs as this store. This process must then end (C15).
+    pub fn next_copy(&self) -> BoxFuture<'static, HostedError> {
+        self.until(|state| state.original.clone()?.err())
     }
 
     /// Says that the store is about to join a cluster, so that it founds none. False if it founds or has founded one.
@@ -253,7 +284,7 @@ impl Hosted {
         })
     }
 
-    /// The roster. An empty seed has one too, in memory, after a member has met it.
+    /// The roster. An empty seed has one too, in memory, after a member with the same seeds has met it.
     pub fn roster(&self) -> Option<Arc<Roster>> {
         self.0.read(|state| state.known.roster().cloned())
     }

@@ -7,9 +7,11 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use layer::{BoxFuture, Executor};
 use parking_lot::Mutex;
+use proto::cluster::Caller;
 use store::{StoreHandle, WeakStoreHandle};
-use types::StoreId;
+use types::{Instant, StoreId};
 
+use super::error::HostedError;
 use super::knowledge::Knowledge;
 use super::wire::{Destination, Wire};
 use crate::config::CoordinatorConfig;
@@ -52,6 +54,10 @@ pub(super) struct State {
     pub(super) must_hand_over: bool,
     /// While the store leads: the voters whose clocks differ, once a quorum has told its clocks (C13).
     pub(super) clocks_off_ms: Option<BTreeMap<StoreId, i64>>,
+    /// The last member with other seeds that has called this empty store, and when the store forgets it (C14).
+    pub(super) caller: Option<(Caller, Instant)>,
+    /// Whether no earlier process runs as this store; `None` until the first check has ended (C15).
+    pub(super) original: Option<Result<(), HostedError>>,
     waiting: Vec<oneshot::Sender<()>>,
 }
 
@@ -59,6 +65,7 @@ pub(super) struct Shared {
     pub(super) around: Surroundings,
     /// Tells this process from all others.
     pub(super) process: u64,
+    started: Instant,
     /// Never held across a call into the store, the coordinator or the wire.
     state: Mutex<State>,
 }
@@ -72,9 +79,11 @@ impl Shared {
             coordinator: None,
             must_hand_over: false,
             clocks_off_ms: None,
+            caller: None,
+            original: None,
             waiting: Vec::new(),
         };
-        Self { process: around.executor.seed(), around, state: Mutex::new(state) }
+        Self { process: around.executor.seed(), started: around.executor.now(), around, state: Mutex::new(state) }
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
@@ -122,6 +131,10 @@ impl Shared {
         &self.around.machine.logger
     }
 
+    pub(super) fn uptime_us(&self) -> u64 {
+        self.executor().now().since(self.started).as_micros() as u64
+    }
+
     pub(super) fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         self.executor().sleep_until(self.executor().now() + time)
     }
@@ -133,7 +146,7 @@ impl Shared {
         result.await.ok()
     }
 
-    /// The seeds' addresses, as founders compare them.
+    /// The seeds' addresses, as stores compare them.
     pub(super) fn seed_list(&self) -> Vec<String> {
         let mut seeds: Vec<String> = self.around.seeds.iter().map(|seed| seed.address.clone()).collect();
         seeds.sort();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::join4;
+use futures::future::{join, join4};
 use layer::BoxFuture;
 use slog::{error, warn};
 use store::{RegionView, StoreError, StoreHandle, StoreObserver};
@@ -15,6 +15,7 @@ use super::leading::lead;
 use super::meeting::keep_in_touch;
 use super::roster::{Entry, Roster};
 use super::shared::Shared;
+use super::copies;
 use crate::record::Record;
 use crate::{Coordinator, HandOver, Hosting, SystemJournal};
 
@@ -24,7 +25,14 @@ const READ_PAUSE: Duration = Duration::from_millis(100);
 /// Runs until the executor drops it.
 pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        join4(keep_in_touch(&shared), complete_roster(&shared), keep_on_disk(&shared), host(&shared)).await;
+        let shared = &shared;
+        let meetings = async {
+            // A copy must not spread its address (C15).
+            shared.until(&|state| state.original.clone()?.ok()).await;
+            keep_in_touch(shared).await;
+        };
+        let meetings = join(copies::watch(shared), meetings);
+        join4(meetings, complete_roster(shared), keep_on_disk(shared), host(shared)).await;
     })
 }
 

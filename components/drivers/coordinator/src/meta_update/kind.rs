@@ -34,8 +34,11 @@ impl MetaUpdate<'_> {
         if kind.fits(wish) {
             return Ok(kind);
         }
+        // A release without transactions tells no kind, which counts as raw.
+        let or_upgrade = if wish == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
         let reason = format!(
-            "store {store} is of kind {wish}: start a new store without storage.api, from a release that has transactions"
+            "store {store} asks for kind {wish}, and a cluster keeps its kind for life: start the store without --api \
+             (storage.api){or_upgrade}"
         );
         Err(CoordinatorError::WrongKind { kind, reason })
     }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coordinator::Admission;
 use coordinator::hosted::{Destination, Hosted, Surroundings, Wire};
+use coordinator::{Admission, CoordinatorConfig};
 use engine::memory::MemDisk;
 use futures::FutureExt;
 use layer::{BoxFuture, Executor, Reply};
@@ -18,7 +18,7 @@ use region::RegionMessage;
 use runtime::clock::{Clock, ManualClock, WallClock};
 use store::{Engines, Outbox, Stepper, Store, StoreConfig};
 use types::seed::Rng;
-use types::{ClusterId, Instant, RequestError};
+use types::{ClusterId, ClusterKind, Instant, RequestError};
 
 /// The true time of day at the beginning.
 pub const BEGIN_MS: u64 = 1_700_000_000_000;
@@ -112,6 +112,8 @@ pub struct Bench {
     pub processes: BTreeMap<u64, Process>,
     /// How far the clocks of later processes are ahead.
     pub ahead_ms: BTreeMap<u64, u64>,
+    /// The kinds that the settings of later processes ask for. The default is raw.
+    pub kinds: BTreeMap<u64, ClusterKind>,
 }
 
 impl Bench {
@@ -125,7 +127,13 @@ impl Bench {
             messages: Mutex::default(),
             questions: Mutex::default(),
         };
-        Self { world: Arc::new(world), disks: BTreeMap::new(), processes: BTreeMap::new(), ahead_ms: BTreeMap::new() }
+        Self {
+            world: Arc::new(world),
+            disks: BTreeMap::new(),
+            processes: BTreeMap::new(),
+            ahead_ms: BTreeMap::new(),
+            kinds: BTreeMap::new(),
+        }
     }
 
     /// Starts a process on a disk, which is empty the first time. The store is not open yet.
@@ -143,7 +151,7 @@ impl Bench {
                 metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),
                 logger: observe::discard_logger(),
             },
-            config: coordinator::CoordinatorConfig::new(ClusterId(100 + disk)),
+            config: CoordinatorConfig { kind: self.kind(disk), ..CoordinatorConfig::new(ClusterId(100 + disk)) },
             seeds: seeds.iter().copied().map(Destination::at).collect(),
             address: address.to_owned(),
             status_address: String::new(),
@@ -185,6 +193,10 @@ impl Bench {
         assert!(store.and_then(|store| store.upgrade()).is_none(), "{:?} keeps its store open", hosted.ident());
         self.disks[&disk].crash(&mut self.world.chance.lock().unwrap());
         address
+    }
+
+    pub fn kind(&self, disk: u64) -> ClusterKind {
+        self.kinds.get(&disk).copied().unwrap_or_default()
     }
 
     pub fn hosted(&self, disk: u64) -> &Hosted {

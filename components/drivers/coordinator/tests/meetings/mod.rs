@@ -1,6 +1,7 @@
 //! Stores found a cluster, find each other and their leader, and agree on a clock.
 
 mod bench;
+mod identity;
 
 use coordinator::first_records::{Member, for_members};
 use coordinator::hosted::{Decision, Founding, HostedError, Leader};
@@ -23,10 +24,22 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 impl Bench {
     fn with_seeds(seed: u64) -> Self {
         let mut bench = Self::new(seed);
-        for (disk, address) in (1..).zip(SEEDS) {
-            bench.start(disk, address, &SEEDS);
-        }
+        bench.start_seeds(1, &SEEDS);
         bench
+    }
+
+    /// Starts a server at each seed, on the disks from `first` on.
+    fn start_seeds(&mut self, first: u64, seeds: &[&str]) {
+        for (disk, address) in (first..).zip(seeds) {
+            self.start(disk, address, seeds);
+        }
+    }
+
+    #[track_caller]
+    fn assert_empty(&self) {
+        for process in self.processes.values() {
+            assert_eq!((store::bootstrapped(&process.engines).unwrap(), process.hosted.roster()), (None, None));
+        }
     }
 
     fn init(&self, disk: u64) -> BoxFuture<'static, Result<StoreIdent, HostedError>> {
@@ -36,7 +49,7 @@ impl Bench {
             instance: InstanceId(disk),
             store: StoreDescription { address: process.address.clone(), ..description(0) },
             replicas: 3,
-            kind: ClusterKind::Raw,
+            kind: self.kind(disk),
             asks_seeds: true,
         })
     }
@@ -126,6 +139,39 @@ fn a_founder_needs_all_its_seeds_empty_and_with_its_list() {
 }
 
 #[test]
+fn seeds_that_ask_for_different_kinds_found_nothing() {
+    const TXN: ClusterKind = ClusterKind::TXN;
+    use ClusterKind::{Open, Raw};
+    for (kinds, agree) in [([Raw, TXN, TXN], false), ([Open, Raw, TXN], false), ([Open, TXN, Open], true)] {
+        let mut bench = Bench::new(1);
+        bench.kinds.extend((1..).zip(kinds));
+        bench.start_seeds(1, &SEEDS);
+        match bench.found(1) {
+            Ok(_) => assert!(agree, "{kinds:?}"),
+            Err(HostedError::OtherKinds { kind: Raw, other: TXN, .. }) if !agree => bench.assert_empty(),
+            Err(error) => panic!("{kinds:?}: {error}"),
+        }
+    }
+}
+
+#[test]
+fn seeds_whose_clocks_differ_found_nothing() {
+    for (wrong, ahead_ms, words) in [(1, YEAR_MS, Some("behind")), (2, 6000, Some("ahead of")), (2, 5000, None)] {
+        let mut bench = Bench::new(1);
+        bench.ahead_ms.insert(wrong, ahead_ms);
+        bench.start_seeds(1, &SEEDS);
+        match (bench.found(1), words) {
+            (Ok(_), None) => {}
+            (Err(error @ HostedError::OtherClock { .. }), Some(words)) => {
+                assert!(error.to_string().contains(words) && !error.is_retryable(), "{error}");
+                bench.assert_empty();
+            }
+            (outcome, _) => panic!("clock {wrong} is {ahead_ms} ms ahead: {outcome:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_founder_finds_itself_under_another_name_and_stays_a_member() {
     let mut bench = Bench::new(1);
     let hosted = bench.start(1, "own:1", &["alias:1"]);
@@ -147,9 +193,7 @@ fn seeds_that_lose_their_disks_found_no_second_cluster() {
     for disk in 1..=4 {
         bench.kill(disk);
     }
-    for (disk, address) in (5..).zip(SEEDS) {
-        bench.start(disk, address, &SEEDS);
-    }
+    bench.start_seeds(5, &SEEDS);
     assert!(matches!(bench.start(4, "old:4", &SEEDS).check_single(), Err(HostedError::NotAlone { .. })));
     bench.pass(2);
     assert!(matches!(bench.found(5), Err(HostedError::InCluster { cluster: CLUSTER, .. })));

@@ -8,7 +8,7 @@ use coordinator::{CoordinatorError, RecoveryError};
 use engine::EngineError;
 use net::SecurityError;
 use store::StoreError;
-use types::{ClusterKind, ErrorCode};
+use types::{ClusterKind, ErrorCode, StoreId};
 
 use super::intent::IntentError;
 use super::role::RoleError;
@@ -116,6 +116,14 @@ pub enum NodeError {
         /// The cluster's kind.
         kind: ClusterKind,
     },
+    /// The store was drained or given up before this start.
+    #[error(
+        "store {store} was removed from its cluster, and never serves again: a new store needs an empty data directory"
+    )]
+    Removed {
+        /// The store.
+        store: StoreId,
+    },
     /// A server ended by itself.
     #[error("the server on {address} ended: {cause}")]
     Server {
@@ -149,6 +157,7 @@ impl NodeError {
             Self::DataDir { .. } => ErrorCode("RY-SERVER-011"),
             Self::OtherKind { .. } => ErrorCode("RY-SERVER-012"),
             Self::HostedAlready { .. } => ErrorCode("RY-SERVER-013"),
+            Self::Removed { .. } => ErrorCode("RY-SERVER-014"),
         }
     }
 }

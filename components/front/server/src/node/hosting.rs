@@ -53,7 +53,7 @@ impl Hosting {
     /// Opens it on the current runtime. A store that founds at its start has its ident afterwards.
     ///
     /// # Errors
-    /// When the roster cannot be read, or the data directory does not fit `--single`.
+    /// When the roster cannot be read, the store runs already, or the data directory does not fit `--single`.
     pub(super) async fn open(parts: Parts<'_>) -> Result<Self, NodeError> {
         let Parts { config, engines, description, clock, security, guard, watch, logger } = parts;
         let (server, runtime, registry) = (&config.server, Handle::current(), Registry::new());
@@ -81,6 +81,7 @@ impl Hosting {
         };
         let intent = intent::read(&server.data_dir)?;
         let hosted = Hosted::new(around, engines, intent)?;
+        hosted.check_original().await?;
         let store = store_description(description.clone());
         let founder = Founder { hosted: hosted.clone(), engines: engines.clone(), store, kind, replicas };
         if server.single {

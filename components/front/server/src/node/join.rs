@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::admin::{Cluster, STATUS_TIMEOUT};
 use client::{PdClient, PdConfig, PdError};
-use coordinator::hosted::Hosted;
+use coordinator::hosted::{Hosted, HostedError};
 use node::agent::{Answer, Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
 use overview::hosting::Mode;
 use proto::metapb;
@@ -13,7 +13,7 @@ use runtime::clock::entropy_seed;
 use slog::{Logger, warn};
 use store::Engines;
 use tokio::time::sleep;
-use types::ClusterKind;
+use types::{ClusterId, ClusterKind};
 
 use super::calls::call;
 use super::error::NodeError;
@@ -53,7 +53,7 @@ impl Joiner<'_> {
             if let Some(ident) = records.member() {
                 break (records, PdClient::of_cluster(self.config.clone(), ident.cluster, logger.clone()));
             }
-            if let Some(pd) = self.find_cluster().await? {
+            if let Some(pd) = self.find_cluster(&records).await? {
                 break (records, pd);
             }
         };
@@ -90,18 +90,20 @@ impl Joiner<'_> {
 
     /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There is no limit of
     /// time, because a cluster's first stores may be started before its coordinator, or long before `init`.
-    async fn find_cluster(&self) -> Result<Option<PdClient>, PdError> {
-        // A member that has met this seed names its leader, which may be none of this store's seeds.
+    async fn find_cluster(&self, records: &JoinRecords) -> Result<Option<PdClient>, PdError> {
+        // A member with the same seeds that has met this store names its leader, which may be none of this store's seeds.
         let leader = self.hosted.leader();
         let mut config = self.config.clone();
         config.endpoints.splice(..0, leader.iter().map(|leader| leader.address.clone()));
         let search = async {
             match PdClient::connect(config, self.logger.clone()).await {
-                Ok(pd) if self.hosted.join(pd.cluster_id()) => return Ok(Some(pd)),
-                // The store founds a cluster just now.
-                Ok(_) => {}
+                Ok(pd) => match self.choose(pd.cluster_id(), records).await {
+                    Ok(true) => return Ok(Some(pd)),
+                    chosen => self.show(chosen.err()),
+                },
                 Err(error) if error.is_retryable() => {
                     warn!(self.logger, "waiting for the coordinator, or for `raftyard ctl init`"; "reason" => %error);
+                    self.show(self.hosted.check_callers().err());
                 }
                 Err(error) => return Err(error),
             }
@@ -113,6 +115,22 @@ impl Joiner<'_> {
             _ = self.hosted.next_leader(leader) => Ok(None),
             found = search => found,
         }
+    }
+
+    /// Decides to join a cluster. False if the store founds a cluster just now.
+    async fn choose(&self, cluster: ClusterId, records: &JoinRecords) -> Result<bool, HostedError> {
+        // `Join` refuses each other cluster than that of an intent.
+        if records.intent.is_none() {
+            self.hosted.check_cluster(cluster).await?;
+        }
+        Ok(self.hosted.join(cluster))
+    }
+
+    /// Says in the log and at `/readyz` what keeps the store out of a cluster.
+    fn show(&self, obstacle: Option<HostedError>) {
+        let Some(obstacle) = obstacle else { return self.starting.wait_for(LOOKS) };
+        warn!(self.logger, "the store joins no cluster"; "code" => %obstacle.code(), "reason" => %obstacle);
+        self.starting.wait_for(format!("the store joins no cluster: {obstacle} ({})", obstacle.code()));
     }
 }
 

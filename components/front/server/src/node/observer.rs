@@ -11,6 +11,8 @@ use store::{RegionView, StoreError, StoreObserver};
 use tokio::sync::watch;
 use types::RegionId;
 
+use super::error::NodeError;
+
 /// Passes the events of a store on.
 pub(super) struct NodeObserver {
     inbox: Inbox,
@@ -28,6 +30,12 @@ impl NodeObserver {
     ) -> (Self, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
         (Self { inbox, hosted, failure, logger }, failed)
+    }
+
+    /// Waits for an error, and has the process end with it.
+    pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
+        let error = error.await;
+        self.failure.send_replace(Some(format!("{error} ({})", error.code())));
     }
 
     /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without that work.

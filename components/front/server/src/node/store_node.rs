@@ -34,7 +34,7 @@ use super::runtime::NodeRuntime;
 use super::serving::{Serving, Started};
 use super::survey::SurveyService;
 use super::transactions::Attachment;
-use super::{check, early_port, engines, unix_seconds};
+use super::{check, early_port, engines, standing, unix_seconds};
 use crate::config::{Config, RaftstoreConfig};
 use crate::http::Guard;
 use crate::kv::{Forwarder, TikvService};
@@ -204,8 +204,10 @@ async fn start(
     let data_dir = &server.data_dir;
     let joiner =
         Joiner { data_dir, engines: &engines, hosted: &hosted, config: pd_config, starting: &starting, logger };
-    let (pd, Membership { ident, unregistered }) = joiner.join(description, api).await?;
+    let (pd, membership) = joiner.join(description, api).await?;
     drop(early);
+    let objection = standing::objection(&hosted, &pd, &membership);
+    let Membership { ident, unregistered } = membership;
 
     // The store adds its id to its own lines.
     let store_logger = logger.clone();
@@ -325,6 +327,7 @@ async fn start(
     );
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
+    runtime.spawn(Arc::clone(&observer).fail_with(objection));
     runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
     info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
     Ok((
