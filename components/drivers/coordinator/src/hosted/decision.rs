@@ -2,21 +2,24 @@
 
 use std::time::Duration;
 
+use engine::meta::{self, ApplyState};
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use layer::Executor;
 use proto::cluster::refusal::Code;
 use proto::cluster::{self, Answer, Meet, Question, answer, question};
 use slog::{Logger, warn};
+use store::StoreHandle;
 use types::backoff::Backoff;
-use types::{Records, RegionDescriptor, StoreId, Term};
+use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term, planted};
 
 use super::error::HostedError;
 use super::knowledge::Leader;
 use super::meeting::tell;
 use super::roster::{Entry, Roster};
-use super::shared::Shared;
-use super::wire::{Destination, Wire, ask_for_meet, refusal};
+use super::shared::{Shared, State};
+use super::wire::{Destination, Wire, ask_for_meet, refusal, unless};
 use crate::error::CoordinatorError;
 use crate::first_records::FirstRecords;
 
@@ -24,6 +27,8 @@ use crate::first_records::FirstRecords;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest pause between two deliveries to a voter.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+/// How long a voter waits for a leader before it passes its decision on, and between two tries.
+const PASS_PAUSE: Duration = Duration::from_secs(1);
 
 /// The system region at its birth, with its records. The caller has made it durable.
 #[derive(Clone, Debug)]
@@ -50,6 +55,10 @@ impl Decision {
     pub fn to_message(&self) -> cluster::Decision {
         let records = self.records.iter().cloned().map(|(key, value)| cluster::Record { key, value }).collect();
         cluster::Decision { system: Some((&self.roster.system).into()), records }
+    }
+
+    fn question(&self) -> Question {
+        Question { cluster_id: self.roster.cluster.0, kind: Some(question::Kind::Decision(self.to_message())) }
     }
 }
 
@@ -91,8 +100,7 @@ async fn deliver_to(
     let (to, cluster) = (Destination::in_roster(&decision.roster, voter), decision.roster.cluster);
     let (mut pauses, mut last_cause) = (Backoff::new(PAUSES.0, PAUSES.1, executor.seed()), String::new());
     loop {
-        let question = Question { cluster_id: cluster.0, kind: Some(question::Kind::Decision(decision.to_message())) };
-        match ask_for_meet(wire.ask(&to, question), executor, TIMEOUT).await {
+        match ask_for_meet(wire.ask(&to, decision.question()), executor, TIMEOUT).await {
             Ok(Meet { leader: Some(leader), roster: Some(roster), .. }) if !leader.is_doubted => {
                 if let Some(roster) = Roster::from_message(roster).ok().filter(|roster| roster.cluster == cluster) {
                     let Destination { address, .. } = Destination::in_roster(&roster, leader.store_id.into());
@@ -121,5 +129,47 @@ pub(super) async fn take(shared: &Shared, decision: Decision) -> Answer {
         Some(Ok(())) => Answer { kind: Some(answer::Kind::Meet(tell(shared, Some(&Meet::default())))) },
         Some(Err(error)) => refusal(Code::Invalid, error),
         None => refusal(Code::Busy, "the store stops"),
+    }
+}
+
+/// A first voter without a leader gives its decision to the other first voters. The first sender may be lost, or may know only
+/// their old addresses. Never ends.
+pub(super) async fn pass_on(shared: &Shared) {
+    let lacks_first_leader = |State { known, store, .. }: &State| {
+        let (id, roster) = known.id().zip(known.roster())?;
+        let is_first_voter = roster.system.epoch == RegionEpoch::INITIAL && roster.voters().any(|voter| voter == id);
+        (is_first_voter && roster.voters().count() > 1 && store.is_some() && known.leader().is_none()).then_some(id)
+    };
+    loop {
+        let id = shared.until(&lacks_first_leader).await;
+        let pass = async {
+            shared.sleep(PASS_PAUSE).await;
+            let store = shared.store()?;
+            let decision = shared.job(move || stored(&store)).await??;
+            let others = decision.roster.voters().filter(|voter| *voter != id && !planted!("decision-not-passed-on"));
+            Some(join_all(others.map(|voter| pass_to(shared, voter, &decision))).await)
+        };
+        unless(shared.until(&|state| state.known.leader()), pass).await;
+    }
+}
+
+/// The store's peer is the decision until it applies an entry. By then a majority of the voters has elected a leader.
+fn stored(store: &StoreHandle) -> Option<Decision> {
+    let region = store.system_region()?.descriptor.id;
+    let snapshot = store.engines().state.snapshot();
+    let born = meta::read_region(&*snapshot, region).ok()?.filter(|state| state.apply_state == ApplyState::BORN)?;
+    Decision::new(born.descriptor, meta::read_records(&*snapshot, region).ok()?).ok()
+}
+
+/// Each try takes the voter's newest address.
+async fn pass_to(shared: &Shared, voter: StoreId, decision: &Decision) {
+    loop {
+        let roster = shared.until(&|state| state.known.roster().cloned()).await;
+        let reply = shared.around.wire.ask(&Destination::in_roster(&roster, voter), decision.question());
+        // Another store may have the voter's former address.
+        if ask_for_meet(reply, shared.executor(), TIMEOUT).await.is_ok_and(|meet| meet.store_id == voter.0) {
+            return;
+        }
+        shared.sleep(PASS_PAUSE).await;
     }
 }

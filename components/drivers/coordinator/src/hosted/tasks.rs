@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::{join, join4};
+use futures::future::{join, join5};
 use layer::BoxFuture;
 use slog::{error, warn};
 use store::{RegionView, StoreError, StoreHandle, StoreObserver};
@@ -15,7 +15,7 @@ use super::leading::lead;
 use super::meeting::keep_in_touch;
 use super::roster::{Entry, Roster};
 use super::shared::Shared;
-use super::copies;
+use super::{copies, decision};
 use crate::record::Record;
 use crate::{Coordinator, HandOver, Hosting, SystemJournal};
 
@@ -32,7 +32,7 @@ pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
             keep_in_touch(shared).await;
         };
         let meetings = join(copies::watch(shared), meetings);
-        join4(meetings, complete_roster(shared), keep_on_disk(shared), host(shared)).await;
+        join5(meetings, complete_roster(shared), keep_on_disk(shared), host(shared), decision::pass_on(shared)).await;
     })
 }
 

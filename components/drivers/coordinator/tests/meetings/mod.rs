@@ -172,6 +172,23 @@ fn seeds_whose_clocks_differ_found_nothing() {
 }
 
 #[test]
+fn a_voter_passes_its_decision_on_after_a_restart() {
+    let mut bench = Bench::new(1);
+    let decision = Some(question::Kind::Decision(bench.before_decision().to_message()));
+    bench.finish(bench.hosted(3).answer(Question { cluster_id: CLUSTER.0, kind: decision })).unwrap();
+    let seeds = ["old:2", "old:3", "new:3"];
+    // The second voter takes the address of the first one, and a store without a voter takes that of the second one.
+    let addresses = ["old:3", "old:1", "new:3", "old:2"];
+    (1..=4).for_each(|disk| drop(bench.kill(disk)));
+    for (disk, address) in (1..).zip(addresses) {
+        bench.start(disk, address, &seeds);
+        bench.open(disk);
+    }
+    bench.leader(10);
+    assert!(bench.timestamp_ms() >= BEGIN_MS);
+}
+
+#[test]
 fn a_founder_finds_itself_under_another_name_and_stays_a_member() {
     let mut bench = Bench::new(1);
     let hosted = bench.start(1, "own:1", &["alias:1"]);
