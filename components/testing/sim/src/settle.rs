@@ -135,7 +135,8 @@ impl Simulation {
             };
             peers.insert(store, found);
         }
-        let open = self.open_recovery().or_else(|| self.open_replacement()).or_else(|| self.open_directive());
+        let open = self.open_recovery().or_else(|| self.missing_coordinator());
+        let open = open.or_else(|| self.open_replacement()).or_else(|| self.open_directive());
         let open = open.or_else(|| self.what_is_amiss(&peers));
         Ok(open.or_else(|| self.open_hosting()).or_else(|| self.strangers()).or_else(|| self.open_operator()))
     }

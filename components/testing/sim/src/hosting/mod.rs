@@ -6,9 +6,11 @@
 //! - A store's id is the number of its machine. So a new disk at an old address is another machine.
 //!
 //! Reading order: `ways` (init and move-in), `process` (the tasks of a process), `wire` (addresses and questions), `routing` (the
-//! way of agents and clients to the leader), `faults`, and `oversight` (what must hold of the system region).
+//! way of agents and clients to the leader), `faults`, `outsiders` (empty servers of another cluster), and `oversight` (what must
+//! hold of the system region).
 
 mod faults;
+mod outsiders;
 mod oversight;
 mod process;
 mod routing;
@@ -23,6 +25,7 @@ use store::RegionView;
 use types::{RegionDescriptor, RegionId, StoreId, Term};
 
 pub(crate) use self::faults::HostingFault;
+use self::outsiders::Outsiders;
 pub(crate) use self::process::Tasks;
 pub(crate) use self::routing::stream_of;
 pub use self::ways::WayIn;
@@ -42,6 +45,7 @@ pub(crate) struct Hosting {
     pub(crate) seeds: Vec<String>,
     /// Addresses at which a store of another cluster answers.
     strangers: BTreeSet<String>,
+    outsiders: Outsiders,
     /// The node that all clients ask. Otherwise each question goes to any store.
     pub(crate) entrance: Option<usize>,
     /// The stores with the label `exclusive=coordinator`.
@@ -66,6 +70,7 @@ impl Hosting {
             leader: None,
             seeds: Vec::new(),
             strangers: BTreeSet::new(),
+            outsiders: Outsiders::new(seed),
             entrance: None,
             exclusive: BTreeSet::new(),
             wrong_clock: dice.place(stores),

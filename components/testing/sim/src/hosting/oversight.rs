@@ -5,6 +5,7 @@ use placement::{Step, TICK};
 use types::{PeerRole, StoreId};
 
 use super::WayIn;
+use crate::node::Node;
 use crate::observation::Event;
 use crate::simulation::{Happening, Simulation, Wrong};
 
@@ -15,6 +16,7 @@ impl Simulation {
     /// Comes as often as the single coordinator's tick. A hosted coordinator ticks by itself.
     pub(crate) fn oversee(&mut self) -> Result<(), Wrong> {
         self.plan(TICK, Happening::Oversee);
+        self.hosting.outsiders.check()?;
         if self.hosting.way == WayIn::MoveIn {
             self.move_in()?;
         }
@@ -37,6 +39,13 @@ impl Simulation {
             self.recorder.observe(store, Event::Buried);
         }
         self.look_at_coordinator()
+    }
+
+    /// Says so if the stores should host the coordinator, and none of them leads it. All repairs wait for that.
+    pub(crate) fn missing_coordinator(&self) -> Option<String> {
+        let mut running = self.nodes.iter().filter_map(Node::running);
+        let is_led = self.hosting.region.is_some_and(|region| running.any(|running| running.leads(region)));
+        (self.hosting.is_on() && !is_led).then(|| "no store leads the coordinator".to_owned())
     }
 
     /// What is not as it should be with a hosted coordinator, in words.

@@ -69,19 +69,21 @@ impl Simulation {
         let from = Endpoint(at);
         let to = match &exchange {
             Exchange::Answer { to, .. } => *to,
-            Exchange::Question { address, caller, .. } => match self.listener(address) {
+            Exchange::Question { address, question, caller } => match self.listener(address) {
                 Some(to) => Endpoint(to),
-                None => return self.answer_outside(from, after, address, caller.clone()),
+                None => return self.answer_outside(from, after, address, question.clone(), caller.clone()),
             },
         };
         self.send(after, Packet { from, to, cargo: Cargo::Exchange(Box::new(exchange)) });
     }
 
-    /// No process of the simulation listens at an address. Another cluster's store answers, or the machine refuses, or it is gone.
-    fn answer_outside(&mut self, to: Endpoint, after: Duration, address: &str, caller: Caller) {
+    /// No process of the simulation listens at an address. A server of another cluster answers, or the machine refuses, or it is gone.
+    fn answer_outside(&mut self, to: Endpoint, after: Duration, address: &str, question: Question, caller: Caller) {
         let result = if self.hosting.strangers.contains(address) {
             let meet = Meet { cluster_id: CLUSTER.0 + 1, store_id: 1, ..Meet::default() };
             Ok(Answer { kind: Some(answer::Kind::Meet(meet)) })
+        } else if let Some(answer) = self.ask_outsider(address, question) {
+            answer
         } else if self.hosting.dice.one_in(2) {
             Err(NO_LISTENER)
         } else {

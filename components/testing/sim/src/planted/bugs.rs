@@ -1,7 +1,7 @@
 // The one list of planted bugs. `mod.rs` makes a `Hunt` of each entry, and `tests/planted.rs` makes a test.
 //
 // test's name: the name in `planted!`, the rule that the bug breaks or the report of another project that had it,
-//     the profile [about a topic] [with an api] [in a scene],
+//     the profile [about a topic] [with an api] [by a way in] [in a scene],
 //     what goes wrong,
 //     the checkers that may find the bug, each with a part of its message;
 
@@ -302,6 +302,12 @@ bugs! {
     a_met_seed_that_counts_as_empty: "met-seed-is-empty", "one init founds a cluster", Calm in an_empty_seed_gets_an_init,
         "A seed without a disk counts as empty although a member of a cluster has met it.",
         SECOND_CLUSTER;
+    an_empty_server_that_joins_any_caller: "any-caller-is-joined", "C14", Crash by Init,
+        "An empty server joins the cluster of each member that has its address as a seed.",
+        &[("seeds", "joins this cluster")];
+    a_voter_that_keeps_its_decision: "decision-not-passed-on", "C2", Calm in one_voter_gets_the_decision,
+        "Only the sealed coordinator sends the decision, and only to the addresses that it knows.",
+        &[("settling", "")];
     routes_before_the_copies: "routes-before-copies", "no write rests on one disk", Calm in a_client_comes_during_init,
         "A new cluster lets routes out while its regions have one voter.",
         &[("scene", "may rest on one disk")];

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use crate::hosting::WayIn;
 use crate::profile::Profile;
 use crate::races::Topic;
 use crate::run::{Settings, run};
@@ -34,6 +35,8 @@ pub struct Hunt {
     pub topic: Option<Topic>,
     /// The clients of the runs.
     pub api: Api,
+    /// Where the runs have their coordinator.
+    pub coordinator: WayIn,
     /// The name of the [scene](crate::scenes) that is played in place of random runs.
     pub scene: Option<&'static str>,
     /// Which checkers may find it, each with a part of what it says. Any other failure is one of the wrong reason.
@@ -99,8 +102,17 @@ impl Hunt {
     }
 
     fn settings(&self, seed: u64, planted: Option<&'static str>) -> Settings {
-        let Self { topic, api, scene, .. } = *self;
-        Settings { steps: STEPS, regions: REGIONS, planted, topic, api, scene, ..Settings::new(seed, self.profile) }
+        let Self { topic, api, coordinator, scene, .. } = *self;
+        Settings {
+            steps: STEPS,
+            regions: REGIONS,
+            planted,
+            topic,
+            api,
+            coordinator,
+            scene,
+            ..Settings::new(seed, self.profile)
+        }
     }
 
     /// Tries seeds until the bug is found, and the finding seed without it.
@@ -171,7 +183,7 @@ const WRONG_DATA: &[(&str, &str)] = &[("salvage", "differs from its winner")];
 const LOST_KEY: &[(&str, &str)] = &[("scene", "key must be kept")];
 
 macro_rules! bugs {
-    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
+    ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {
         /// Every hunt.
         pub const HUNTS: &[Hunt] = &[$(Hunt {
             bug: $bug,
@@ -180,6 +192,7 @@ macro_rules! bugs {
             profile: Profile::$profile,
             topic: bugs!(@some $(Topic::$topic)?),
             api: bugs!(@api $($api)?),
+            coordinator: bugs!(@way $($way)?),
             scene: bugs!(@some $(stringify!($scene))?),
             finders: $finders,
         }),*];
@@ -188,6 +201,8 @@ macro_rules! bugs {
     (@some $value:expr) => { Some($value) };
     (@api) => { Api::Raw };
     (@api $api:ident) => { Api::$api };
+    (@way) => { WayIn::Single };
+    (@way $way:ident) => { WayIn::$way };
 }
 
 include!("bugs.rs");

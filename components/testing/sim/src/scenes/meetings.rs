@@ -11,7 +11,7 @@ use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::faults::Fault;
 use crate::hosting::HostingFault;
-use crate::node::Running;
+use crate::node::{Node, Running};
 
 /// Members meet their seeds within this time.
 const MEETING: Duration = Duration::from_secs(13);
@@ -110,6 +110,27 @@ pub(super) fn a_sealed_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
     })?;
     stage.pass(MOMENT)?;
     [0, home, 0, home].into_iter().try_for_each(|node| stage.timestamp_at(node).map(drop))
+}
+
+/// Only one voter gets the decision. Then the sealed coordinator is lost, and all stores start again at new addresses.
+pub(super) fn one_voter_gets_the_decision(stage: &mut Stage<'_>) -> Played {
+    stage.simulation.shape.store_interval = Duration::from_secs(1);
+    stage.simulation.found()?;
+    let home = stage.simulation.home();
+    stage.until("the coordinator is sealed", |simulation| {
+        simulation.nodes[home].running().and_then(Running::coordinator).is_some_and(|single| single.sealed().is_some())
+    })?;
+    (0..2).for_each(|node| stage.simulation.cut(home, node, SILENCE));
+    stage.until("the third store has its voter, and has met the others", |simulation| {
+        let has_roster = |node: &Node| node.hosted().is_some_and(|hosted| hosted.roster().is_some());
+        simulation.nodes[2].running().is_some_and(Running::has_system_peer)
+            && simulation.nodes[..3].iter().all(has_roster)
+    })?;
+    stage.turn_off(home);
+    let fault = HostingFault::NewAddresses { nodes: u64::MAX, swaps: false, to_strangers: false };
+    stage.simulation.carry_out_hosting(fault)?;
+    stage.settle()?;
+    stage.write_now("a")
 }
 
 /// A first voter is moved away. Then the sealed coordinator starts again, and sends its decision once more.

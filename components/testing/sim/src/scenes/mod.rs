@@ -138,6 +138,7 @@ pub const SCENES: &[Scene] = &[
     scene!(meetings::an_empty_seed_gets_an_init by Init),
     scene!(meetings::a_client_comes_during_init by Init),
     scene!(meetings::a_sealed_coordinator_restarts by MoveIn),
+    scene!(meetings::one_voter_gets_the_decision by MoveIn),
     scene!(meetings::a_removed_voter_gets_the_decision by MoveIn),
     scene!(recovery::a_survivor_misses_the_commits on five),
     scene!(recovery::a_removed_peer_survives on five),
