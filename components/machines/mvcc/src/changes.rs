@@ -132,18 +132,25 @@ impl<'a> Changes<'a> {
         if planted!("rollback-collapsed") {
             return Ok(());
         }
-        self.put_unchanged(row, key::rollback(row, lock.start_ts), Entry::Rollback { last_change: None })
+        self.put_rollback(row, lock.start_ts)
+    }
+
+    /// Writes a rollback with its last change.
+    fn put_rollback(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
+        // No later async lock may commit below this record: its commit may come to a leader whose release corrects no last change.
+        self.context.memory.raise_max_ts(start_ts.0.saturating_sub(1));
+        self.put_unchanged(row, key::rollback(row, start_ts), Entry::Rollback { last_change: None })
     }
 
     /// Keeps a transaction from ever locking a row.
     pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        let (stored, entry) = (key::rollback(row, start_ts), Entry::Rollback { last_change: None });
         // Another transaction's lock may commit below this record, under a leader whose release corrects no last change.
         if self.context.versions().lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
-            self.batch.put(ColumnFamily::Write, stored, entry.encode());
+            let entry = Entry::Rollback { last_change: None };
+            self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), entry.encode());
             return Ok(());
         }
-        self.put_unchanged(row, stored, entry)
+        self.put_rollback(row, start_ts)
     }
 
     /// Ends a lock as its transaction has ended.

@@ -143,3 +143,18 @@ fn a_last_change_is_stored_where_earlier_releases_do_not_look() {
         ["01020000000000000004010000000000000003", "010000000000000003", "01"]
     );
 }
+
+/// A leader of an earlier release may commit the lock. The rollback would then lead readers past the version.
+#[test]
+fn an_async_lock_cannot_commit_below_an_earlier_rollback() {
+    for is_prewritten in [false, true] {
+        let mut region = Region::new();
+        if is_prewritten {
+            region.call(prewrite(vec![put("k", "undone")], 20));
+        }
+        roll_back(&mut region, 20);
+        assert_eq!(region.call(asynchronous(prewrite(vec![put("k", "1")], 10))).min_commit_ts, 20);
+        assert_eq!(region.commit(&["k"], 10, 20), None);
+        assert_eq!(region.value("k", 30).as_deref(), Some("1"));
+    }
+}
