@@ -8,7 +8,8 @@ use types::range::HexKey;
 
 use crate::record::{Kind, Lock};
 
-/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks.
+/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks. Each key counts 4
+/// bytes more.
 const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
 
 /// A lock as clients see it. A long list of secondary keys is left out: clients take that list from `CheckTxnStatus`.
@@ -19,7 +20,7 @@ pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
         Kind::Lock => Op::Lock,
         Kind::Pessimistic => Op::PessimisticLock,
     };
-    let is_listed = lock.secondaries.iter().map(Bytes::len).sum::<usize>() <= MAX_LISTED_SECONDARY_BYTES;
+    let is_listed = lock.secondaries.iter().map(|key| key.len() + 4).sum::<usize>() <= MAX_LISTED_SECONDARY_BYTES;
     LockInfo {
         primary_lock: lock.primary.clone(),
         lock_version: lock.start_ts.0,

@@ -113,7 +113,8 @@ fn check_lock(
     response.lock_ttl = lock.ttl_ms.max(1);
     let secondaries = std::mem::take(&mut lock.secondaries);
     let info = LockInfo { secondaries, ..lock_info(&request.primary_key, &lock) };
-    context.turn.take_room(errors::lock_bytes(&info))?;
+    // Only the encoded size: the largest lock must fit into an answer, or no resolver could end its transaction.
+    context.turn.take_room(prost::Message::encoded_len(&info))?;
     response.lock_info = Some(Box::new(info));
     Ok(changes.answer(response))
 }

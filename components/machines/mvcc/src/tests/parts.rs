@@ -1,11 +1,16 @@
 //! Requests that do not fit into one entry of the log (T25).
 
+use std::cell::Cell;
+
+use layer::{Caller, Layer, Turn, Waker};
 use proto::kvrpcpb::{
     BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, PessimisticLockRequest,
     PessimisticRollbackRequest, ResolveLockRequest, ScanLockRequest,
 };
+use types::Instant;
 
 use super::*;
+use crate::{Memory, Progress, Request};
 
 const KEYS: usize = 200;
 /// The primary key stands last in each request.
@@ -169,4 +174,49 @@ fn a_large_async_commit_is_checked_and_rolled_back() {
 
     assert_eq!(region.call(rollback(MANY)).error, None);
     assert_eq!(region.stored(), [0, 0, MANY]);
+}
+
+/// Counts the bytes of an answer.
+#[derive(Default)]
+struct Room(Cell<usize>);
+
+impl Caller for Room {
+    fn now(&self) -> Instant {
+        Instant::ORIGIN
+    }
+
+    fn is_background(&self) -> bool {
+        false
+    }
+
+    fn is_long(&self) -> bool {
+        false
+    }
+
+    fn waker(&self) -> Waker {
+        unreachable!("a status check does not wait")
+    }
+
+    fn take_room(&self, bytes: usize) -> Result<(), RequestError> {
+        self.0.set(self.0.get() + bytes);
+        Ok(())
+    }
+}
+
+/// An answer has room for only three times the largest lock.
+#[test]
+fn short_secondary_keys_take_no_more_room_in_an_answer_than_in_their_lock() {
+    const COUNT: usize = 70_000;
+    let mut region = Region::new();
+    let request = asynchronous(prewrite(vec![put(PRIMARY, "1")], 10));
+    assert_eq!(region.call(PrewriteRequest { secondaries: vec![bytes("abc"); COUNT], ..request }).errors, []);
+    assert!(region.get(PRIMARY, 20).error.unwrap().locked.unwrap().secondaries.is_empty());
+
+    let (mvcc, descriptor) = (region.sandbox.layer(), RegionDescriptor::default());
+    let (memory, data) = (Memory::default(), region.sandbox.state().snapshot());
+    let (request, mut progress): (Request, _) = (status().into(), Progress::default());
+    let room = Room::default();
+    mvcc.declare(&memory, &request, &mut progress);
+    mvcc.evaluate(&memory, &request, &mut progress, &Turn::new(&descriptor, &*data, &room)).unwrap();
+    assert!((3 * COUNT..7 * COUNT).contains(&room.0.get()), "{}", room.0.get());
 }
