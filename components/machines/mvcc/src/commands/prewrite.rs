@@ -126,10 +126,13 @@ pub(super) fn prewrite(
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
     // client-rust cannot resolve a lock whose primary key was never written.
     free.sort_by_key(|(mutation, ..)| mutation.key != request.primary_lock);
+    // A one-phase commit is atomic only as one batch. A value that fits no entry must get its refusal before any write: after a write
+    // the outcome would be unknown.
+    let is_whole = mode == CommitMode::OnePhase
+        || free.iter().any(|(mutation, ..)| mutation.value.len() > context.turn.max_batch_bytes());
     for (mutation, row, held) in free {
         let write = |changes: &mut Changes<'_>| prewrite.write(changes, mutation, row, held, mode, commit_ts);
-        // A one-phase commit is atomic only as one batch.
-        if mode == CommitMode::OnePhase { write(&mut changes)? } else { changes.add(write)? }
+        if is_whole { write(&mut changes)? } else { changes.add(write)? }
     }
     // After a full batch the request goes on like its own repeat (T25).
     let answer = (!changes.is_full()).then(|| response(mode, answered));

@@ -100,6 +100,15 @@ fn a_one_phase_commit_is_never_divided() {
     assert_eq!(region.stored(), [0, 0, KEYS]);
 }
 
+/// A store refuses this one batch, and so writes nothing. The sandbox takes it.
+#[test]
+fn a_prewrite_with_a_value_that_fits_no_entry_is_not_divided() {
+    let mut region = Region::new().with_small_entries();
+    region.sandbox.die_after(1);
+    assert_eq!(region.call(prewrite(vec![put("a", "1"), put("b", &"x".repeat(5000))], 10)).errors, []);
+    assert_eq!(region.stored(), [1, 2, 0]);
+}
+
 #[test]
 fn a_commit_decides_in_its_first_batch() {
     let mut region = prewritten().interrupt(commit(KEYS));
