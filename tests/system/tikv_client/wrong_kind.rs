@@ -30,6 +30,9 @@ fn no_commit_succeeds_between_plain_borders() {
             only_both_signs_together_change_an_answer(&store.address, &pd).await;
         }
 
+        let neighbour = TransactionClient::new(cluster.endpoints()).await.unwrap();
+        neighbour.current_timestamp().await.unwrap();
+
         // Like a client that has lost its connection, this one looks a key up before it asks for a timestamp.
         let client = TransactionClient::new(cluster.endpoints()).await.unwrap();
         let mut snapshot = client.snapshot(Timestamp { physical: 1, ..Timestamp::default() }, optimistic);
@@ -37,6 +40,7 @@ fn no_commit_succeeds_between_plain_borders() {
         client.current_timestamp().await.unwrap_err();
         let reconnected = TransactionClient::new(cluster.endpoints()).await.unwrap();
         reconnected.current_timestamp().await.unwrap_err();
+        neighbour.current_timestamp().await.unwrap();
 
         pd.timestamps(1).await.unwrap();
         let raw = cluster.tikv_client().await;

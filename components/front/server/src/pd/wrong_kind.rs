@@ -48,6 +48,8 @@ pub(super) struct Misled(Arc<Mutex<VecDeque<IpAddr>>>);
 struct Notes {
     has_timestamps: AtomicBool,
     has_plain_border: AtomicBool,
+    /// Whether a question for timestamps has passed.
+    was_served: AtomicBool,
 }
 
 /// A connection that may be client-rust's. Stands in the extensions of its stream of timestamps.
@@ -89,9 +91,15 @@ impl Watched {
             return Ok(());
         }
         self.notes.has_timestamps.store(true, Ordering::SeqCst);
+        let has_plain_border = self.notes.has_plain_border.load(Ordering::SeqCst);
+        // A connection that is older than the refusals of its machine belongs to another client.
+        if !has_plain_border && self.notes.was_served.load(Ordering::SeqCst) {
+            return Ok(());
+        }
         let mut misled = self.misled.0.lock();
         if !misled.contains(&self.ip) {
-            if !self.notes.has_plain_border.load(Ordering::SeqCst) {
+            if !has_plain_border {
+                self.notes.was_served.store(true, Ordering::SeqCst);
                 return Ok(());
             }
             // The client does not show the text of the refusal.
