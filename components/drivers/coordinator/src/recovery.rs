@@ -365,7 +365,8 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     let blocks = if all_told { BLOCKS_BEHIND_TOLD } else { BLOCKS_BEHIND_MET };
     // This machine's clock may be behind. A store that restarted may have missed all later bounds.
     let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
-    let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), told.timestamps_ms);
+    // An early start is no sign of a clock that was never set, so each start counts.
+    let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), 0);
     let known_ms = told.timestamps_ms.max(believed(unix_ms)).max(believed(started_ms));
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),

@@ -333,6 +333,16 @@ fn timestamps_begin_after_the_starts_of_most_stores_although_the_clock_is_behind
 }
 
 #[test]
+fn one_start_with_a_clock_that_was_ahead_does_not_count() {
+    let mut surveys = surveys(0);
+    surveys.truncate(2);
+    for (survey, days) in surveys.iter_mut().zip([-30, 365]) {
+        survey.description.start_timestamp = (NOW_MS / 1000) as i64 + days * 86_400;
+    }
+    assert_eq!(recover(surveys, NOW_MS, false).unwrap().bounds.timestamps_ms, NOW_MS + 60_000);
+}
+
+#[test]
 fn the_bans_of_the_stores_outlive_the_coordinator() {
     let mut surveys = surveys(0);
     surveys[0].others =
