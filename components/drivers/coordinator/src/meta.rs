@@ -95,6 +95,11 @@ impl Meta {
         self.stores.values().filter(|record| record.is_live())
     }
 
+    /// Whether a recovery has banned any store (U11).
+    pub(crate) fn has_bans(&self) -> bool {
+        self.stores.values().any(|record| record.is_banned())
+    }
+
     /// The disks that have asked for the layout.
     pub(crate) fn joined(&self) -> BTreeMap<StoreId, InstanceId> {
         self.live_stores().filter_map(|record| Some((record.description.id, record.instance?))).collect()

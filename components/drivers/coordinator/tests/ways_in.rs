@@ -147,9 +147,12 @@ fn a_recovered_coordinator_takes_no_member_that_it_does_not_know() {
     bench.lay_out();
     let [early, late] = [0, 0].map(|_| next_id(&mut bench));
     bench.put_store(returning(early)).unwrap();
+    assert_eq!(hear(&mut bench, late, None), Err(CoordinatorError::StoreNotFound { store: StoreId(late) }));
     bench.ask(|reply| Change::BanStore { store: StoreId(3), reply }).unwrap();
     assert!(matches!(bench.put_store(returning(late)), Err(CoordinatorError::InvalidStore { .. })));
-    assert_eq!(hear(&mut bench, 3, None), Err(CoordinatorError::StoreBanned { store: StoreId(3) }));
+    for lost in [3, late] {
+        assert_eq!(hear(&mut bench, lost, None), Err(CoordinatorError::StoreBanned { store: StoreId(lost) }));
+    }
 }
 
 #[test]

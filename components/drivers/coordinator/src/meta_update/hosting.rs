@@ -47,7 +47,7 @@ impl MetaUpdate<'_> {
 
     /// Each store that ran at a recovery has a record, so a member without a record was lost (U11).
     fn had_recovery(&self) -> bool {
-        self.is_recovered || self.meta.stores.values().any(|store| store.is_banned())
+        self.is_recovered || self.meta.has_bans()
     }
 
     /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.
