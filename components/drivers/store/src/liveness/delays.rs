@@ -44,6 +44,13 @@ impl Delays {
         self.most_hung_ticks.fetch_max(hung_ticks, Ordering::Relaxed);
         raft_ticks
     }
+
+    /// Whether a raft poller or the log writer is in a round that has lasted more than so many ticks.
+    fn raft_hangs_beyond(&self, ticks: u32) -> bool {
+        // The first number needs no lock, but it outlives its round until the next tick. On a slow disk, each round sends its
+        // appends in that time.
+        self.raft_ticks.load(Ordering::Relaxed) > ticks && self.raft.longest() > ticks
+    }
 }
 
 impl Liveness {
@@ -71,7 +78,7 @@ impl Liveness {
     /// Whether a message must not leave (P8). While the log hangs for long, each client's request would otherwise make a heartbeat
     /// or an append, and each of those would restart the election timers of the followers.
     pub(crate) fn withholds(&self, message: &RegionMessage) -> bool {
-        self.delays.raft_ticks.load(Ordering::Relaxed) > 2 * self.neighbours.timing().promise_ticks()
+        self.delays.raft_hangs_beyond(2 * self.neighbours.timing().promise_ticks())
             && message.note.is_none()
             && matches!(message.raft.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend)
     }
@@ -103,5 +110,24 @@ impl Liveness {
         let (mean, at) = *self.delays.log_write.lock();
         let idle_ticks = u32::try_from(self.neighbours.age().saturating_sub(at)).unwrap_or(u32::MAX);
         if self.env.config.tick.saturating_mul(idle_ticks) < MEAN_LASTS { mean } else { Duration::ZERO }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_round_after_a_long_one_does_not_hang() {
+        let delays = Delays::default();
+        let poller = delays.raft.watch();
+        poller.set_busy(true);
+        for ticks in 1..=4 {
+            assert_eq!(delays.tick(), ticks);
+            assert_eq!(delays.raft_hangs_beyond(3), ticks == 4);
+        }
+        poller.set_busy(false);
+        poller.set_busy(true);
+        assert!(!delays.raft_hangs_beyond(3), "no tick has come between the two rounds");
     }
 }

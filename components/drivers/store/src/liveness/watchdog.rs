@@ -27,6 +27,11 @@ impl Watchdog {
         let age = |thread: &Watched| thread.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count).unwrap_or(0);
         self.0.lock().iter().map(age).max().unwrap_or(0)
     }
+
+    /// The ticks of the longest round that is still unfinished.
+    pub(super) fn longest(&self) -> u32 {
+        self.0.lock().iter().map(|thread| thread.0.load(Ordering::Relaxed).saturating_sub(1)).max().unwrap_or(0)
+    }
 }
 
 impl Watched {
