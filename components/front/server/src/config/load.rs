@@ -535,6 +535,13 @@ log-writer-thread = true
     }
 
     #[test]
+    fn a_list_without_quotes_may_end_with_a_comma() {
+        for line in ["pd-endpoints = a:1, b:2", "pd-endpoints = a:1", "labels = zone=a"] {
+            assert_eq!(valid(&format!("[server]\n{line},\n")).config, valid(&format!("[server]\n{line}\n")).config);
+        }
+    }
+
+    #[test]
     fn each_line_that_is_not_toml_gets_a_warning() {
         let loaded = valid("[server]\raddr = 'a:1'\rdata-dir = /srv/big disk\rpd-endpoints: a:1, [::1]:2\r");
         let warnings = loaded.warnings();

@@ -136,7 +136,9 @@ fn is_slip(text: &str) -> bool {
     // `64 MiB` and `a:1, [::1]:2` have several words too.
     let mut later_words = text.split(',').flat_map(|item| item.split_whitespace().skip(1));
     let has_comment = later_words.any(|word| !word.starts_with(char::is_alphanumeric)) || text.contains(", //");
-    has_stray_sign || has_comment || text.starts_with(['=', '>']) || text.ends_with(',')
+    // A list of names, addresses or labels may end with a comma.
+    let has_stray_comma = text.ends_with(',') && !text.trim_end_matches(',').contains([',', ':', '=']);
+    has_stray_sign || has_comment || has_stray_comma || text.starts_with(['=', '>'])
 }
 
 /// The lines that [`mend`] has changed in more than their spaces: their numbers from 1, and their new text.
