@@ -118,7 +118,8 @@ pub enum NodeError {
     },
     /// The store was drained or given up before this start.
     #[error(
-        "store {store} was removed from its cluster, and never serves again: a new store needs an empty data directory"
+        "store {store} was removed from its cluster, and never serves again: keep its data if they may hold lost writes, and \
+         give a new store an empty data directory"
     )]
     Removed {
         /// The store.

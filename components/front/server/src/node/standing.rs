@@ -21,13 +21,14 @@ pub(super) fn objection(
     pd: &PdClient,
     membership: &Membership,
 ) -> impl Future<Output = NodeError> + use<> {
-    let (copy, pd) = (hosted.next_copy(), pd.clone());
+    let copy = hosted.next_copy();
+    let (hosted, pd) = (hosted.clone(), pd.clone());
     let store = membership.ident.store;
     // The coordinator registers no removed store.
     let is_registered = membership.unregistered.is_none();
     async move {
         let removal = async {
-            if is_registered || !is_removed(&pd, store).await {
+            if is_registered || !is_removed(&hosted, &pd, store).await {
                 pending::<()>().await;
             }
         };
@@ -38,12 +39,16 @@ pub(super) fn objection(
     }
 }
 
-/// The coordinator's first answer. No record on the disk decides: a recovery may need this store's replicas.
-async fn is_removed(pd: &PdClient, store: StoreId) -> bool {
+/// The coordinator's answer, if the store's roster agrees: a lost coordinator may still answer at the seeds (U11). No record on the disk
+/// decides alone, because a recovery may need this store's replicas.
+async fn is_removed(hosted: &Hosted, pd: &PdClient, store: StoreId) -> bool {
     loop {
+        let roster_agrees =
+            hosted.roster().is_none_or(|roster| roster.stores.get(&store).is_some_and(|entry| entry.is_removed));
         match pd.get_store(store).await {
-            Ok(found) => return found.state() == StoreState::Tombstone,
-            Err(_) => sleep(PAUSE).await,
+            Ok(found) if found.state() != StoreState::Tombstone => return false,
+            Ok(_) if roster_agrees => return true,
+            _ => sleep(PAUSE).await,
         }
     }
 }
