@@ -70,7 +70,7 @@ impl Reservation {
 
 impl MemoryBudget for Reservation {
     /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those that have begun can
-    /// be read to their end.
+    /// be read to their end. The one that has more than half goes on like one that is alone, or large answers would stop each other.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let (answers, own) = (&self.answers, self.bytes.load(Ordering::Relaxed));
         if own + bytes > answers.max_single_bytes {
@@ -81,8 +81,9 @@ impl MemoryBudget for Reservation {
             return Err(RequestError::Invalid { reason });
         }
         let most = if own == 0 { answers.max_bytes / 2 } else { answers.max_bytes };
+        let is_largest = own > answers.max_bytes / 2;
         // The counts guard no memory of their own, so that their order among threads does not matter.
-        let fits = |held: usize| (held <= own || held + bytes <= most).then_some(held + bytes);
+        let fits = |held: usize| (held <= own || is_largest || held + bytes <= most).then_some(held + bytes);
         while answers.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err() {
             if !answers.drop_stalled(Instant::now()) {
                 return Err(RequestError::ServerIsBusy {
@@ -169,6 +170,7 @@ mod tests {
         first.take(20).unwrap();
         second.take(30).unwrap();
         assert!(matches!(second.take(1), Err(RequestError::ServerIsBusy { .. })));
+        first.take(5).expect("the largest answer does not give way");
         drop(first);
         second.take(60).unwrap();
         // Alone it may take more.
