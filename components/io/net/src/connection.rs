@@ -20,7 +20,7 @@ use crate::security::{Certificates, Security};
 /// What tells the use of an accepted connection: its first bytes.
 pub type Preface = [u8; 8];
 
-/// Bytes in both directions. Its errors say what is wrong with certificates. A read fails as
+/// Bytes in both directions. Its errors say what is wrong with certificates. A read or a write fails as
 /// [`PermissionDenied`](io::ErrorKind::PermissionDenied) if the other side has refused this side's certificate, and so has taken no data.
 pub struct Connection {
     io: Io,
@@ -159,7 +159,7 @@ impl AsyncRead for Connection {
     }
 }
 
-/// A client whose certificate is refused hears of that with the first answer, behind the handshake.
+/// A client whose certificate is refused hears of that behind the handshake, at its next read or write.
 fn explained(error: io::Error, security: &Security) -> io::Error {
     let Some((certificates, verdict)) = security.certificates().zip(explain::verdict(&error)) else { return error };
     let kind = match verdict {
@@ -178,6 +178,7 @@ impl AsyncWrite for Connection {
             Io::Encrypted(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
         .map_ok(|sent| self.count_sent(sent))
+        .map_err(|error| explained(error, &self.security))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -185,6 +186,7 @@ impl AsyncWrite for Connection {
             Io::Plain(stream) => Pin::new(stream).poll_flush(cx),
             Io::Encrypted(stream) => Pin::new(stream).poll_flush(cx),
         }
+        .map_err(|error| explained(error, &self.security))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -204,6 +206,7 @@ impl AsyncWrite for Connection {
             Io::Encrypted(stream) => Pin::new(stream).poll_write_vectored(cx, buffers),
         }
         .map_ok(|sent| self.count_sent(sent))
+        .map_err(|error| explained(error, &self.security))
     }
 
     fn is_write_vectored(&self) -> bool {
