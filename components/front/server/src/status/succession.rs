@@ -15,7 +15,7 @@ use net::host_and_port;
 use parking_lot::Mutex;
 use proto::metapb::{Store, StoreState};
 use tokio::time::sleep;
-use types::{KeyRange, StoreId};
+use types::{KeyRange, PeerRole, StoreId};
 
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -31,8 +31,9 @@ impl Succession {
     /// Watches on the current runtime, until no predecessor has a replica. `own` describes the store, and `is_empty` says that it
     /// has started without a region. `seeds` are the addresses of `--join`.
     pub(crate) fn watch(own: Store, is_empty: bool, seeds: Vec<String>, pd: PdClient, hosted: Hosted) -> Self {
-        let reason = "the store asks the coordinator whether it replaces another store".to_owned();
-        let succession = Self(Arc::new(Mutex::new(Some(reason))));
+        let reason =
+            "the store asks the coordinator whether it replaces another store: see `raftyard ctl health` if this lasts";
+        let succession = Self(Arc::new(Mutex::new(Some(reason.to_owned()))));
         let successor = Successor { own, is_empty, seeds, first_reports: BTreeMap::new() };
         tokio::spawn(succession.clone().run(successor, pd, hosted));
         succession
@@ -77,11 +78,20 @@ struct Successor {
 impl Successor {
     /// The older stores that this one seems to replace, and that have not reported since the first check.
     fn predecessors(&mut self, mut stores: Vec<Store>) -> Vec<Store> {
-        stores.retain(|store| store.id < self.own.id && self.has_place_of(store));
+        // A tombstone has no address any more, and no probe that could fail for it.
+        stores.retain(|store| store.id < self.own.id && (is_given_up(store) || self.has_place_of(store)));
         stores.retain(|store| {
             store.last_heartbeat <= *self.first_reports.entry(store.id).or_insert(store.last_heartbeat)
         });
         stores
+    }
+
+    /// The predecessor for which a region waits. `members` are the stores of its peers, and `voters` those of its voters.
+    fn awaited(&self, predecessors: &[Store], members: &[StoreId], voters: &[StoreId]) -> Option<Store> {
+        // With a voter here, the region needs yet another store. That store may start only when this one is ready.
+        let is_voter = voters.contains(&StoreId(self.own.id));
+        let is_awaited = |store: &&Store| members.contains(&StoreId(store.id)) && !(is_voter && is_given_up(store));
+        predecessors.iter().find(is_awaited).cloned()
     }
 
     /// The same address is a sure sign. The other signs also fit a neighbour, so they count only for a store without data.
@@ -91,6 +101,10 @@ impl Successor {
         let has_seat = self.seeds.contains(&own.address) && !self.seeds.contains(&other.address);
         own.address == other.address || self.is_empty && (is_on_machine || has_seat)
     }
+}
+
+fn is_given_up(store: &Store) -> bool {
+    store.state() == StoreState::Tombstone
 }
 
 /// The names of a store's machine: its label `host`, and the host of its address. All stores of a trial share the loopback address.
@@ -111,8 +125,8 @@ async fn needed_predecessor(
     if predecessors.is_empty() {
         return Ok(None);
     }
-    let find = |member: StoreId| predecessors.iter().find(|store| store.id == member.0).cloned();
-    if let Some(voter) = hosted.status().voters.into_iter().find_map(find) {
+    let voters = hosted.status().voters;
+    if let Some(voter) = successor.awaited(&predecessors, &voters, &voters) {
         return Ok(Some(voter));
     }
     let (mut from, mut has_gap) = (Bytes::new(), false);
@@ -120,7 +134,10 @@ async fn needed_predecessor(
         let rest = KeyRange::new(from.clone(), Bytes::new());
         for route in pd.scan_regions(&rest, PAGE_REGIONS).await.map_err(|_| Unknown)? {
             let region = route.descriptor;
-            if let Some(member) = region.peers.iter().find_map(|peer| find(peer.store_id)) {
+            let members: Vec<StoreId> = region.peers.iter().map(|peer| peer.store_id).collect();
+            let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+            let voters: Vec<StoreId> = voters.map(|peer| peer.store_id).collect();
+            if let Some(member) = successor.awaited(&predecessors, &members, &voters) {
                 return Ok(Some(member));
             }
             has_gap |= region.range.start > from;
@@ -136,7 +153,7 @@ async fn needed_predecessor(
 }
 
 fn reason(predecessor: &Store) -> String {
-    let Store { id, address, .. } = predecessor;
+    let id = predecessor.id;
     let way_out = if predecessor.state() == StoreState::Up {
         format!(
             "start that store with its data, or give it up with `raftyard ctl store remove {id} --lost` if its disk is lost"
@@ -144,9 +161,7 @@ fn reason(predecessor: &Store) -> String {
     } else {
         format!("wait for the copies; `raftyard ctl store {id}` shows what they wait for")
     };
-    format!(
-        "the store seems to replace store {id} ({address}), whose replicas are missing, so stop no other store: {way_out}"
-    )
+    format!("the store seems to replace store {id}, whose replicas are missing, so stop no other store: {way_out}")
 }
 
 #[cfg(test)]
@@ -183,6 +198,19 @@ mod tests {
                 assert_eq!(found.iter().map(|store| store.id).collect::<Vec<_>>(), expected, "{own:?} {is_empty}");
             }
         }
+    }
+
+    #[test]
+    fn a_store_that_was_given_up_counts_until_this_store_has_a_voter() {
+        let lost = Store { id: 3, state: StoreState::Tombstone.into(), ..Store::default() };
+        let mut successor = successor(store(9, "a:1", ""), false, &[]);
+        let found = successor.predecessors(vec![lost, store(4, "a:1", "")]);
+        let awaited = |members: [u64; 3], voters: usize| {
+            let members = members.map(StoreId);
+            successor.awaited(&found, &members, &members[..voters]).map(|store| store.id)
+        };
+        assert_eq!([awaited([1, 2, 3], 3), awaited([1, 3, 9], 2), awaited([1, 3, 9], 3)], [Some(3), Some(3), None]);
+        assert_eq!([awaited([1, 4, 9], 3), awaited([1, 2, 9], 3)], [Some(4), None]);
     }
 
     #[test]
