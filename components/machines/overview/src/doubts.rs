@@ -12,13 +12,10 @@ use types::{Instant, KeyRange, StoreId};
 use crate::answers::{Draining, Operator, Region, Store, StoreNow};
 use crate::hosting::Mode;
 use crate::owners;
-use crate::poll::{Doubt, Poll};
+use crate::poll::{Doubt, HANGS_MS, Poll};
 
 /// A doubt is a problem after this time. It is longer than the time after which a store says why a region stands still.
 pub const GRACE: Duration = Duration::from_secs(6);
-
-/// A store with an unfinished round of this age proves nothing: its regions' reports are as old as the round.
-pub(crate) const HANGS_MS: u64 = 1000;
 
 /// An operator stands still when it has finished no step for so long, unless it copies data.
 const STANDSTILL_SECONDS: f64 = 30.0;

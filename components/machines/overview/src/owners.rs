@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{KeyRange, StoreId};
 
 use crate::answers::Region;
-use crate::doubts::HANGS_MS;
-use crate::poll::{Doubt, Poll};
+use crate::poll::{Doubt, HANGS_MS, Poll};
 
 /// A store, and a region that it leads.
 pub(crate) type Claim = (StoreId, u64);

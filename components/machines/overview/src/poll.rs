@@ -12,6 +12,9 @@ use crate::hosting::Hosting;
 use crate::quorum::Probes;
 use crate::trial::Trial;
 
+/// A store with an unfinished round of this age proves nothing: its regions' reports are as old as the round.
+pub(crate) const HANGS_MS: u64 = 1000;
+
 /// All answers of the coordinator and the stores.
 #[derive(Clone, Debug, Default)]
 pub struct Poll {
