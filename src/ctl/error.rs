@@ -109,14 +109,11 @@ pub enum CtlError {
     /// The single coordinator is sealed.
     #[error("this coordinator has moved into the stores: ask them with --pd {0}")]
     Moved(String),
-    /// The region of a key cannot serve.
-    #[error(
-        "region {region} has no quorum{}; see `raftyard ctl health`",
-        if *.is_write { ", and the write may still take effect when the region serves again" } else { "" }
-    )]
-    NoQuorum {
-        /// The region's id.
-        region: u64,
+    /// A request for keys was sent, and an outage keeps it from being served.
+    #[error("{cause}{}", if *.is_write { "; the write may still take effect" } else { "" })]
+    Outage {
+        /// What is down, and the way out.
+        cause: String,
         /// Whether the command has sent a write.
         is_write: bool,
     },
@@ -155,7 +152,7 @@ impl CtlError {
             Self::NotReady { .. } => "RY-CTL-027",
             Self::Unfinished(_) => "RY-CTL-028",
             Self::Moved(_) => "RY-CTL-029",
-            Self::NoQuorum { .. } => "RY-CTL-032",
+            Self::Outage { .. } => "RY-CTL-032",
         })
     }
 }
@@ -182,7 +179,7 @@ impl From<CtlError> for Failure {
             }
             CtlError::Recover(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
             CtlError::Backup(_) | CtlError::Io(_) => Self::failed(&error, code),
-            CtlError::NotReady { .. } | CtlError::Unfinished(_) | CtlError::NoQuorum { .. } => {
+            CtlError::NotReady { .. } | CtlError::Unfinished(_) | CtlError::Outage { .. } => {
                 Self::with_status(&error, code, STATUS_UNREACHABLE)
             }
             CtlError::Declined

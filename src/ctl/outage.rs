@@ -50,20 +50,29 @@ pub async fn of_coordinator(args: &CtlArgs, cluster: &Cluster) -> CtlError {
 pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> CtlError {
     let is_write = !matches!(args.command, CtlCommand::Data(DataCommand::Get { .. } | DataCommand::Scan { .. }));
     let cluster = cluster.with_timeout(STATUS_TIMEOUT);
-    let region = loop {
+    let cause = loop {
         sleep(GRACE).await;
-        let mut found = [cluster.region_at_json(border).await.unwrap_or_default()];
-        mark_regions(&cluster, &mut found).await;
-        if let Some(region) = found[0]["id"].as_u64().filter(|_| found[0]["has_quorum"] == false) {
-            break region;
+        if let Some(cause) = why_unserved(args, &cluster, border).await {
+            break cause;
         }
     };
-    let error = CtlError::NoQuorum { region, is_write };
+    let error = CtlError::Outage { cause, is_write };
     if args.has_timeout {
         eprintln!("waiting: {error}");
         return pending().await;
     }
     error
+}
+
+async fn why_unserved(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> Option<String> {
+    let Ok(region) = cluster.region_at_json(border).await else {
+        // The coordinator has gone down with the region, after it has given the route.
+        return check(args, cluster).await.err().filter(is_down).map(|error| error.to_string());
+    };
+    let mut found = [region];
+    mark_regions(cluster, &mut found).await;
+    let [region] = found;
+    (region["has_quorum"] == false).then(|| format!("region {} has no quorum; see `raftyard ctl health`", region["id"]))
 }
 
 /// Says once why the command waits for the coordinator, unless that reason ends the command.
@@ -80,10 +89,14 @@ pub async fn tell(args: &CtlArgs, cluster: &Cluster) -> Infallible {
 }
 
 fn ends_command(args: &CtlArgs, error: &AskError) -> bool {
-    match error {
-        AskError::Tls { .. } => true,
-        // A server listens before it opens its data, which may take long.
-        AskError::Unreachable { source: HttpError::Unreachable { listens: true, .. }, .. } => false,
-        _ => !args.has_timeout && !matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_)),
-    }
+    let waits = args.has_timeout || matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_));
+    matches!(error, AskError::Tls { .. }) || is_down(error) && !waits
+}
+
+/// A server that listens is not down: it listens before it opens its data, which may take long.
+fn is_down(error: &AskError) -> bool {
+    matches!(
+        error,
+        AskError::NoQuorum { .. } | AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. }
+    )
 }
