@@ -765,6 +765,9 @@ impl Simulation {
         let coordinator = self.coordinator_node();
         let Some((fault, next)) = self.faults.next(self.shape.machines, coordinator) else { return Ok(()) };
         self.plan(next, Happening::Fault);
+        if self.disaster.as_ref().is_some_and(|disaster| disaster.is_calm) {
+            return Ok(());
+        }
         self.inflict(fault)
     }
 

@@ -25,7 +25,7 @@ pub(crate) use self::person::Person;
 pub(crate) use self::wire::Letter;
 use crate::chance::Dice;
 use crate::faults::Fault;
-use crate::node::Loss;
+use crate::node::{Loss, Node, Running};
 use crate::observation::{Event, RecoveryEvent};
 use crate::run::LIVENESS_BOUND;
 use crate::settle::SETTLE_BOUND;
@@ -48,6 +48,8 @@ pub(crate) struct Disaster {
     unnamed: BTreeSet<StoreId>,
     /// Whether the failed stores have removed a survivor. They stay off until the recovery has ended, or the survivor would hear of that.
     has_removed_survivor: bool,
+    /// Whether the faults pause.
+    pub(crate) is_calm: bool,
     /// Since when the failed stores are back together.
     returned_at: Option<Instant>,
     /// Whether one more store fails during the recovery.
@@ -62,6 +64,7 @@ impl Disaster {
             failed: BTreeSet::new(),
             unnamed: BTreeSet::new(),
             has_removed_survivor: false,
+            is_calm: false,
             returned_at: None,
             strikes_again: dice.one_in(3),
             person,
@@ -122,13 +125,17 @@ impl Simulation {
         self.plan(INTERVAL, Happening::Recover);
     }
 
-    /// Whether all first stores run, and know each other.
+    /// Whether all first stores run, and know each other. A server without a roster on its disk knows of no hosted coordinator.
     fn is_founded(&self) -> bool {
         let is_complete = |roster: Arc<Roster>| roster.stores.len() == self.shape.stores;
         let has_roster = |at: usize| self.nodes[at].hosted().is_none_or(|own| own.roster().is_some_and(is_complete));
+        let is_stored =
+            |running: &Running| store::stored_roster(running.stepper.handle().engines()).is_ok_and(|it| it.is_some());
         self.is_born()
             && (0..self.shape.stores).all(|at| self.nodes[at].running().is_some() && has_roster(at))
             && self.can_replace(self.home())
+            && (!self.hosting.is_on()
+                || self.nodes[..self.shape.stores].iter().filter_map(Node::running).all(is_stored))
     }
 
     /// Two stores or most stores fail within a moment. Before that, survivors fall behind.

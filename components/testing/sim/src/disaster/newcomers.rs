@@ -6,13 +6,17 @@ use coordinator::{Change, Reply};
 use types::StoreId;
 
 use super::INTERVAL;
+use crate::node::Node;
 use crate::simulation::{Simulation, Wrong};
 
 /// Most newcomers of a run.
 pub(super) const MOST: usize = 2;
 
+/// How long the person waits for the newcomers.
+const JOIN_BOUND: Duration = Duration::from_secs(10);
+
 /// How long the person tries to remove a survivor that is off. The coordinator wants 20 s of silence first.
-const REMOVAL_BOUND: Duration = Duration::from_secs(40);
+const REMOVAL_BOUND: Duration = Duration::from_secs(30);
 
 impl Simulation {
     /// The `doomed` stores fail together with the newcomers, at any moment of their joins or soon afterwards.
@@ -26,7 +30,14 @@ impl Simulation {
         }
         let newcomers: Vec<usize> = self.spares().take(MOST).collect();
         newcomers.iter().for_each(|_| self.buy(Duration::ZERO));
-        let time = self.disaster().dice.millis(0, 6000);
+        if !self.disaster().dice.one_in(4) {
+            let has_roster =
+                |node: &Node| node.running().is_some() && node.hosted().is_none_or(|own| own.roster().is_some());
+            self.pass_calmly(JOIN_BOUND, |simulation| {
+                Ok(newcomers.iter().all(|at| has_roster(&simulation.nodes[*at])))
+            })?;
+        }
+        let time = self.disaster().dice.millis(0, 3000);
         self.pass(time)?;
 
         doomed.iter().chain(&newcomers).for_each(|at| self.give_up(*at));
@@ -49,19 +60,35 @@ impl Simulation {
         self.excuse_burial(store);
         self.ask_clients(|workload, _, _| workload.stop());
         self.let_transactions_run(false);
-        let deadline = self.now + REMOVAL_BOUND;
-        let is_removed = |simulation: &Self, at: usize| {
-            let roster = simulation.nodes[at].hosted().and_then(|hosted| hosted.roster());
+        let is_removed = |node: &Node| {
+            let roster = node.hosted().and_then(|hosted| hosted.roster());
             roster.is_some_and(|roster| roster.stores.get(&store).is_some_and(|entry| entry.is_removed))
         };
-        while self.now < deadline && !others.iter().any(|at| is_removed(self, *at)) {
-            self.tell_operator(|coordinator| {
-                coordinator.request(Change::LoseStore { store, reply: Reply::new(drop) })
-            })?;
-            self.pass(INTERVAL * 10)?;
-        }
+        self.pass_calmly(REMOVAL_BOUND, |simulation| {
+            let removal = Change::LoseStore { store, reply: Reply::new(drop) };
+            simulation.tell_operator(|coordinator| coordinator.request(removal))?;
+            Ok(others.iter().any(|at| is_removed(&simulation.nodes[*at])))
+        })?;
         self.ask_clients(|workload, now, wishes| workload.start(now, wishes));
         self.let_transactions_run(true);
+        Ok(())
+    }
+
+    /// Lets time pass without new faults, until a try succeeds. It may never do so: the system region may have lost its quorum.
+    fn pass_calmly(
+        &mut self,
+        bound: Duration,
+        mut succeeds: impl FnMut(&mut Self) -> Result<bool, Wrong>,
+    ) -> Result<(), Wrong> {
+        let deadline = self.now + bound;
+        self.disaster().is_calm = true;
+        while self.now < deadline {
+            if succeeds(self)? {
+                break;
+            }
+            self.pass(INTERVAL * 5)?;
+        }
+        self.disaster().is_calm = false;
         Ok(())
     }
 
