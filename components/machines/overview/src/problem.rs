@@ -63,8 +63,6 @@ kinds! {
     RegionsOverlap = "regions-overlap",
     /// Keys can be neither read nor written.
     NoQuorum = "no-quorum",
-    /// A store leads regions whose keys a recovery has given to other regions.
-    SecondOwner = "second-owner",
     /// Replicas wait for a recovery to go on.
     RecoveryUnfinished = "recovery-unfinished",
     /// Regions have waited for a merge for long, and do not serve.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Kind, NAMED, Problem, count, name, recover};
-use crate::answers::{Store, Vitals};
+use crate::answers::Store;
 use crate::poll::{Doubt, Poll};
 
 /// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not count as free.
@@ -30,19 +30,6 @@ pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
         problems.push(Problem::new(Kind::DiskNearlyFull, text.to_owned()));
     }
     problems
-}
-
-/// Whether a store that knows of no recovery leads a region that is older than the recovered coordinator, and unknown to it. Only
-/// a store of an earlier release runs on so (U11).
-fn leads_below_cordon(poll: &Poll, vitals: &Vitals) -> bool {
-    let had_recovery =
-        || poll.probes.answers.values().flat_map(|now| &now.vitals).any(|other| !other.banned.is_empty());
-    let knows_all = || poll.pd_error.is_none() && poll.regions.len() >= poll.region_count && poll.gaps().is_empty();
-    let mut older = vitals.led.range(..poll.hosting.region_id.unwrap_or(0));
-    vitals.banned.is_empty()
-        && had_recovery()
-        && knows_all()
-        && older.any(|led| poll.regions.iter().all(|region| region.id != *led))
 }
 
 fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
@@ -108,13 +95,6 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
                 "A recovery has stopped {replicas} on store {id}, and has not ended: repeat {command} with its --accept."
             ),
         );
-    }
-    if now.vitals.as_ref().is_some_and(|vitals| leads_below_cordon(poll, vitals)) {
-        let text = format!(
-            "Store {id} still serves keys that a recovery has given to other stores. Its writes are lost: stop the store for good, \
-             and run `raftyard ctl store remove {id} --lost`."
-        );
-        add(Kind::SecondOwner, text);
     }
     if !now.is_serving() {
         add(Kind::StoreNotServing, format!("Store {id} does not serve: its state is \"{}\".", now.state));

@@ -49,19 +49,6 @@ fn proven() -> Poll {
     poll
 }
 
-#[test]
-fn a_store_that_leads_a_region_below_a_cordon_is_named() {
-    let mut poll = proven();
-    poll.hosting.region_id = Some(2_000_000_000);
-    let is_named = |poll: &Poll| kinds(poll).contains(&Kind::SecondOwner);
-    vitals(&mut poll, 3).led = [5].into();
-    assert!(!is_named(&poll), "without a recovery it is the source of a merge");
-    vitals(&mut poll, 1).banned = [4].into();
-    assert!(is_named(&poll));
-    vitals(&mut poll, 3).led = [2_000_000_005].into();
-    assert!(!is_named(&poll), "the child of a split has not reported yet");
-}
-
 fn vitals(poll: &mut Poll, store: u64) -> &mut Vitals {
     poll.probes.answers.get_mut(&StoreId(store)).unwrap().vitals.as_mut().unwrap()
 }
@@ -733,6 +720,16 @@ fn two_stores_that_lead_the_same_keys_are_named() {
     let mut split = leading(4, "6E", "");
     split.led[1].1.end_key.0 = "n".into();
     assert_eq!(find(&split), [], "the coordinator has only missed a split");
+}
+
+#[test]
+fn a_merge_after_a_recovery_is_no_problem() {
+    let mut poll = proven();
+    poll.hosting.region_id = Some(2_000_000_000);
+    vitals(&mut poll, 1).banned = [4].into();
+    // The coordinator has heard of the merge before the source's leader has ended.
+    vitals(&mut poll, 3).led = [5].into();
+    assert_eq!(Overview::new(&poll, 0).problems, []);
 }
 
 #[test]
