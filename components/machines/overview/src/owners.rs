@@ -37,14 +37,21 @@ pub(crate) fn unexplained(poll: &Poll) -> Vec<Claim> {
 /// The leaders whose keys overlap, by the stores' own ranges. Each overlap has a claim that has lasted.
 pub(crate) fn overlapping(poll: &Poll) -> BTreeSet<Claim> {
     let range = |region: &Region| KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone());
-    let mut led: Vec<(Claim, KeyRange)> =
-        poll.led.iter().map(|(store, region)| ((*store, region.id), range(region))).collect();
-    led.sort_by(|(_, one), (_, other)| one.start.cmp(&other.start));
+    let mut led: Vec<(Claim, KeyRange, u64)> =
+        poll.led.iter().map(|(store, region)| ((*store, region.id), range(region), region.epoch.version)).collect();
+    led.sort_by(|(_, one, _), (_, other, _)| one.start.cmp(&other.start));
     let has_lasted = |(store, region): Claim| poll.lasting.contains(&Doubt::Claim(store, region));
+    let known: BTreeMap<u64, &Region> = poll.regions.iter().map(|region| (region.id, region)).collect();
+    // A store with a voter of the newer region has only not applied the split or the merge yet.
+    let lags = |(store, region): Claim, version: u64, (_, other): Claim| {
+        let newer = known.get(&other).filter(|newer| newer.id != region && newer.epoch.version > version);
+        newer.is_some_and(|newer| newer.peers.iter().any(|peer| peer.store_id == store.0 && !peer.is("learner")))
+    };
     let mut found = BTreeSet::new();
-    for (place, (one, keys)) in led.iter().enumerate() {
-        for (other, _) in led[place + 1..].iter().take_while(|(_, later)| keys.overlaps(later)) {
-            if one.0 != other.0 && (has_lasted(*one) || has_lasted(*other)) {
+    for (place, (one, keys, version)) in led.iter().enumerate() {
+        for (other, _, other_version) in led[place + 1..].iter().take_while(|(_, later, _)| keys.overlaps(later)) {
+            let is_explained = lags(*one, *version, *other) || lags(*other, *other_version, *one);
+            if one.0 != other.0 && !is_explained && (has_lasted(*one) || has_lasted(*other)) {
                 found.extend([*one, *other]);
             }
         }

@@ -720,6 +720,12 @@ fn two_stores_that_lead_the_same_keys_are_named() {
     let mut split = leading(4, "6E", "");
     split.led[1].1.end_key.0 = "n".into();
     assert_eq!(find(&split), [], "the coordinator has only missed a split");
+
+    let mut slow = leading(4, "6D", "");
+    slow.regions[1].epoch.version = 1;
+    assert_eq!(find(&slow), [], "store 3 has not applied the split that has made region 9");
+    slow.regions[1].peers[2].role_name = "Learner".to_owned();
+    assert!(kinds(&slow).contains(&Kind::RegionsOverlap), "a lost store returns, and is to get a copy");
 }
 
 #[test]
