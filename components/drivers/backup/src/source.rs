@@ -50,10 +50,21 @@ impl<'a> Source<'a> {
             let (pairs, rest) = self.cluster.scan(family, range, None).await?;
             return Ok(Scanned::Page(pairs, rest));
         };
-        let scanned = match scan_at(&client.with_timeout(FIRST_TRY), read.timestamp(), range).await {
-            Err(Failure::NotServed(_)) => insist(&|| scan_at(client, read.timestamp(), range)).await?,
-            outcome => outcome?,
-        };
+        let quick = client.with_timeout(FIRST_TRY);
+        let mut outcome = scan_at(&quick, read.timestamp(), range).await;
+        if matches!(outcome, Err(Failure::NotServed(_))) {
+            outcome = insist(&|| scan_at(client, read.timestamp(), range)).await;
+        }
+        // With a read-only certificate, a lock looks like a store that does not answer.
+        if matches!(outcome, Err(Failure::NotServed(_))) {
+            outcome = match read.first_holder(range.clone()).await {
+                Ok(Some(holder)) => Ok(Scanned::Locked(holder)),
+                // The lock may have gone just now.
+                Ok(None) => scan_at(&quick, read.timestamp(), range).await,
+                Err(_) => outcome,
+            };
+        }
+        let scanned = outcome?;
         // After the read: a store notes a range delete before the keys go.
         if let Scanned::Page(_, rest) = &scanned {
             let end = rest.as_ref().map_or(&range.end, |rest| &rest.start);

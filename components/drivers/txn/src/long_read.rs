@@ -5,17 +5,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::oneshot;
 use proto::kvrpcpb::{Context, ScanRequest};
-use types::{KeyRange, Timestamp};
+use types::{KeyRange, Timestamp, successor};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
+use crate::walk::OldLocks;
 
 /// The barrier of a dead process goes after this time.
 const BARRIER_TTL: Duration = Duration::from_secs(60);
 const RENEWAL_PERIOD: Duration = Duration::from_secs(5);
 /// The barrier is renewed no longer, or one forgotten reader would fill the disks.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
+/// The timeout of a look for locks. It follows reads that have used up their own timeouts.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends or is dropped.
 pub struct LongRead {
@@ -75,6 +78,24 @@ impl LongRead {
             rest = beyond;
         }
         Ok(())
+    }
+
+    /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a read-only
+    /// certificate: they only time out.
+    ///
+    /// # Errors
+    /// `Request` when the lock could not be resolved anyway, because a needed region or the oracle does not answer.
+    pub async fn first_holder(&self, range: KeyRange) -> Result<Option<Timestamp>, Error> {
+        let cluster = self.cluster.with_timeout(LOOK_TIMEOUT);
+        let mut old_locks = OldLocks::new(&cluster, range, self.timestamp);
+        while let Some(locks) = old_locks.next(1).await? {
+            let Some(lock) = locks.into_iter().next() else { continue };
+            let primary = KeyRange::new(lock.primary_lock.clone(), successor(&lock.primary_lock));
+            OldLocks::new(&cluster, primary, self.timestamp).next(1).await?;
+            cluster.timestamp().await?;
+            return Ok(Some(Timestamp(lock.lock_version)));
+        }
+        Ok(None)
     }
 
     /// Removes the barrier. If the oracle does not answer within seconds, the barrier expires by itself.

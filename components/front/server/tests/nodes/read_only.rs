@@ -266,6 +266,12 @@ fn the_store_resolves_locks_for_a_reader_of_transactions() {
         assert_eq!(snapshot.batch_get(["c", "d"]).await.unwrap(), [Some("old".into()), Some("old".into())]);
         let pairs = snapshot.scan(KeyRange::all(), 10).await.unwrap();
         assert_eq!(pairs.into_iter().map(|(_, value)| value).collect::<Vec<_>>(), ["new", "new", "old", "old"]);
+        // A backup cannot set its barrier, and must ask for the lock that it waits for.
+        let read = txn::LongRead::begin(&reads).await.unwrap();
+        assert_eq!(read.first_holder(KeyRange::all()).await, Ok(Some(types::Timestamp(running))));
+        assert_eq!(read.first_holder(KeyRange::new("a", "d")).await, Ok(None));
+        read.check_range_deletes(KeyRange::all()).await.unwrap();
+        read.end().await;
         commit(&mut store, "d", running).await;
         assert_eq!(now().await.get("d").await.unwrap().unwrap(), "new");
     });
