@@ -64,6 +64,9 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
         }
         _ => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
     };
+    if exports_to_standard_output(args) {
+        backup::mark_export_at_sigterm(&runtime)?;
+    }
     let security = args.security.open()?;
     let cluster =
         |pd: &[String]| Cluster::new(pd.to_vec(), Duration::from_secs(args.timeout)).secured(security.clone());

@@ -120,8 +120,8 @@ fn raw_keys_are_saved_under_load_and_restored_into_other_clusters() {
             );
             assert_eq!(refusal(&cluster, &["get", "new"]).0, 5);
 
-            assert!(matches!(refusal(&cluster, &["import", "-"]), (2, said) if said.contains("the input is empty")));
-            cluster.ctl(&["import", "-", "--allow-empty"]).unwrap();
+            // An export of no keys gives this input.
+            assert!(cluster.ctl(&["import", "-"]).unwrap().contains("warning: the input is empty"));
         }
     });
 }
@@ -143,6 +143,18 @@ fn an_export_that_cannot_begin_writes_the_line_that_an_import_refuses() {
         assert!(is_marked(words), "{words:?}");
     }
     assert!(!is_marked(&["get", "export", "--prefx"]) && !is_marked(&["export", "file", "--from", "b", "--to", "a"]));
+}
+
+#[test]
+fn an_export_that_is_terminated_before_its_first_pair_writes_that_line_too() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    let export = program::Program::start(&["ctl", "--pd", &address, "--timeout", "60", "export"], "");
+    // The program listens for the signal before it connects.
+    let _connection = silent.accept().unwrap();
+    export.terminate();
+    let (status, said) = export.end();
+    assert!(status.code() == Some(143) && said.contains(backup::FAILED_EXPORT), "{status}: {said}");
 }
 
 fn number(text: &[u8]) -> i64 {

@@ -54,9 +54,6 @@ pub struct ImportArgs {
     /// Leave out this column, or this field of JSON lines. May be repeated.
     #[arg(long, value_name = "NAME", conflicts_with = "no_header")]
     ignore_column: Vec<String>,
-    /// Accept a pipe that brings nothing. A killed export leaves such a pipe, and so does an export of no keys.
-    #[arg(long)]
-    pub allow_empty: bool,
     /// The kind that an open cluster takes. A cluster of the other kind is refused.
     #[arg(long, value_parser = ["raw", "txn"])]
     pub api: Option<String>,

@@ -11,7 +11,7 @@ use types::ClusterKind;
 use types::limits::MAX_ENTRY_BYTES;
 
 use super::args::ImportArgs;
-use super::{BUFFER_BYTES, STANDARD_STREAM, failed};
+use super::{BUFFER_BYTES, STANDARD_STREAM, failed, progress};
 
 /// The least bytes of a raft entry beside a long key and a large value.
 const ENTRY_OVERHEAD_BYTES: u64 = 53;
@@ -36,11 +36,11 @@ impl<'a> Input<'a> {
         };
         let path = &args.file;
         if path == Path::new(STANDARD_STREAM) {
-            return Self::of_pipe(records(Box::new(io::stdin())), args.allow_empty);
+            return Self::of_pipe(records(Box::new(io::stdin())));
         }
         let mut file = File::open(path).map_err(failed(path))?;
         if !file.metadata().map_err(failed(path))?.is_file() {
-            return Self::of_pipe(records(Box::new(file)), args.allow_empty);
+            return Self::of_pipe(records(Box::new(file)));
         }
         let sizes = Sizes::of(records(Box::new(file.try_clone().map_err(failed(path))?)))?;
         // The limits of transactions leave room for any key.
@@ -51,11 +51,11 @@ impl<'a> Input<'a> {
         Ok(Self { first: None, rest: records(Box::new(file)), total: sizes.total })
     }
 
-    fn of_pipe(mut rest: Records<'a>, allow_empty: bool) -> Result<Self, BackupError> {
+    fn of_pipe(mut rest: Records<'a>) -> Result<Self, BackupError> {
         let first = rest.next().transpose()?;
-        if rest.is_blank() && !allow_empty {
-            let problem = "the input is empty, as after a killed export: check the program in front of the pipe, or give --allow-empty";
-            return Err(BackupError::Usage(problem.to_owned()));
+        // No error: an export of no keys leaves an empty pipe too.
+        if rest.is_blank() {
+            progress::tell("warning: the input is empty: check the status of the program in front of the pipe");
         }
         Ok(Self { first, rest, total: 0 })
     }

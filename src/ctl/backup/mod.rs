@@ -24,7 +24,7 @@ pub use self::args::{BackupCommand, BulkCommand};
 use self::args::{FolderArgs, ImportArgs, RangeDeleteArgs};
 use self::input::Input;
 use self::regions::ClusterRegions;
-pub use self::sink::mark_failed_export;
+pub use self::sink::{mark_export_at_sigterm, mark_failed_export};
 use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;

@@ -1,18 +1,26 @@
-//! The output of `raftyard ctl export`. However the process ends, an import never takes a part of the output for the whole (K11).
+//! The output of `raftyard ctl export`. An import never takes a part of the output for the whole (K11).
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use backup::{BackupError, Cluster, Contents, ExportOptions, FAILED_EXPORT};
 use rustix::fs::{AtFlags, CWD};
 use tempfile::TempPath;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{BUFFER_BYTES, STANDARD_STREAM, failed};
 
 /// A pipe takes so many bytes whole or not at all.
 const PIECE_BYTES: usize = if cfg!(target_os = "linux") { 4096 } else { 512 };
+/// The status that a shell gives a process that SIGTERM has ended.
+const STATUS_TERMINATED: i32 = 143;
+
+/// Whether standard output has a piece of the export.
+static HAS_WRITTEN: AtomicBool = AtomicBool::new(false);
 
 /// The file of an export; `None` for standard output.
 pub fn named_file(path: Option<&Path>) -> Option<&Path> {
@@ -25,6 +33,22 @@ pub fn mark_failed_export() {
         // The reader may be gone.
         drop(writeln!(io::stdout(), "{FAILED_EXPORT}"));
     }
+}
+
+/// Has SIGTERM mark an export that has written nothing yet, which would look like an export of no keys. The runtime needs a worker.
+pub fn mark_export_at_sigterm(runtime: &Runtime) -> io::Result<()> {
+    let _inside = runtime.enter();
+    let mut terminate = signal(SignalKind::terminate())?;
+    runtime.spawn(async move {
+        if terminate.recv().await.is_some() {
+            // After a piece the last line is cut, and a write could block on the full pipe.
+            if !HAS_WRITTEN.load(Ordering::SeqCst) {
+                mark_failed_export();
+            }
+            std::process::exit(STATUS_TERMINATED);
+        }
+    });
+    Ok(())
 }
 
 pub async fn to_standard_output(cluster: &Cluster, options: &ExportOptions) -> Result<Contents, BackupError> {
@@ -62,6 +86,7 @@ impl<W: Write> Write for OpenLines<W> {
             let is_in_line = |end: &usize| rest[end - 1] != b'\n' && rest[*end] != b'\n';
             let end = (1..=PIECE_BYTES).rfind(is_in_line).expect("a line has several letters");
             self.out.write_all(&rest[..end])?;
+            HAS_WRITTEN.store(true, Ordering::SeqCst);
             rest = &rest[end..];
         }
         let written = self.held.len() - rest.len();
