@@ -231,7 +231,7 @@ fn values(folder: &MemoryFolder) -> String {
 #[test]
 fn a_backup_copies_the_other_ranges_and_waits_for_a_running_transaction() {
     with_accounts(|node| async move {
-        // More regions than a backup copies at a time. A lock without min_commit_ts cannot be pushed.
+        // More regions than a backup copies at a time. The locks of an async commit cannot be pushed.
         let (locked, start_version) = (&ACCOUNTS[..4], timestamp(&node).await);
         node.store().import([Record::new("a", "before the first lock")]).await.unwrap();
         for key in locked {
@@ -240,7 +240,14 @@ fn a_backup_copies_the_other_ranges_and_waits_for_a_running_transaction() {
             send(
                 &node,
                 key,
-                PrewriteRequest { mutations, primary_lock, start_version, lock_ttl: 600_000, ..Default::default() },
+                PrewriteRequest {
+                    mutations,
+                    primary_lock,
+                    start_version,
+                    lock_ttl: 600_000,
+                    use_async_commit: true,
+                    ..Default::default()
+                },
             )
             .await;
         }

@@ -51,16 +51,16 @@ impl<'a> Source<'a> {
             return Ok(Scanned::Page(pairs, rest));
         };
         let quick = client.with_timeout(FIRST_TRY);
-        let mut outcome = scan_at(&quick, read.timestamp(), range).await;
+        let mut outcome = scan_at(&quick, read, range).await;
         if matches!(outcome, Err(Failure::NotServed(_))) {
-            outcome = insist(&|| scan_at(client, read.timestamp(), range)).await;
+            outcome = insist(&|| scan_at(client, read, range)).await;
         }
         // With a read-only certificate, a lock looks like a store that does not answer.
         if matches!(outcome, Err(Failure::NotServed(_))) {
             outcome = match read.first_holder(range.clone()).await {
                 Ok(Some(holder)) => Ok(Scanned::Locked(holder)),
                 // The lock may have gone just now.
-                Ok(None) => scan_at(&quick, read.timestamp(), range).await,
+                Ok(None) => scan_at(&quick, read, range).await,
                 Err(_) => outcome,
             };
         }
@@ -86,11 +86,15 @@ impl<'a> Source<'a> {
     }
 }
 
-fn scan_at<'a>(client: &'a Client, at: Timestamp, range: &'a KeyRange) -> Served<'a, Scanned> {
+fn scan_at<'a>(client: &'a Client, read: &'a LongRead, range: &'a KeyRange) -> Served<'a, Scanned> {
     Box::pin(async move {
-        match client.snapshot(at).scan_page(range.clone()).await {
+        match client.snapshot(read.timestamp()).scan_page(range.clone()).await {
             Ok((pairs, rest)) => Ok(Scanned::Page(pairs, rest)),
-            Err(txn::Error::Locked { holder, .. }) => Ok(Scanned::Locked(holder)),
+            Err(txn::Error::Locked { key, holder }) => {
+                // After a failed push the next try waits again, and pushes again.
+                drop(read.push(&key).await);
+                Ok(Scanned::Locked(holder))
+            }
             Err(error) => Err(error.into()),
         }
     })

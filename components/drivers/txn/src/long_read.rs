@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use proto::kvrpcpb::{Context, ScanRequest};
+use proto::kvrpcpb::{CheckTxnStatusRequest, Context, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
 
 use crate::client::Client;
@@ -63,7 +63,7 @@ impl LongRead {
     /// `Aborted` after such a delete; `Request` when a region does not answer within the timeout.
     pub async fn check_range_deletes(&self, range: KeyRange) -> Result<(), Error> {
         let request = |part: KeyRange| ScanRequest {
-            context: Some(Context { request_source: mvcc::BACKUP_SOURCE.to_owned(), ..Default::default() }),
+            context: Some(backup_context()),
             start_key: part.start,
             end_key: part.end,
             version: self.timestamp.get(),
@@ -98,11 +98,35 @@ impl LongRead {
         Ok(None)
     }
 
+    /// Asks the transaction that has locked a key to commit above the timestamp. Its store agrees when the read has waited long (K2).
+    ///
+    /// # Errors
+    /// `Request` when a region or the oracle does not answer.
+    pub async fn push(&self, key: &Bytes) -> Result<(), Error> {
+        let cluster = self.cluster.with_timeout(LOOK_TIMEOUT);
+        let mut old_locks = OldLocks::new(&cluster, KeyRange::new(key.clone(), successor(key)), self.timestamp);
+        let Some(lock) = old_locks.next(1).await?.and_then(|locks| locks.into_iter().next()) else { return Ok(()) };
+        let question = CheckTxnStatusRequest {
+            context: Some(backup_context()),
+            primary_key: lock.primary_lock.clone(),
+            lock_ts: lock.lock_version,
+            caller_start_ts: self.timestamp.get(),
+            current_ts: cluster.timestamp().await?.get(),
+            verify_is_primary: true,
+            ..Default::default()
+        };
+        cluster.call(&lock.primary_lock, question).await.map(drop)
+    }
+
     /// Removes the barrier. If the oracle does not answer within seconds, the barrier expires by itself.
     pub async fn end(self) {
         drop(self.stop);
         let _ = self.has_ended.await;
     }
+}
+
+fn backup_context() -> Context {
+    Context { request_source: mvcc::BACKUP_SOURCE.to_owned(), ..Default::default() }
 }
 
 async fn hold(cluster: Cluster, name: Bytes, at: Timestamp, mut is_stopped: oneshot::Receiver<()>) {

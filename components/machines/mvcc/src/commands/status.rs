@@ -14,8 +14,13 @@ use crate::changes::Changes;
 use crate::chores::{Chore, Goal, Outcome, Resolve};
 use crate::context::{Context, Evaluated};
 use crate::errors::{self, lock_info};
+use crate::range_deletes::BACKUP_SOURCE;
 use crate::record::{Kind, Lock};
 use crate::versions::plain;
+
+/// A backup waits so long for a lock without `min_commit_ts`. No client holds a commit timestamp for as long.
+const BACKUP_WAIT: Duration = Duration::from_secs(30);
+const LAST_LOGICAL: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
 
 /// The time after the expiry of an async lock in which clients may resolve the lock themselves.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
@@ -101,8 +106,9 @@ fn check_lock(
         return Ok(changes.answer(response));
     } else {
         // A lock that commits after the caller's timestamp does not block the caller.
-        if lock.min_commit_ts != Timestamp::ZERO && caller.is_finite() && caller >= lock.min_commit_ts {
-            lock.min_commit_ts = caller.next().max(current_ts);
+        let pushed = pushed(&lock, request).filter(|_| caller.is_finite() && caller >= lock.min_commit_ts);
+        if let Some(min_commit_ts) = pushed {
+            lock.min_commit_ts = min_commit_ts;
             changes.put_lock(row, &lock);
         }
         if !caller.is_finite() || caller != Timestamp::ZERO && lock.min_commit_ts > caller {
@@ -117,6 +123,20 @@ fn check_lock(
     context.turn.take_room(prost::Message::encoded_len(&info))?;
     response.lock_info = Some(Box::new(info));
     Ok(changes.answer(response))
+}
+
+/// The `min_commit_ts` of a lock after a push. `None` if this caller must wait.
+///
+/// The client of a lock without `min_commit_ts` cannot take a second commit timestamp. So only a backup pushes such a lock, and only past
+/// timestamps that are too old to be in use (K2). The lock then has the last timestamp of a millisecond, and other readers still wait.
+fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
+    let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
+    if lock.min_commit_ts != Timestamp::ZERO && lock.min_commit_ts.logical() != LAST_LOGICAL {
+        return caller.is_finite().then(|| caller.next().max(current_ts));
+    }
+    let is_backup = request.context.as_ref().is_some_and(|sent| sent.request_source == BACKUP_SOURCE);
+    let may_push = is_backup && lock.kind != Kind::Pessimistic && current_ts.since(caller) >= BACKUP_WAIT;
+    may_push.then(|| Timestamp::from_parts(caller.next().physical_ms(), LAST_LOGICAL))
 }
 
 /// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.

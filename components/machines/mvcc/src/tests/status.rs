@@ -129,3 +129,20 @@ fn a_whole_region_is_resolved_in_batches() {
     });
     assert_eq!(region.stored(), [0, 699, 1401]);
 }
+
+#[test]
+fn only_a_backup_that_has_waited_pushes_a_lock_without_min_commit_ts() {
+    let (mut region, start_ts) = (Region::new(), at(1000));
+    region.call(PrewriteRequest { lock_ttl: 600_000, ..prewrite(vec![put("a", "1")], start_ts) });
+    let mut is_pushed = |source: &str, caller_ms, now_ms| {
+        let context = Some(proto::kvrpcpb::Context { request_source: source.to_owned(), ..Default::default() });
+        let question =
+            CheckTxnStatusRequest { context, caller_start_ts: at(caller_ms), ..check("a", start_ts, at(now_ms)) };
+        region.call(question).action() == Action::MinCommitTsPushed
+    };
+    assert!(!is_pushed("", 2000, 50_000) && !is_pushed(crate::BACKUP_SOURCE, 2000, 31_000));
+    assert!(is_pushed(crate::BACKUP_SOURCE, 2000, 32_000) && is_pushed("", 2000, 33_000));
+    assert!(!is_pushed("", 33_000, 33_000), "a later reader would fail the commit");
+    assert!(region.commit(&["a"], start_ts, at(2000)).unwrap().commit_ts_expired.is_some());
+    assert_eq!(region.commit(&["a"], start_ts, at(2001)), None);
+}
