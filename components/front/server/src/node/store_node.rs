@@ -268,7 +268,7 @@ async fn start(
     hosted.attach(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
     let readiness = Readiness::new(handle.clone());
-    let own = metapb::Store { id: ident.store.0, ..description };
+    let own = metapb::Store { id: ident.store.0, ..description.clone() };
     let succession =
         Succession::watch(own, handle.regions().is_empty(), server.endpoints(), pd.clone(), hosted.clone());
     let running = store.start(&ThreadSpawner)?;
