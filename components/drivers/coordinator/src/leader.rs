@@ -266,8 +266,7 @@ impl Leader {
 
     fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let (store, load) = (stats.store, load(&stats));
-        // A hosted coordinator tells bans by the roster, which shows whose ban it is (U11).
-        if self.admission.is_none() && self.meta.stores.get(&store).is_some_and(|record| record.is_banned()) {
+        if self.meta.stores.get(&store).is_some_and(|record| record.is_banned()) {
             return Err(CoordinatorError::StoreBanned { store });
         }
         let StoreRecord { state, instance: known, .. } = **self.meta.live_store(store)?;

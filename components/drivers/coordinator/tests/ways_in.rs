@@ -137,7 +137,7 @@ fn a_recovered_coordinator_takes_no_member_that_it_does_not_know() {
     let returning = |store| StoreDescription { has_joined: true, ..joiner(store) };
     for admission in [Admission::Servers, Admission::Members] {
         let mut bench = recovered(admission);
-        assert!(bench.put_store(returning(2)).unwrap_err().to_string().contains("was recovered without it"));
+        assert_eq!(bench.put_store(returning(2)), Err(CoordinatorError::StoreBanned { store: StoreId(2) }));
         bench.put_store(returning(1)).unwrap();
         bench.put_store(joiner(3)).unwrap();
     }
@@ -148,7 +148,7 @@ fn a_recovered_coordinator_takes_no_member_that_it_does_not_know() {
     let [early, late] = [0, 0].map(|_| next_id(&mut bench));
     bench.put_store(returning(early)).unwrap();
     bench.ask(|reply| Change::BanStore { store: StoreId(3), reply }).unwrap();
-    assert!(matches!(bench.put_store(returning(late)), Err(CoordinatorError::InvalidStore { .. })));
+    assert!(matches!(bench.put_store(returning(late)), Err(CoordinatorError::StoreBanned { .. })));
     assert_eq!(hear(&mut bench, 3, None), Err(CoordinatorError::StoreBanned { store: StoreId(3) }));
 }
 

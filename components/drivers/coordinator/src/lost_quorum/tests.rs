@@ -170,11 +170,10 @@ fn an_unknown_store_may_be_named_only_if_the_coordinator_is_lost() {
     assert_usage(&refusal_of(vec![answer(report(1, &[]))], &[2, 3, 1009], false), "knows no store 1009");
 }
 
-/// The lost keys are those of the cordon that an interrupted run has set. Counted twice, they would be too many.
-#[test]
-fn a_recovery_is_not_refused_for_its_own_cordon() {
+/// The report of store 1, which serves all keys but so many ranges with long borders. An interrupted run has cordoned these.
+fn with_gaps(count: u32) -> Report {
     let border = |number: u32| Bytes::from([&number.to_be_bytes()[..], &[0; 8000]].concat());
-    let lost: KeySet = (0..200).map(|at| KeyRange::new(border(2 * at), border(2 * at + 1))).collect();
+    let lost: KeySet = (0..count).map(|at| KeyRange::new(border(2 * at), border(2 * at + 1))).collect();
     let mut served = KeySet::from_iter([KeyRange::all()]);
     lost.ranges().for_each(|range| served.remove(&range));
     let region = |(id, range): (u64, KeyRange)| {
@@ -182,8 +181,18 @@ fn a_recovery_is_not_refused_for_its_own_cordon() {
         (&RegionDescriptor { id: id.into(), range, epoch: RegionEpoch::INITIAL, peers }).into()
     };
     let cordons = vec![Cordon { version: 2_000_000, keys: lost.ranges().map(Into::into).collect() }];
-    let report = Report { cordons, served: (100..).zip(served.ranges()).map(region).collect(), ..report(1, &[2, 3]) };
-    assert_eq!(outcome(vec![answer(report)], &[2, 3], false, None).unwrap().lost.len(), 200);
+    Report { cordons, served: (100..).zip(served.ranges()).map(region).collect(), ..report(1, &[2, 3]) }
+}
+
+#[test]
+fn cordons_that_would_not_fit_a_report_are_refused() {
+    assert_usage(&refusal_of(vec![answer(with_gaps(300))], &[2, 3], false), "more than 4 MiB");
+}
+
+/// Counted twice, the borders would be too many.
+#[test]
+fn a_recovery_is_not_refused_for_its_own_cordon() {
+    assert_eq!(outcome(vec![answer(with_gaps(200))], &[2, 3], false, None).unwrap().lost.len(), 200);
 }
 
 /// The first records after a recovery at store 1 without store 2. The only region has so many voters.
@@ -241,15 +250,6 @@ fn the_bans_of_a_banned_disk_do_not_spread() {
 fn no_loss_is_judged_without_the_routes() {
     let error = refusal_of(vec![answer(report(1, &[]))], &[2, 3], true);
     assert!(matches!(&error, RecoverError::Unfinished(cause) if cause.contains("it is loading")), "{error}");
-}
-
-#[test]
-fn cordons_that_would_not_fit_a_report_are_refused() {
-    let border = |number: u32| [&number.to_be_bytes()[..], &[0; 8000]].concat();
-    let keys = (0..300).map(|at| KeyRange::new(border(2 * at), border(2 * at + 1)).into()).collect();
-    let large = Report { cordons: vec![Cordon { version: 1, keys }], ..report(1, &[]) };
-    let error = refusal_of(vec![answer(large)], &[2, 3], false);
-    assert!(matches!(&error, RecoverError::Usage(cause) if cause.contains("more than 4 MiB")), "{error}");
 }
 
 #[test]

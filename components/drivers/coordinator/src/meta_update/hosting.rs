@@ -25,9 +25,7 @@ impl MetaUpdate<'_> {
                 return refuse("the cluster's only server runs with --single: restart that server with --join");
             }
             (_, None) if has_joined && self.had_recovery() && !planted!("unknown-store-admitted") => {
-                return refuse(
-                    "the cluster was recovered without it: stop it, and start a store with an empty directory",
-                );
+                return Err(CoordinatorError::StoreBanned { store });
             }
             (Some(Admission::Members), None) if store.0 == 0 => return refuse("its id must not be 0"),
             (None | Some(Admission::Servers), None) if !self.ids.knows(store.0) => {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use proto::metapb;
-use types::Instant;
+use types::{Instant, StoreId};
 
-use super::call::{CallId, Caller, Outcome};
+use super::call::{CallId, Caller, Outcome, WAS_BANNED};
 use super::config::AgentConfig;
 use super::consistency::ConsistencyChecks;
 use super::contract::{Input, Output, Surroundings};
@@ -116,6 +116,15 @@ impl Agent {
 
     fn take_answer(&mut self, now: Instant, CallId(caller): CallId, outcome: Outcome, out: &mut Vec<Output>) {
         let around = &self.around;
+        if outcome.as_ref().is_err_and(|error| error.to_string().contains(WAS_BANNED)) {
+            let store = around.store.clone();
+            // A store with a roster hears of its ban at a meeting, which also shows whose ban it is (U11).
+            out.push(Output::job(move || {
+                if matches!(store::stored_roster(store.engines()), Ok(None)) {
+                    store.hear_of_ban(StoreId(0));
+                }
+            }));
+        }
         match caller {
             Caller::Registration => self.registration.answered(now, outcome, &around.logger),
             Caller::Kind => self.kind.answered(now, around, outcome, out),

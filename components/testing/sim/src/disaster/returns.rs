@@ -1,5 +1,6 @@
 //! After the recovery the failed stores return together. They reach each other, all other stores, and clients (U11).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use types::StoreId;
@@ -12,8 +13,8 @@ use crate::simulation::{Simulation, Wrong};
 /// Clients reach the failed stores only after this time. Until its first meeting, a store may serve a client with an old route.
 pub(super) const FIRST_MEETING: Duration = Duration::from_secs(2);
 
-/// How long a failed store may run. A store with a leader meets its seeds every 10 s.
-const STOP_BOUND: Duration = Duration::from_secs(15);
+/// How long a failed store may run. Its meetings and its heartbeats may be 10 s apart.
+const STOP_BOUND: Duration = Duration::from_secs(30);
 
 impl Simulation {
     /// Each of the stores must stop by itself, and leave no trace in a roster.
@@ -24,6 +25,12 @@ impl Simulation {
             simulation.survivors().into_iter().all(runs)
         })?;
         let unnamed: Vec<usize> = self.disaster().unnamed.iter().map(|store| store.0 as usize - 1).collect();
+        // A loss that leaves all keys served needs no recovery, and bans no store.
+        let running = self.survivors().into_iter().filter_map(|at| self.nodes[at].running());
+        let banned: BTreeSet<StoreId> = running.flat_map(|running| running.stepper.handle().banned()).collect();
+        if !banned.is_superset(&self.disaster().failed) {
+            return Ok(());
+        }
         let mut lost = [self.failed_nodes(), unnamed].concat();
         lost.retain(|at| self.may_return(*at));
 

@@ -564,7 +564,7 @@ bugs! {
         &[("owners", "has returned, and still runs")];
     an_old_roster_that_is_merged: "old-roster-merged", "U11", Disaster by Init,
         "A store that joins after a recovery has no bans, and merges the roster of a failed store.",
-        &[("owners", "lacks the member")];
+        &[("owners", "lacks the member"), ("owners", "has returned, and still runs")];
     a_promise_that_is_not_awaited: "no-wait-for-promise", "U3", Calm in a_failed_store_has_a_lease,
         "A successor starts while the lease of a failed store still rests on a survivor.",
         &[("owners", "holds a lease")];

@@ -16,13 +16,13 @@ use proto::pdpb::{ErrorType, PeerStat, StoreHeartbeatResponse, StoreStats};
 use slog::{Logger, debug, error, info, warn};
 use snapshot::{Direction, TransferStatus};
 use store::{DiskStatus, Served, StoreHandle, StoreState};
-use types::{Instant, RegionId, StoreId};
+use types::{Instant, RegionId};
 
 use super::flows::{Traffic, interval, queries};
 use super::recovery;
 use super::slow::SlowScore;
 use super::slowness::Slowness;
-use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome, WAS_BANNED};
+use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
 use crate::agent::config::AgentConfig;
 use crate::agent::contract::{CoordinatorKind, Output, Surroundings};
 use crate::agent::inbox::Event;
@@ -211,10 +211,6 @@ impl StoreReports {
                     }
                     None => self.remember(around, told, out),
                 }
-            }
-            (Stage::Sent(_), Err(error)) if error.to_string().contains(WAS_BANNED) => {
-                let store = around.store.clone();
-                out.push(Output::job(move || store.hear_of_ban(StoreId(0))));
             }
             // For good: a store that has left never comes back under its id.
             (Stage::Sent(_), Err(error))
