@@ -214,7 +214,7 @@ mod tests {
         };
         let shown = picture(&Overview::new(&told, 0), Notation::Escaped);
         let place = |part: &str| shown.find(part).unwrap_or_else(|| panic!("{part} is missing in\n{shown}"));
-        let places = ["!! The coordinator", "a:1", "3.00 MiB", "(first)"].map(place);
+        let places = ["!! The cluster cannot be examined", "a:1", "3.00 MiB", "(first)"].map(place);
         assert!(places.is_sorted(), "{shown}");
         assert!(!shown.contains('z'), "region 9 has nothing to do:\n{shown}");
     }

@@ -488,14 +488,14 @@ pub struct StoreStats {
     #[prost(bool, tag = "1002")]
     pub is_slow: bool,
     /// The instance of the store's disk. 0 in a release that cannot host a coordinator.
-    ///
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(uint64, tag = "1003")]
     pub instance: u64,
     /// The stores that share regions with this one, and do not answer it.
     #[prost(uint64, repeated, tag = "1004")]
     pub silent_stores: ::prost::alloc::vec::Vec<u64>,
     /// The time since the store's restart. Absent after its first start.
+    ///
+    /// Not here, skipped when it comes: 31 dfs.
     #[prost(uint64, optional, tag = "1005")]
     pub since_restart_ms: ::core::option::Option<u64>,
 }
