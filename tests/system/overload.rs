@@ -14,6 +14,8 @@ use crate::support::{Cluster, ClusterShape, run};
 
 const CONTAINER_BYTES: u64 = 512 << 20;
 const BUDGET_BYTES: u64 = CONTAINER_BYTES / 4 * 3;
+/// A key of each region.
+const REGIONS: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
 const VALUE_BYTES: usize = 256 << 10;
 /// The writers of all six regions have the whole budget on its way.
 const WRITERS_PER_REGION: usize = 256;
@@ -26,8 +28,10 @@ fn a_store_under_overload_says_busy_and_lives() {
         let mut cluster = Cluster::start(shape).await;
         let value = Bytes::from(noise(1, VALUE_BYTES));
         let [sent, busy, exhausted] = [0; 3].map(AtomicU64::new);
-        let flood = async |region: &str| {
-            let (route, store) = cluster.route(region.as_bytes()).await;
+        // Before the flood, which keeps this thread from reading the coordinator's answers in time.
+        let routes = join_all(REGIONS.map(|region| cluster.route(region.as_bytes()))).await;
+        let flood = async |at: usize| {
+            let (region, (route, store)) = (REGIONS[at], routes[at].clone());
             let client = TikvClient::connect(format!("http://{}", cluster.stores[store].address)).await.unwrap();
             let (region_id, region_epoch) = (route.descriptor.id.0, Some(route.descriptor.epoch.into()));
             let context =
@@ -53,7 +57,7 @@ fn a_store_under_overload_says_busy_and_lives() {
         let (client, mut taken) = (cluster.raw_client().await, 0);
         for _ in 0..short_or_long(1, 10) {
             // The reads also fill the cache.
-            for key in join_all(["a", "e", "i", "n", "s", "x"].map(&flood)).await.into_iter().flatten().flatten() {
+            for key in join_all((0..REGIONS.len()).map(&flood)).await.into_iter().flatten().flatten() {
                 let read =
                     until("a read", async || client.get(key.clone()).await.map_err(|error| error.to_string())).await;
                 assert!(read.as_ref() == Some(&value), "{key:?} was acknowledged");

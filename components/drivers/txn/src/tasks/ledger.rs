@@ -295,8 +295,8 @@ mod tests {
         assert_eq!((order(&mut ledger), ledger.trouble(now)), (vec![2, 1], None));
         ledger.note_sweep(RegionId(1), 0, Err(Error::aborted("damage")));
         assert_eq!(
-            ledger.trouble(now).unwrap(),
-            "the last 2 sweeps of region 1 have failed: transaction aborted: damage"
+            ledger.trouble(now).as_deref(),
+            Some("the last 2 sweeps of region 1 have failed: transaction aborted: damage")
         );
         assert_eq!(ledger.trouble(now.next()), None, "another store leads the region");
         ledger.note_sweep(RegionId(1), 0, Ok(true));

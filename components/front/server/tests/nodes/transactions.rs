@@ -87,6 +87,8 @@ fn a_compaction_sweeps_first() {
         put_all(&client, "new").await.unwrap();
         client.collect(client.timestamp().await.unwrap()).await.unwrap();
     });
+    // A store sweeps only when it knows the kind.
+    until_kind(&cluster, ClusterKind::TXN);
     let compact = |store: &StoreNode| http_post(store.status_address(), "/compact", "");
     // Each leader learns the safe point with its own compaction.
     cluster.stores.iter().flatten().map(compact).for_each(drop);
@@ -97,7 +99,8 @@ fn a_compaction_sweeps_first() {
         let rows = engine::IterRange::new(KeyRange::new(mvcc::key::encode(b"a"), ""));
         let mut keys = state.iter(ColumnFamily::Write.into(), rows).unwrap();
         let first = keys.seek_to_first().unwrap().then_some(());
-        assert!(std::iter::successors(first, |()| keys.next().unwrap().then_some(())).count() <= KEYS.len());
+        let versions = std::iter::successors(first, |()| keys.next().unwrap().then_some(())).count();
+        assert!(versions <= KEYS.len(), "store {} has {versions} versions", store.handle().ident().store);
     }
     assert_eq!(cluster.runtime.block_on(values(&client)), ["new"; 3]);
 }
