@@ -473,7 +473,7 @@ bugs! {
         &[("garbage", "keeps the old version")];
     a_walk_that_holds_itself: "walk-holds-itself", "T19", Calm in walks_follow_each_other,
         "A walk's scans set a barrier, which delays the next walk.",
-        &[("scene", "must not grow old")];
+        &[("scene", "must not grow old"), ("scene", "no barrier may hold")];
     a_reader_without_a_barrier: "no-barrier", "T19", Calm in a_reader_takes_long,
         "A store sets no barrier for its long readers.",
         &[("scene", "is too old")];

@@ -81,7 +81,7 @@ pub(super) fn the_first_region_changes_leaders(stage: &mut Stage<'_>) -> Played 
     Ok(())
 }
 
-/// No client does anything, so no barrier may delay the second walk.
+/// No client does anything, so no barrier may delay a later walk.
 pub(super) fn walks_follow_each_other(stage: &mut Stage<'_>) -> Played {
     stage.open()?;
     for _ in 0..20 {
@@ -91,7 +91,9 @@ pub(super) fn walks_follow_each_other(stage: &mut Stage<'_>) -> Played {
         let age = (points.gc != Timestamp::ZERO).then_some(Timestamp(stage.timestamp()?).since(points.gc));
         require(age.is_none_or(|age| age < LIFE_TIME * 19 / 8), "the safe point must not grow old", age)?;
     }
-    Ok(())
+    let (client, present) = (stage.client.clone(), Timestamp(stage.timestamp()?));
+    let points = stage.run("a walk", Box::pin(async move { client.collect(present).await }))?;
+    require(points.gc >= present, "no barrier may hold the safe point", points)
 }
 
 /// A reader uses one snapshot for four life times, while its key is overwritten.
