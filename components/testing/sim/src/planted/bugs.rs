@@ -564,7 +564,7 @@ bugs! {
         &[("scene", "the recovery ends")];
     a_ban_that_is_forgotten: "ban-forgotten", "U3, U4", Calm in a_failed_store_returns,
         "A restart forgets bans and cordons.",
-        &[("owners", "which it has banned")];
+        &[("owners", "which it has banned"), ("scene", "must remember the recovery")];
     a_lost_newcomer_that_is_admitted: "unknown-store-admitted", "U11", Disaster by Init,
         "A lost store that no survivor knew returns, and is taken for a member.",
         &[("owners", "has returned, and still runs")];

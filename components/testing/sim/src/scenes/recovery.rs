@@ -234,6 +234,10 @@ pub(super) fn a_failed_store_returns(stage: &mut Stage<'_>) -> Played {
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
     stage.restart(2)?;
+    // The roster would bring the bans back, but no cordon (U11).
+    let has_cordon =
+        stage.simulation.nodes[2].running().map(|running| running.stepper.handle().has_recovered_coordinator());
+    require(has_cordon == Some(true), "the survivor must remember the recovery", has_cordon)?;
     stage.simulation.switch(0, true);
     stage.until("the failed store hears of its ban, and stops", |simulation| simulation.nodes[0].is_away)
 }
