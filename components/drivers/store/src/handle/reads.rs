@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 use bytes::Bytes;
-use types::{ColumnFamily, RegionId, RequestError, RequestHeader, Responder, Term};
+use types::{ColumnFamily, Instant, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use super::StoreHandle;
 use crate::reads::query::{AnswerResponder, Query, ReadAnswer, ReadRequest, ReadResponder};
@@ -24,6 +24,14 @@ impl StoreHandle {
             responder.respond(answer.map(|answer| answer.found.into_snapshot()));
         };
         self.query(ReadRequest::new(header, Query::Snapshot), Responder::new(give));
+    }
+
+    /// Answers when this store's replica has applied all that its region has committed before the call (V6).
+    pub fn catch_up(&self, header: RequestHeader, deadline: Instant, responder: Responder<Result<(), RequestError>>) {
+        let request =
+            ReadRequest { deadline: Some(deadline), replica_read: true, ..ReadRequest::new(header, Query::Snapshot) };
+        let give = |answer: Result<ReadAnswer, RequestError>| responder.respond(answer.map(drop));
+        self.shared.reads.query_any_kind(request, Responder::new(give));
     }
 
     /// The term in which this store holds the lease of a region at this moment.

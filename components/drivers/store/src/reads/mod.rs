@@ -120,8 +120,16 @@ impl Reads {
 
     /// See [`StoreHandle::query`](crate::StoreHandle::query).
     pub(crate) fn query(&self, request: ReadRequest, responder: AnswerResponder) {
+        match self.env.kind.check_raw_read() {
+            Ok(()) => self.query_any_kind(request, responder),
+            Err(error) => responder.respond(Err(self.env.status.refusal().unwrap_or(error))),
+        }
+    }
+
+    /// The same in a cluster of any kind, for a caller that shows no data.
+    pub(crate) fn query_any_kind(&self, request: ReadRequest, responder: AnswerResponder) {
         let ReadRequest { header, query, deadline, budget, replica_read } = request;
-        if let Some(error) = self.env.status.refusal().or_else(|| self.env.kind.check_raw_read().err()) {
+        if let Some(error) = self.env.status.refusal() {
             return responder.respond(Err(error));
         }
         let mut pending = PendingRead::new(self, header, deadline, budget, replica_read, responder);

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use slog::{Logger, info, warn};
-use store::{Query as Read, ReadRequest, RegionView, StoreHandle};
+use store::{RegionView, StoreHandle};
 use tokio::sync::Semaphore;
 use types::{KeyRange, RequestError, RequestHeader, StoreId};
 
@@ -76,10 +76,11 @@ impl StoreOperations {
         Ok(view)
     }
 
-    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failure: each may take a timeout.
+    /// Deletes the old versions in the store's part of a range (T20). Stops at the first failed sweep: each may take a timeout.
     async fn sweep(&self, range: &KeyRange) -> Result<(), String> {
         let Some(tasks) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
         tasks.renew_safe_points().await;
+        let mut outcome = Ok(());
         for region in self.store.regions().into_iter().map(|view| view.descriptor) {
             let part = region.range.intersect(range);
             if region.is_system() || part.is_empty() {
@@ -89,13 +90,14 @@ impl StoreOperations {
                 .sweep(&part)
                 .await
                 .map_err(|error| format!("the sweep of region {} has failed: {error}", region.id))?;
-            // A read waits until this replica has applied the deletes. If the read fails, a later compaction frees their space.
+            // Before the compaction, which frees only the space of the deletes that this replica has applied.
             let header = RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
-            let deadline = Some(self.store.now() + APPLY_TIMEOUT);
-            let read = ReadRequest { deadline, replica_read: true, ..ReadRequest::new(header, Read::Snapshot) };
-            let _ = ask(|responder| self.store.query(read, responder)).await;
+            let deadline = self.store.now() + APPLY_TIMEOUT;
+            let applied = ask(|responder| self.store.catch_up(header, deadline, responder)).await;
+            outcome =
+                outcome.and(applied.map_err(|error| format!("the replica of region {} is behind: {error}", region.id)));
         }
-        Ok(())
+        outcome
     }
 }
 

@@ -9,7 +9,7 @@ use server::node::StoreNode;
 use testkit::wait::{eventually_within, until};
 use types::{ClusterKind, ColumnFamily, KeyRange, SafePoints, Timestamp};
 
-use super::cluster::{Cluster, http_post, logger};
+use super::cluster::{Cluster, http_get, http_post, logger};
 
 const KEYS: [&str; 3] = ["apple", "kiwi", "quince"];
 
@@ -87,14 +87,13 @@ fn a_compaction_sweeps_first() {
         put_all(&client, "new").await.unwrap();
         client.collect(client.timestamp().await.unwrap()).await.unwrap();
     });
-    // A store sweeps only when it knows the kind.
-    until_kind(&cluster, ClusterKind::TXN);
+    let collects = |store: &StoreNode| http_get(store.status_address(), "/status").contains("gc_safe_point");
+    until("all stores have started their tasks", || cluster.stores.iter().flatten().all(collects));
     let compact = |store: &StoreNode| http_post(store.status_address(), "/compact", "");
     // Each leader learns the safe point with its own compaction.
     cluster.stores.iter().flatten().map(compact).for_each(drop);
     for store in cluster.stores.iter().flatten() {
-        let answer = compact(store);
-        assert!(answer.contains(r#""sweep_trouble":null"#), "{answer}");
+        until("a compaction without trouble", || compact(store).contains(r#""sweep_trouble":null"#));
         let state = &store.handle().engines().state;
         let rows = engine::IterRange::new(KeyRange::new(mvcc::key::encode(b"a"), ""));
         let mut keys = state.iter(ColumnFamily::Write.into(), rows).unwrap();
