@@ -27,6 +27,7 @@ pub async fn raw(mut shape: ClusterShape) {
     assert!(failed.run(&cluster, &["--accept", "all"], 4).contains("is named as failed or banned, but it runs"));
 
     let ledger = Ledger::start(&cluster.tikv_client().await, 2, pause());
+    ledger.begun().await;
     cluster.stores[2].kill();
     write(&cluster, "before").await;
     cluster.stores[1].kill();

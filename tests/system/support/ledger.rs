@@ -24,8 +24,14 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
 /// Writers at work. End them by [`finish`](Self::finish).
 pub struct Ledger {
     writers: JoinSet<Page>,
-    is_over: Arc<AtomicBool>,
-    errors: Arc<Errors>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    has_written: AtomicBool,
+    is_over: AtomicBool,
+    errors: Errors,
 }
 
 /// What was written, and which of it was acknowledged.
@@ -38,35 +44,37 @@ pub struct Page {
 impl Ledger {
     /// Starts writers that make a pause after each write.
     pub fn start(client: &RawClient, writers: u64, pause: Duration) -> Self {
-        let (is_over, errors) = Default::default();
+        let shared = Arc::default();
         let mut set = JoinSet::new();
         for writer in 0..writers {
-            set.spawn(write(
-                client.with_cf(ColumnFamily::Write),
-                writer,
-                pause,
-                Arc::clone(&is_over),
-                Arc::clone(&errors),
-            ));
+            set.spawn(write(client.with_cf(ColumnFamily::Write), writer, pause, Arc::clone(&shared)));
         }
-        Self { writers: set, is_over, errors }
+        Self { writers: set, shared }
+    }
+
+    /// Waits for the first acknowledged write.
+    pub async fn begun(&self) {
+        let has_written =
+            async || self.shared.has_written.load(Ordering::Relaxed).then_some(()).ok_or_else(String::new);
+        super::wait::until("a write of the ledger is acknowledged", has_written).await;
     }
 
     /// Ends the writers.
     pub async fn finish(mut self) -> Page {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.shared.is_over.store(true, Ordering::Relaxed);
         let mut page = Page::default();
         while let Some(written) = self.writers.join_next().await {
             let written = written.expect("a writer does not panic");
             page.acknowledged.extend(written.acknowledged);
             page.unknown.extend(written.unknown);
         }
-        println!("errors of the ledger's writers:{}", self.errors);
+        println!("errors of the ledger's writers:{}", self.shared.errors);
         page
     }
 }
 
-async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<AtomicBool>, errors: Arc<Errors>) -> Page {
+async fn write(client: RawClient, writer: u64, pause: Duration, shared: Arc<Shared>) -> Page {
+    let Shared { has_written, is_over, errors } = &*shared;
     let mut page = Page::default();
     for number in 0_u64.. {
         if is_over.load(Ordering::Relaxed) {
@@ -75,7 +83,10 @@ async fn write(client: RawClient, writer: u64, pause: Duration, is_over: Arc<Ato
         let region = REGIONS[(number % REGIONS.len() as u64) as usize];
         let (key, value) = (format!("{region}/{writer}/{number}"), value(writer, number));
         match client.put(key.clone(), value.clone()).await {
-            Ok(()) => drop(page.acknowledged.insert(key, value)),
+            Ok(()) => {
+                page.acknowledged.insert(key, value);
+                has_written.store(true, Ordering::Relaxed);
+            }
             Err(error) => {
                 errors.add(&error);
                 page.unknown.insert(key, value);
