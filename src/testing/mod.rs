@@ -21,7 +21,7 @@
 //! report.expect("an acknowledged write survives crashes");
 //! ```
 //!
-//! Beside what the scenario says, the simulator's own checkers watch the stores. `docs/simulator.md` tells what is
+//! Beside what the scenario says, the simulator's own checkers watch the stores. `docs/internals/simulator.md` tells what is
 //! simulated and what is not, and `examples/counter.rs` finds a bug in a small service. `examples/bank.rs` does so with
 //! [transactions](Scenario::transactions), and with members that [join](Cluster::join) and [leave](Cluster::remove).
 //!

@@ -24,7 +24,7 @@ use serde_json::Value;
 
 const ACCOUNTS: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
 
-/// The pairs of a backup by column family, read as `docs/format.md` says and by no code of the product.
+/// The pairs of a backup by column family, read as `docs/internals/format.md` says and by no code of the product.
 fn pairs(folder: &MemoryFolder) -> BTreeMap<String, BTreeMap<Bytes, Bytes>> {
     let (files, mut families) = (folder.files(), BTreeMap::<_, BTreeMap<_, _>>::new());
     let lines: Vec<Value> =

@@ -6,9 +6,9 @@
 //!   moment since its last flush, the same moment for every key. S is a view of the log and may lag behind it.
 //!
 //! The engines hide their own keys and file formats. [`meta`] and [`log`] have the records that several crates use;
-//! `docs/format.md` describes them byte by byte.
+//! `docs/internals/format.md` describes them byte by byte.
 //!
-//! This crate must never know RocksDB. `docs/design/durability.md` has the rules `D1` to `D18` that the code cites.
+//! This crate must never know RocksDB. `docs/internals/design/durability.md` has the rules `D1` to `D18` that the code cites.
 //!
 //! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`meta`], [`id_counter`], [`change`], [`split`],
 //! [`polling`], then [`memory`], and [`conformance`] for what every engine must do.

@@ -1,4 +1,4 @@
-//! Keys and records of the state engine's `meta` column family. `docs/format.md` shows them byte by byte.
+//! Keys and records of the state engine's `meta` column family. `docs/internals/format.md` shows them byte by byte.
 
 use bytes::Bytes;
 use types::codec::{DecodeError, Reader, Writer};

@@ -1,6 +1,6 @@
 //! The byte layout of on-disk records: fixed-width integers in big-endian order, byte strings behind their length.
 //!
-//! A record is `version: u8 | fields… | crc32 of all before it: u32`; `docs/format.md` lists them all. The checksum is
+//! A record is `version: u8 | fields… | crc32 of all before it: u32`; `docs/internals/format.md` lists them all. The checksum is
 //! computed by the caller's hash function, so that this crate needs none.
 
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Backup, restore, import and export, for `raftyard ctl` and for embedded stores.
 //!
 //! The program that asks moves the data between a [`Cluster`] and a [`Folder`], so stores need no credentials. A backup is a manifest
-//! and chunks of sorted pairs; `docs/format.md` has their bytes, and `docs/design/backup.md` the rules K1 to K11.
+//! and chunks of sorted pairs; `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K11.
 //!
 //! Invariants:
 //! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).

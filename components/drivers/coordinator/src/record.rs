@@ -1,4 +1,4 @@
-//! The coordinator's records: the keys and values of its region. `docs/format.md` shows them byte by byte.
+//! The coordinator's records: the keys and values of its region. `docs/internals/format.md` shows them byte by byte.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -510,7 +510,7 @@ mod tests {
         }
     }
 
-    /// The bytes of version 1, as `docs/format.md` gives them. A change here is a new version.
+    /// The bytes of version 1, as `docs/internals/format.md` gives them. A change here is a new version.
     #[test]
     fn the_bytes_of_version_1_are_fixed() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

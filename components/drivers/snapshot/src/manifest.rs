@@ -62,7 +62,7 @@ pub enum Content {
     Records(Records),
 }
 
-/// What a snapshot consists of: `docs/format.md` shows the record byte by byte.
+/// What a snapshot consists of: `docs/internals/format.md` shows the record byte by byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// The region as it was.

@@ -2,7 +2,7 @@
 //!
 //! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the [`Oracle`].
 //! A [`Client`] runs [`Transaction`]s. [`start`] runs a store's tasks, and its [`Gate`] keeps invented timestamps away from the store.
-//! `docs/design/transactions.md` has the rules T9 to T26.
+//! `docs/internals/design/transactions.md` has the rules T9 to T26.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).

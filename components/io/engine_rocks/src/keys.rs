@@ -1,4 +1,4 @@
-//! Keys of the log engine. `docs/format.md` shows them byte by byte.
+//! Keys of the log engine. `docs/internals/format.md` shows them byte by byte.
 //!
 //! Records that are read at every start lie together in front of the entries, so that opening a store does not walk
 //! over its logs. Numbers are big-endian: bytes sort as the numbers do.

@@ -14,7 +14,7 @@
 //! - An engine may be dropped on any thread at any time, also while the process exits.
 //!
 //! Only this crate knows RocksDB, and its interface has no RocksDB types. It must never open a directory that another
-//! engine or a newer release made. `docs/format.md` describes every key and record byte by byte.
+//! engine or a newer release made. `docs/internals/format.md` describes every key and record byte by byte.
 //!
 //! Reading order: [`config`], `format`, `keys`, `options`, then `log` and `state`; `records`, `reach` and `manifest`
 //! for the state of the files after a power cut or damage.

@@ -5,7 +5,7 @@
 //! direction is the same. A region adds one fact, the fortification of each member: "I follow you, under the promise with
 //! this number". In this crate, a heartbeat is always a liveness heartbeat, and never one of raft.
 //!
-//! Invariants, with their rules in `docs/design/`:
+//! Invariants, with their rules in `docs/internals/design/`:
 //! - Y measures a promise in its own ticks, and never compares readings of a clock (P1).
 //! - A promise ends once and for good. The next promise has another number (P2).
 //! - X counts a support from before the heartbeat left, for two thirds of the promise (P3). So the support ends before

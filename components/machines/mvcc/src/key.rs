@@ -1,4 +1,4 @@
-//! Stored keys. `docs/format.md` shows them byte by byte.
+//! Stored keys. `docs/internals/format.md` shows them byte by byte.
 //!
 //! A *row* is a plain key in TiKV's memcomparable form. Rows sort like their plain keys, and no row is a prefix of another. Clients
 //! decode the borders of regions, so the form is not ours to choose.

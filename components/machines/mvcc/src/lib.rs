@@ -3,7 +3,7 @@
 //! The protocol is Percolator's (Peng and Dabek, 2010), with TiKV's additions. A transaction reads at its start timestamp. A *prewrite*
 //! puts a lock with the new value on each key, and each lock names the transaction's *primary* key. The commit of the primary's lock
 //! decides the transaction; anyone may then resolve the other locks. With *async commit* the presence of all locks decides. With
-//! *one-phase commit* one request writes the versions at once. `docs/design/transactions.md` has the rules T9 to T26.
+//! *one-phase commit* one request writes the versions at once. `docs/internals/design/transactions.md` has the rules T9 to T26.
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.

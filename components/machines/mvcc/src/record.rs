@@ -1,4 +1,4 @@
-//! Stored values: locks and versions. `docs/format.md` shows them byte by byte.
+//! Stored values: locks and versions. `docs/internals/format.md` shows them byte by byte.
 //!
 //! Each begins with a version byte. The engines' own checksums protect them.
 //!

@@ -5,7 +5,7 @@
 //! open a file or draw random numbers. Time comes in ticks, and random values are a function of the configured seed
 //! ([`types::seed`]). The crate must never know the store, a socket, or RocksDB.
 //!
-//! Invariants, with their rules in `docs/design/`:
+//! Invariants, with their rules in `docs/internals/design/`:
 //! - A message that relies on a write is held here, and leaves after [`Completion::Persisted`] (D1).
 //! - Apply gets only entries that are durable in the local log, in order, each once (D1).
 //! - Every proposal's responder is moved exactly once: into an [`Effect::Apply`] with its entry, or into an

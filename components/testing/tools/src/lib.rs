@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 pub mod suite;
 
-/// Crates whose whole behaviour is a function of what is handed in (`docs/design/workspace.md`, "Determinism").
+/// Crates whose whole behaviour is a function of what is handed in (`docs/internals/design/workspace.md`, "Determinism").
 pub const DETERMINISTIC: &[&str] = &[
     "types",
     "engine",

@@ -7,14 +7,14 @@ use std::path::Path;
 
 use tools::{files, root};
 
-/// A map that is read at one sitting. Details belong into `docs/design`, or to the top of a crate.
+/// A map that is read at one sitting. Details belong into `docs/internals/design`, or to the top of a crate.
 const MAX_ARCHITECTURE_BYTES: usize = 15_000;
 
 /// A page has one topic.
 const MAX_PAGE_BYTES: usize = 20_000;
 
 /// These pages are searched and not read through, so they may be longer.
-const REFERENCES: &[&str] = &["docs/errors.md", "docs/format.md"];
+const REFERENCES: &[&str] = &["docs/errors.md", "docs/internals/format.md"];
 
 /// A quoted name with one of these ends is a file of the repository.
 const EXTENSIONS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".proto", ".yml", ".sh"];
@@ -93,7 +93,10 @@ fn dead_paths(page: &str, repository: &[String]) -> Vec<String> {
 #[test]
 fn the_map_is_short() {
     let bytes = read("ARCHITECTURE.md").len();
-    assert!(bytes <= MAX_ARCHITECTURE_BYTES, "ARCHITECTURE.md has {bytes} bytes: move details to docs/design");
+    assert!(
+        bytes <= MAX_ARCHITECTURE_BYTES,
+        "ARCHITECTURE.md has {bytes} bytes: move details to docs/internals/design"
+    );
 }
 
 #[test]
@@ -114,13 +117,16 @@ fn each_cited_rule_is_defined_once() {
     let (mut rules, mut faults) = (BTreeSet::new(), Vec::new());
     for (file, page) in texts.iter().filter(|(file, _)| file.ends_with(".md")) {
         for rule in defined(page) {
-            if !rules.insert(rule) || !Path::new(file).starts_with("docs/design") {
-                faults.push(format!("{file} defines {rule}: a rule stands once, in docs/design"));
+            if !rules.insert(rule) || !Path::new(file).starts_with("docs/internals/design") {
+                faults.push(format!("{file} defines {rule}: a rule stands once, in docs/internals/design"));
             }
         }
     }
     let families: BTreeSet<&str> = rules.iter().map(|rule| &rule[..1]).collect();
-    assert!(families.is_superset(&["D", "P", "Q", "V"].into()), "docs/design has only the families {families:?}");
+    assert!(
+        families.is_superset(&["D", "P", "Q", "V"].into()),
+        "docs/internals/design has only the families {families:?}"
+    );
     for (file, text) in &texts {
         faults.extend(
             cited(text, &families).difference(&rules).map(|rule| format!("{file} cites {rule}, which is not defined")),

@@ -35,7 +35,8 @@ fn check_licences(package: &Path) {
 fn check_documents(package: &Path) {
     let doc = package.join("usr/share/doc/raftyard");
     let mut named = Vec::new();
-    let design = files(&root().join("docs/design")).into_iter().map(|page| format!("design/{page}"));
+    let design =
+        files(&root().join("docs/internals/design")).into_iter().map(|page| format!("internals/design/{page}"));
     let pages = [
         "install.md",
         "tour.md",
@@ -52,7 +53,9 @@ fn check_documents(package: &Path) {
         "embedded-clusters.md",
         "embedded-transactions.md",
         "embedded-layers.md",
-        "format.md",
+        "testing-your-program.md",
+        "internals/README.md",
+        "internals/format.md",
     ];
     for page in pages.map(str::to_owned).into_iter().chain(design) {
         let page = doc.join(page);

@@ -168,7 +168,7 @@ pub struct Caller {
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
 }
-/// The address cache of a cluster (C7). Stores keep it on disk in this form: docs/format.md.
+/// The address cache of a cluster (C7). Stores keep it on disk in this form: docs/internals/format.md.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Roster {
     #[prost(uint64, tag = "1")]

@@ -305,7 +305,7 @@ pub struct SnapshotOffer {
     /// Raft's snapshot message, without data.
     #[prost(message, optional, tag = "1")]
     pub message: ::core::option::Option<RegionMessage>,
-    /// docs/format.md, "Snapshot manifest".
+    /// docs/internals/format.md, "Snapshot manifest".
     #[prost(bytes = "bytes", tag = "2")]
     pub manifest: ::prost::bytes::Bytes,
 }

@@ -403,14 +403,14 @@ impl StateLedger {
     }
 }
 
-/// The region of a descriptor's or an apply state's key, and whether it is the descriptor's (`docs/format.md`).
+/// The region of a descriptor's or an apply state's key, and whether it is the descriptor's (`docs/internals/format.md`).
 fn region_record(key: &[u8]) -> Option<(RegionId, bool)> {
     let [0x01, id @ .., suffix @ (0x01 | 0x02)] = key else { return None };
     let region = RegionId(u64::from_be_bytes(id.try_into().ok()?));
     Some((region, *suffix == 0x01))
 }
 
-/// The system region of a record's key (`docs/format.md`).
+/// The system region of a record's key (`docs/internals/format.md`).
 fn system_region_of(key: &[u8]) -> Option<RegionId> {
     let [0x07, rest @ ..] = key else { return None };
     rest.first_chunk().map(|id| RegionId(u64::from_be_bytes(*id)))

@@ -25,7 +25,7 @@ const REGIONS: usize = 6;
 pub struct Hunt {
     /// The bug's name, as its hook has it.
     pub bug: &'static str,
-    /// The rule that the bug breaks: a rule of `docs/design`, or a page of the literature.
+    /// The rule that the bug breaks: a rule of `docs/internals/design`, or a page of the literature.
     pub rule: &'static str,
     /// What goes wrong, in one sentence.
     pub what: &'static str,
