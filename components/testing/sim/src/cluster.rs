@@ -6,14 +6,14 @@ use bytes::Bytes;
 use types::{ClusterKind, Instant, StoreId};
 
 use crate::chance::Dice;
+use crate::faults::moves::Moves;
 use crate::faults::{Fault, Faults};
-use crate::guests::{Guests, NoGuests};
-use crate::moves::Moves;
-use crate::profile::Profile;
+use crate::node::guests::{Guests, NoGuests};
+use crate::profiles::static_mode::{Growth, Members};
 use crate::run::{Failure, LIVENESS_BOUND, Report, Settings, caught};
-use crate::shape::Shape;
+use crate::setup::profile::Profile;
+use crate::setup::shape::Shape;
 use crate::simulation::Simulation;
-use crate::static_mode::{Growth, Members};
 
 const FIXED: &str = "the stores of this cluster are fixed: give the scenario `replicas`";
 

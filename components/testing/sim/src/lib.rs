@@ -15,73 +15,38 @@
 //! `agent` and `coordinator_node` (stores and their coordinator), `scheduling` and `directives` (its schedulers, and what
 //! people tell it), `delivery` and `wire` (the network), `serving` (the calls
 //! of clients), `faults`, with `cell` and `engines` (what a process touches) and `shape` (the random
-//! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`workload`];
+//! choices for a run); then [`observation`], [`call`], [`ledger`], [`check`], [`history`], [`clients`];
 //! `balance` for the checkers of the schedulers, `txn` for transactional clusters, `hosting` for a coordinator inside the stores,
 //! `static_mode` for members without a coordinator, `disaster` for a lost quorum, and [`cluster`] for
 //! tests of programs that embed a store.
 
-mod absence;
-mod agent;
-mod balance;
 pub mod call;
-mod capacities;
-mod cell;
 pub mod chance;
 pub mod check;
-mod clock;
+pub mod clients;
 pub mod cluster;
-mod coordinator_node;
-mod delivery;
-mod direct_moves;
-mod directives;
-mod disaster;
-mod drains;
-mod engines;
-mod executor;
 mod faults;
-pub mod guests;
-mod health;
 pub mod history;
-mod hosting;
-mod joining;
 pub mod ledger;
-mod losses;
-mod missed_merges;
-mod moves;
 mod node;
 pub mod observation;
+mod oversight;
+mod phases;
 pub mod planted;
-mod probe;
-pub mod profile;
-mod races;
-mod recorder;
-mod reports;
-mod rules;
+mod process;
+mod profiles;
 pub mod run;
 pub mod scenes;
-mod schedule;
-mod scheduling;
-mod serving;
-mod session;
-mod settle;
-pub mod shape;
+mod setup;
 mod simulation;
-mod sleep;
-mod small_disks;
-mod static_mode;
-mod stores;
-mod streams;
-mod trace;
-mod txn;
-mod wire;
-pub mod workload;
+mod world;
 
-pub use self::txn::Api;
+pub use self::node::guests::{Guests, Host};
+pub use clients::txn::Api;
 pub use cluster::{Cluster, scenario, scenario_of_members};
-pub use guests::{Guests, Host};
-pub use hosting::WayIn;
+pub use faults::races::Topic;
 pub use observation::{DiskContent, Event, Observation};
-pub use profile::Profile;
-pub use races::Topic;
+pub use process::hosting::WayIn;
+pub use profiles::static_mode::{Members, OpenMember, Programs};
 pub use run::{Failure, Report, Settings, run};
-pub use static_mode::{Members, OpenMember, Programs};
+pub use setup::profile::Profile;

@@ -12,22 +12,22 @@ use region::{Inspector, RegionStatus};
 use types::{Instant, KeyRange, RegionDescriptor, RegionId};
 
 use crate::chance::Dice;
-use crate::directives::Directives;
-use crate::disaster::Disaster;
+use crate::clients::txn::{Api, Transactions};
+use crate::clients::workload::Workload;
 use crate::faults::Faults;
-use crate::guests::NoGuests;
-use crate::hosting::WayIn;
-use crate::losses::keeps_majority;
-use crate::moves::Moves;
-use crate::profile::Profile;
-use crate::races::Topic;
+use crate::faults::directives::Directives;
+use crate::faults::losses::keeps_majority;
+use crate::faults::moves::Moves;
+use crate::faults::races::Topic;
+use crate::node::guests::NoGuests;
+use crate::phases::settle::SETTLE_BOUND;
+use crate::process::hosting::WayIn;
+use crate::profiles::disaster::Disaster;
+use crate::profiles::static_mode::Growth;
 use crate::scenes::Scene;
-use crate::settle::SETTLE_BOUND;
-use crate::shape::{Shape, draw_splits, draw_workload};
+use crate::setup::profile::Profile;
+use crate::setup::shape::{Shape, draw_splits, draw_workload};
 use crate::simulation::{Happening, Simulation, Wrong};
-use crate::static_mode::Growth;
-use crate::txn::{Api, Transactions};
-use crate::workload::Workload;
 
 /// How long every region may take to serve after everything is healed. Generous against what it needs: a pause that
 /// ends, the longest backlog of a link, an election, and a replay.
@@ -158,7 +158,8 @@ pub fn run(settings: &Settings) -> Result<Report, Box<Failure>> {
 /// The cluster of a seed, in which nothing runs yet.
 pub(crate) fn prepare(settings: &Settings) -> Simulation {
     let is_balance = settings.profile == Profile::Balance;
-    let mut simulation = if is_balance { crate::balance::prepare(settings) } else { prepare_cluster(settings) };
+    let mut simulation =
+        if is_balance { crate::profiles::balance::prepare(settings) } else { prepare_cluster(settings) };
     if simulation.static_cluster.is_none() {
         simulation.choose_way(settings.coordinator, settings.seed);
     }

@@ -10,34 +10,34 @@ use runtime::clock::Clock;
 use types::cordon::CORDON_STEP;
 use types::{Instant, RegionId, StoreId};
 
-use crate::agent::Calls;
-use crate::balance::Balance;
 use crate::call::{Call, CallId, ClientId, Reply, Wires};
-use crate::cell::{Cell, Outgoing};
 use crate::chance::Dice;
 use crate::check::{self, Watch};
-use crate::clock::Timepiece;
-use crate::directives::Directives;
-use crate::disaster::{Disaster, Letter};
-use crate::drains::BurialRace;
+use crate::clients::txn::Transactions;
+use crate::clients::workload::{self, Workload};
+use crate::faults::directives::Directives;
+use crate::faults::drains::BurialRace;
+use crate::faults::missed_merges::Laggard;
+use crate::faults::moves::Moves;
+use crate::faults::races::{Fallen, HeldSnapshot, Overtaken};
 use crate::faults::{Fault, Undo};
-use crate::guests::{Guests, NoGuests};
-use crate::health::HealthCheck;
-use crate::hosting::{Hosting, WayIn};
-use crate::missed_merges::Laggard;
-use crate::moves::Moves;
+use crate::node::cell::{Cell, Outgoing};
+use crate::node::clock::Timepiece;
+use crate::node::guests::{Guests, NoGuests};
 use crate::node::{HOME, Node, Part, Process, Running, Turn, draw_cpu};
+use crate::observation::recorder::Recorder;
 use crate::observation::{Event, Observation};
-use crate::races::{Fallen, HeldSnapshot, Overtaken};
-use crate::recorder::Recorder;
-use crate::schedule::Schedule;
-use crate::scheduling::Scheduling;
-use crate::shape::Shape;
-use crate::static_mode::StaticCluster;
-use crate::streams::StreamId;
-use crate::txn::Transactions;
-use crate::wire::{Cargo, Endpoint, Fate, Network, Packet};
-use crate::workload::{self, Workload};
+use crate::oversight::health::HealthCheck;
+use crate::oversight::scheduling::Scheduling;
+use crate::process::agent::Calls;
+use crate::process::hosting::{Hosting, WayIn};
+use crate::process::streams::StreamId;
+use crate::profiles::balance::Balance;
+use crate::profiles::disaster::{Disaster, Letter};
+use crate::profiles::static_mode::StaticCluster;
+use crate::setup::shape::Shape;
+use crate::world::schedule::Schedule;
+use crate::world::wire::{Cargo, Endpoint, Fate, Network, Packet};
 
 /// Something that will happen to one process of a node.
 #[derive(Clone, Copy, Debug)]
@@ -258,7 +258,7 @@ pub(crate) const FIRST_PROBE: u64 = 1 << 60;
 /// More events at one moment are a loop, which would keep a run from ending.
 const MOST_STEPS_AT_ONCE: u64 = 1_000_000;
 
-const TICKS: crate::trace::Kind = crate::trace::Kind { name: "tick", numbers: "" };
+const TICKS: crate::observation::trace::Kind = crate::observation::trace::Kind { name: "tick", numbers: "" };
 
 impl Simulation {
     /// A cluster in which nothing runs yet.

@@ -94,14 +94,14 @@ fn a_follower_that_learns_late_of_its_leaders_membership() {
 }
 
 /// A fault of the simulator: a log writer's thread still hung in a stall from before the heal, and the checker `sleep` took a
-/// second store away. `sim/src/sleep.rs`.
+/// second store away. `sim/src/phases/sleep.rs`.
 #[test]
 fn a_log_writer_that_hangs_beyond_the_heal() {
     passes(Settings::new(8_300_007, Profile::Disk));
 }
 
 /// A fault of the simulator: the checker `sleep` took a write of the coordinator to its own region for a member that lags.
-/// `sim/src/sleep.rs`.
+/// `sim/src/phases/sleep.rs`.
 #[test]
 fn a_coordinator_that_writes_while_the_regions_sleep() {
     passes(Settings { steps: 50_000, ..Settings::new(1_798_284_076, Profile::Everything) });

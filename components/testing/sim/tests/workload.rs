@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sim::check::Violation;
-use sim::workload::{Report, Workload, WorkloadConfig};
+use sim::clients::workload::{Report, Workload, WorkloadConfig};
 use types::RegionId;
 
 use crate::fake::{Bug, Fake, WORK};
@@ -24,7 +24,7 @@ fn run(bug: Option<Bug>, seed: u64) -> (Result<Report, Violation>, u64) {
 
 #[test]
 fn a_cluster_without_bugs_passes_and_everything_happens() {
-    let mut total = sim::workload::Tally::default();
+    let mut total = sim::clients::workload::Tally::default();
     for seed in 0..30 {
         let report = run(None, seed).0.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         assert_eq!(report.tally.undecided_registers, 0, "seed {seed}");

@@ -9,8 +9,8 @@ use std::time::Duration;
 use types::{Instant, SafePoints, Timestamp};
 
 use crate::check::{Checker, Violation, ensure};
-use crate::clock::true_unix_ms;
 use crate::ledger::Ledger;
+use crate::node::clock::true_unix_ms;
 use crate::observation::{Event, Observation};
 
 const NAME: &str = "answers";

@@ -5,11 +5,11 @@
 
 use std::ops::Range;
 
-use crate::hosting::WayIn;
-use crate::profile::Profile;
-use crate::races::Topic;
+use crate::clients::txn::Api;
+use crate::faults::races::Topic;
+use crate::process::hosting::WayIn;
 use crate::run::{Settings, run};
-use crate::txn::Api;
+use crate::setup::profile::Profile;
 
 /// Most seeds that a test tries.
 pub const SEEDS: u64 = 120;

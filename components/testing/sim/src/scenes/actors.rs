@@ -13,8 +13,8 @@ use types::{KeyRange, Peer, RegionDescriptor, RequestError, SafePoints, StoreId,
 
 use super::stage::{MOMENT, Pending, Played, Stage};
 use crate::check::txn::{End, Level, Op, Purpose, TxnEvent, value_of};
+use crate::clients::txn::Parts;
 use crate::observation::Event;
-use crate::txn::Parts;
 
 /// How often a held message looks whether it may go on.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

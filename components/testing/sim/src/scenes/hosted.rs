@@ -9,11 +9,11 @@ use types::StoreId;
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::chance::Dice;
-use crate::directives::Directive;
 use crate::faults::Fault;
+use crate::faults::directives::Directive;
 use crate::run::LIVENESS_BOUND;
 
-use crate::static_mode::Growth;
+use crate::profiles::static_mode::Growth;
 
 /// A coordinator leads for so long before it hands over by itself (C6).
 const FIRST_LEAD: Duration = Duration::from_secs(10);

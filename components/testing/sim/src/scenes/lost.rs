@@ -11,7 +11,7 @@ use types::{MemberChange, NewRegion, PeerId, PeerRole, RegionId, Responder, Spli
 use super::requests::get;
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::chance::Dice;
-use crate::disaster::Disaster;
+use crate::profiles::disaster::Disaster;
 
 pub(super) const STORES: usize = 5;
 

@@ -10,8 +10,8 @@ use types::StoreId;
 use super::hosts::SILENCE;
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::faults::Fault;
-use crate::hosting::HostingFault;
 use crate::node::{Node, Running};
+use crate::process::hosting::HostingFault;
 
 /// Members meet their seeds within this time.
 const MEETING: Duration = Duration::from_secs(13);

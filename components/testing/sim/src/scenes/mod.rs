@@ -32,9 +32,9 @@ use txn::GcConfig;
 use types::ClusterKind;
 
 use self::stage::{Played, Stage};
-use crate::hosting::WayIn;
+use crate::clients::txn::prepare_scene;
+use crate::process::hosting::WayIn;
 use crate::run::{Failure, Report, Settings, caught};
-use crate::txn::prepare_scene;
 
 /// A script, and the cluster that it needs.
 #[derive(Clone, Copy, Debug)]

@@ -9,8 +9,8 @@ use types::MemberChange;
 use super::lost::{has_successors, store};
 use super::requests::one_phase;
 use super::stage::{MOMENT, Played, Stage, require};
-use crate::coordinator_node::note_batch;
 use crate::faults::Fault;
+use crate::node::coordinator_node::note_batch;
 
 const ALL: &[usize] = &[0, 1, 2, 3, 4];
 const THREE: &[usize] = &[0, 1, 2];

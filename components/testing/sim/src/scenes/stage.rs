@@ -17,9 +17,9 @@ use types::{ClusterKind, RequestError, RequestHeader, StoreId};
 use super::actors::client_of;
 use super::requests::{first_key, one_phase};
 use crate::check::txn::TxnEvent;
+use crate::clients::txn::Parts;
 use crate::observation::Event;
 use crate::simulation::{Happening, Simulation, Wrong};
-use crate::txn::Parts;
 
 /// The longest wait for anything.
 const BOUND: Duration = Duration::from_secs(30);

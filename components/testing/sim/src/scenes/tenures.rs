@@ -12,7 +12,7 @@ use super::requests::{commit, get, mutation, one_phase, prewrite, rollback};
 use super::stage::{MOMENT, Played, Stage, require};
 use crate::check::txn::value_of;
 use crate::faults::Fault;
-use crate::moves::Moves;
+use crate::faults::moves::Moves;
 
 /// Time for two changes of leaders, or for an election.
 const INTERREGNUM: Duration = Duration::from_secs(3);

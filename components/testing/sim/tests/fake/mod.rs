@@ -11,7 +11,7 @@ use node::serve::{Request, Response};
 use proto::log::{Command, command, operation};
 use sim::call::{Call, CallId, ClientId, Pair, Reply, Route, Wires};
 use sim::check::Violation;
-use sim::workload::{Report, Workload};
+use sim::clients::workload::{Report, Workload};
 use store::{Found, Query, ReadAnswer, Scan};
 use types::seed::Rng;
 use types::{

@@ -1,0 +1,118 @@
+//! The processes of clients: they start, stall, die, and are replaced.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use layer::{Executor, Links, Reply};
+use mvcc::Mvcc;
+use runtime::clock::Clock;
+use txn::Oracle;
+use types::{Instant, RequestHeader, StoreId};
+
+use super::port::Port;
+use super::shared::Shared;
+use super::user::User;
+use crate::chance::Dice;
+use crate::node::executor::Runner;
+
+/// What a program needs to make a `txn::Client`.
+pub(crate) struct Parts {
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) links: Arc<dyn Links<Mvcc>>,
+    pub(crate) oracle: Arc<dyn Oracle>,
+    /// Sends the put of a raw client.
+    pub(crate) put_raw: Box<dyn Fn(StoreId, RequestHeader, Bytes) -> Reply<()>>,
+}
+
+/// All clients of a run.
+pub(super) struct Clients {
+    shared: Arc<Shared>,
+    dice: Dice,
+    /// Those that take jobs.
+    workers: Vec<Process>,
+    /// Those that run another program. They never die.
+    others: Vec<Process>,
+}
+
+struct Process {
+    runner: Runner,
+    port: Arc<Port>,
+    /// Whether its program runs. Tasks in the background may go on without it.
+    is_busy: Arc<AtomicBool>,
+}
+
+impl Process {
+    fn new(shared: &Arc<Shared>, dice: &mut Dice) -> Self {
+        let runner = Runner::new(shared.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
+        let port = Port::new(Arc::clone(shared), runner.executor.clone(), None, Dice::fork(dice.number(), "port", 0));
+        Self { runner, port, is_busy: Arc::default() }
+    }
+
+    fn start<F: Future<Output = ()> + Send + 'static>(&self, dice: &mut Dice, program: fn(Arc<User>) -> F) {
+        if !self.is_busy.swap(true, Ordering::Relaxed) {
+            let program = program(User::new(Arc::clone(&self.port), Dice::fork(dice.number(), "user", 0)));
+            let is_busy = Arc::clone(&self.is_busy);
+            self.runner.executor.spawn(Box::pin(async move {
+                program.await;
+                is_busy.store(false, Ordering::Relaxed);
+            }));
+        }
+    }
+
+    /// Runs the tasks, unless the process stalls. Returns when it wants to run again.
+    fn run(&mut self, now: Instant) -> Option<Instant> {
+        let stalls_until = self.port.health.lock().stalls_until;
+        if now < stalls_until { Some(stalls_until) } else { self.runner.run() }
+    }
+}
+
+impl Clients {
+    pub(super) fn new(shared: Arc<Shared>, mut dice: Dice) -> Self {
+        let workers = (0..shared.mix.clients).map(|_| Process::new(&shared, &mut dice)).collect();
+        Self { shared, dice, workers, others: Vec::new() }
+    }
+
+    /// Lets the idle workers look for jobs.
+    pub(super) fn start(&mut self) {
+        self.workers.iter().for_each(|process| process.start(&mut self.dice, User::work));
+    }
+
+    /// Starts the race for the kind of an open cluster.
+    pub(super) fn start_race(&mut self) {
+        let process = Process::new(&self.shared, &mut self.dice);
+        process.port.health.lock().is_immune = true;
+        process.start(&mut self.dice, User::race);
+        self.others.push(process);
+    }
+
+    /// A process without a program.
+    pub(super) fn add(&mut self) -> Parts {
+        let process = Process::new(&self.shared, &mut self.dice);
+        let (executor, port) = (process.runner.executor.clone(), Arc::clone(&process.port));
+        self.others.push(process);
+        let (links, oracle) = (port.clone(), port.clone());
+        Parts { executor, links, oracle, put_raw: Box::new(move |to, header, key| port.put_raw(to, header, key)) }
+    }
+
+    pub(super) fn are_idle(&self) -> bool {
+        self.workers.iter().chain(&self.others).all(|process| !process.is_busy.load(Ordering::Relaxed))
+    }
+
+    /// Lets every process go on. Returns when the next one wants to run again.
+    pub(super) fn run(&mut self) -> Option<Instant> {
+        let now = self.shared.clock.now();
+        let mut next = self.others.iter_mut().filter_map(|process| process.run(now)).min();
+        for process in &mut self.workers {
+            let mut wakes = process.run(now);
+            if process.port.health.lock().is_dead {
+                self.shared.recorder.tell(0, "client dies", String::new());
+                *process = Process::new(&self.shared, &mut self.dice);
+                process.start(&mut self.dice, User::work);
+                wakes = process.run(now);
+            }
+            next = next.into_iter().chain(wakes).min();
+        }
+        next
+    }
+}

@@ -1,0 +1,262 @@
+//! Whenever a region has not served for a minute, health does not say that the cluster is healthy.
+//!
+//! The ledger says which regions serve. The verdict is that of `raftyard ctl health`, from the answers that the stores and the
+//! coordinator would give. So unlike the checkers in `check`, this one looks into the processes. It plans no event and draws no
+//! number: a seed runs the same with and without it.
+
+use std::collections::BTreeMap;
+
+use std::time::Duration;
+
+use coordinator::{RegionInfo, StoreHealth, StoreView, View};
+use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
+use overview::problem::Kind;
+use overview::{Doubts, Overview, Poll};
+
+use region::Role;
+use store::{StoreHandle, StoreState, Trouble};
+use types::{Instant, LogIndex, RegionId};
+
+use crate::node::{Node, Running};
+use crate::simulation::{Simulation, Wrong};
+
+/// For so long a region may not serve while health says that the cluster is healthy.
+const OUTAGE: Duration = Duration::from_secs(60);
+
+/// The time between two looks.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What the checker remembers.
+#[derive(Default)]
+pub(crate) struct HealthCheck {
+    next_look: Instant,
+    /// The regions that did not serve at the last look.
+    outages: BTreeMap<RegionId, Outage>,
+    /// A run of `raftyard ctl health` that has no verdict yet, and when it began.
+    inquiry: Option<(Doubts, Instant)>,
+    /// How many verdicts were checked.
+    verdicts: u64,
+    /// Whether the stores hide their vitals. For the test that the checker can fail.
+    hides_vitals: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Outage {
+    since: Instant,
+    /// The most that a leader has applied.
+    applied: LogIndex,
+    frozen: Option<LogIndex>,
+}
+
+impl Simulation {
+    /// Looks at the regions from time to time, and asks health while one has not served for long.
+    pub(crate) fn check_health(&mut self) -> Result<(), Wrong> {
+        let now = self.now;
+        if now < self.health.next_look {
+            return Ok(());
+        }
+        self.health.next_look = now + LOOK_INTERVAL;
+        let regions = self.stores_watch.ledger().living_regions();
+        self.health.outages =
+            regions.filter_map(|(id, truth)| Some((id, self.outage(id, truth.replay().frozen)?))).collect();
+        let inquiry = self.health.inquiry.take();
+        let Some((region, since)) =
+            self.health.outages.iter().map(|(id, outage)| (*id, outage.since)).min_by_key(|(_, since)| *since)
+        else {
+            return Ok(());
+        };
+        if now.since(since) < OUTAGE {
+            return Ok(());
+        }
+        let ((mut doubts, first), mut poll) = (inquiry.unwrap_or_else(|| (Doubts::default(), now)), self.poll());
+        doubts.weigh(&mut poll, now);
+        if doubts.is_open(first) {
+            self.health.inquiry = Some((doubts, first));
+            return Ok(());
+        }
+        self.health.verdicts += 1;
+        // A minor problem elsewhere, such as a missing replica, must not cover for the outage.
+        let problems = Overview::new(&poll, 0).problems;
+        if problems.iter().any(|problem| problem.is_critical || problem.kind == Kind::StatusSilent) {
+            return Ok(());
+        }
+        Err(format!(
+            "health: region {region} has not served since {since}, and health finds no critical problem: {problems:?}"
+        ))
+    }
+
+    /// `None` while a region serves: it is not frozen, and a leader has applied its whole log, or more than at the last look.
+    fn outage(&self, region: RegionId, frozen: Option<LogIndex>) -> Option<Outage> {
+        let (ledger, earlier) = (self.stores_watch.ledger(), self.health.outages.get(&region));
+        let mut applied = earlier.map_or(LogIndex(0), |earlier| earlier.applied);
+        for (node, running) in self.nodes[..self.home()].iter().filter_map(|node| Some((node, self.at_work(node)?))) {
+            let leads = running.stepper.handle().region(region).is_some_and(|view| view.role == Role::Leader);
+            let Some((log, state)) =
+                ledger.log(node.store, region).zip(ledger.state(node.store, region)).filter(|_| leads)
+            else {
+                continue;
+            };
+            if frozen.is_none() && state.apply_state.applied >= log.last_index() {
+                return None;
+            }
+            applied = applied.max(state.apply_state.applied);
+        }
+        let goes_on = |earlier: &&Outage| earlier.frozen == frozen && (frozen.is_some() || earlier.applied == applied);
+        Some(Outage { since: earlier.filter(goes_on).map_or(self.now, |earlier| earlier.since), applied, frozen })
+    }
+
+    /// A process that would answer a question now.
+    fn at_work<'a>(&self, node: &'a Node) -> Option<&'a Running> {
+        node.running().filter(|_| !node.is_paused(self.now))
+    }
+
+    /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages hardest to see.
+    fn poll(&self) -> Poll {
+        let at_work = self.at_work(&self.nodes[self.coordinator_node()]);
+        let Some(mut poll) = at_work.and_then(|_| self.ask_coordinator(of_coordinator)) else {
+            return Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() };
+        };
+        poll.hosting.region_id = self.hosting.region.map(|region| region.0);
+        for store in poll.stores.iter().map(Store::id) {
+            match self.nodes.iter().find(|node| node.store == store).and_then(|node| self.at_work(node)) {
+                Some(running) => {
+                    let mut now = of_store(&running.stepper.handle());
+                    now.vitals.take_if(|_| self.health.hides_vitals);
+                    poll.probes.answers.insert(store, now);
+                }
+                None => _ = poll.probes.unanswered.insert(store, "no answer".to_owned()),
+            }
+        }
+        poll.probes.judge(&poll.stores, true);
+        poll
+    }
+}
+
+/// The part of the coordinator's answers that can show an outage.
+fn of_coordinator(view: View<'_>) -> Poll {
+    let store = |store: StoreView<'_>| {
+        let state_name = if store.health == StoreHealth::Up { "Up" } else { "Disconnected" }.to_owned();
+        let (id, last_heartbeat) =
+            (store.record.description.id.0, store.last_heartbeat_unix_ms.saturating_mul(1_000_000));
+        Store {
+            store: StoreIdentity { id, state_name, last_heartbeat, ..StoreIdentity::default() },
+            ..Store::default()
+        }
+    };
+    let peer =
+        |peer: &types::Peer| Peer { id: peer.id.0, store_id: peer.store_id.0, role_name: format!("{:?}", peer.role) };
+    let region = |info: &RegionInfo| Region {
+        id: info.descriptor().id.0,
+        start_key: HexBytes(info.descriptor().range.start.clone()),
+        end_key: HexBytes(info.descriptor().range.end.clone()),
+        peers: info.descriptor().peers.iter().map(peer).collect(),
+        leader: info.leader().as_ref().map(peer),
+        ..Region::default()
+    };
+    Poll {
+        stores: view.stores(true).map(store).collect(),
+        regions: view.regions().map(region).collect(),
+        ..Poll::default()
+    }
+}
+
+/// What a store's status port would answer.
+fn of_store(store: &StoreHandle) -> StoreNow {
+    let (vitals, leaderless) = (store.vitals(), store.leaderless());
+    let ids = |trouble| vitals.regions(trouble).map(|region| region.0).collect();
+    let vitals = Vitals {
+        led: vitals.led.iter().map(|region| region.0).collect(),
+        unproven: ids(Trouble::Unproven),
+        frozen: ids(Trouble::Frozen),
+        stalled: ids(Trouble::Stalled),
+        leaderless: leaderless.iter().map(|region| region.0).collect(),
+        silence_ms: vitals.neighbours.iter().map(|(store, silence)| (store.0, silence.as_millis() as u64)).collect(),
+        hangs_ms: vitals.hangs_for.as_millis() as u64,
+        ..Vitals::default()
+    };
+    StoreNow {
+        state: if store.state() == StoreState::Serving { "serving" } else { "starting" }.to_owned(),
+        regions_without_leader: vitals.leaderless.iter().copied().collect(),
+        vitals: Some(vitals),
+        ..StoreNow::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use types::{ColumnFamily, RequestHeader, Responder};
+
+    use super::*;
+    use crate::chance::Dice;
+    use crate::faults::Faults;
+    use crate::node::guests::NoGuests;
+    use crate::setup::profile::Profile;
+    use crate::setup::shape::Shape;
+
+    const FAULT: Duration = Duration::from_secs(75);
+
+    fn pass(simulation: &mut Simulation, time: Duration) -> Result<(), Wrong> {
+        let end = simulation.now + time;
+        simulation.until(time * 2, "the time", |simulation| simulation.now >= end)
+    }
+
+    /// Lets a fault meet a sound cluster of two regions, and the next write of each region.
+    fn outage(hides_vitals: bool, fault: impl FnOnce(&mut Simulation)) -> Result<(), Wrong> {
+        let _guard = runtime::clock::simulate();
+        let mut shape = Shape::with_split_keys(3, vec!["m".into()], false, &mut Dice::fork(1, "shape", 0));
+        shape.store.tick = Duration::from_millis(100);
+        shape.old_store = None;
+        let faults = Faults::new(Profile::Calm, Dice::fork(1, "faults", 0));
+        let mut simulation = Simulation::new(1, shape, faults, None, Box::new(NoGuests), false);
+        simulation.admit_guests();
+        simulation.health.hides_vitals = hides_vitals;
+        simulation.found()?;
+        pass(&mut simulation, Duration::from_secs(8))?;
+        let (mut poll, mut doubts) = (simulation.poll(), Doubts::default());
+        doubts.weigh(&mut poll, simulation.now);
+        assert!(!doubts.is_open(simulation.now) && Overview::new(&poll, 0).problems.is_empty(), "{doubts:?}\n{poll:?}");
+        assert!(simulation.health.outages.is_empty(), "an idle region serves");
+        fault(&mut simulation);
+        for at in 0..3 {
+            simulation.run(at, true, |running, _| {
+                let handle = running.stepper.handle();
+                for region in handle.regions().iter().map(|view| &view.descriptor) {
+                    let header =
+                        RequestHeader { region_id: region.id, epoch: region.epoch, ..RequestHeader::default() };
+                    let put =
+                        apply::build::put(ColumnFamily::Default, [&region.range.start[..], b"a"].concat(), "value");
+                    handle.write(header, apply::build::batch(vec![put]), Responder::new(|_| {}));
+                }
+            })?;
+        }
+        pass(&mut simulation, FAULT)?;
+        assert!(simulation.health.verdicts > 0, "the fault made no outage");
+        Ok(())
+    }
+
+    fn rest_apply(simulation: &mut Simulation) {
+        (0..3).for_each(|at| simulation.rest_apply(at, FAULT * 2));
+    }
+
+    #[test]
+    fn regions_that_apply_nothing_are_not_well() {
+        outage(false, rest_apply).unwrap();
+    }
+
+    #[test]
+    fn stores_that_reach_only_the_coordinator_are_not_well() {
+        let cut = |simulation: &mut Simulation| {
+            for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
+                simulation.cut(from, to, FAULT * 2);
+            }
+        };
+        outage(false, cut).unwrap();
+    }
+
+    #[test]
+    fn health_that_misses_an_outage_is_found() {
+        let wrong = outage(true, rest_apply).unwrap_err();
+        assert!(wrong.starts_with("health: region ") && wrong.ends_with("no critical problem: []"), "{wrong}");
+    }
+}
