@@ -211,7 +211,7 @@ impl std::error::Error for Failure {}
 ///
 /// Every function fails when something happened to the stores that must never happen; scenarios pass that on by `?`.
 pub struct Cluster<'a, 'b> {
-    cluster: &'a mut sim::Cluster<'b>,
+    cluster: &'a mut sim::ScenarioCluster<'b>,
     residents: Residents,
 }
 

@@ -29,7 +29,7 @@ pub fn scenario(
     settings: &Settings,
     split_keys: Vec<Bytes>,
     guests: Box<dyn Guests>,
-    scenario: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
+    scenario: impl FnOnce(&mut ScenarioCluster<'_>) -> Result<(), String>,
 ) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
     let mut shape = shape(settings, split_keys, guests.kind());
@@ -37,7 +37,7 @@ pub fn scenario(
     caught(settings, prepare(settings, shape, guests), |simulation| {
         simulation.admit_guests();
         simulation.found()?;
-        let mut cluster = Cluster { simulation, regions_move: false };
+        let mut cluster = ScenarioCluster { simulation, regions_move: false };
         scenario(&mut cluster)?;
         cluster.simulation.dismiss_guests();
         cluster.finish()
@@ -52,7 +52,7 @@ pub fn scenario_of_members(
     settings: &Settings,
     split_keys: Vec<Bytes>,
     members: Members,
-    scenario: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
+    scenario: impl FnOnce(&mut ScenarioCluster<'_>) -> Result<(), String>,
 ) -> Result<Report, Box<Failure>> {
     let _guard = runtime::clock::simulate();
     let mut shape = shape(settings, split_keys, members.kind);
@@ -63,7 +63,7 @@ pub fn scenario_of_members(
     caught(settings, simulation, |simulation| {
         simulation.found_static();
         simulation.await_coordinator(LIVENESS_BOUND)?;
-        let mut cluster = Cluster { simulation, regions_move: false };
+        let mut cluster = ScenarioCluster { simulation, regions_move: false };
         scenario(&mut cluster)?;
         cluster.finish()
     })
@@ -84,13 +84,13 @@ fn prepare(settings: &Settings, shape: Shape, guests: Box<dyn Guests>) -> Simula
 }
 
 /// A running cluster. Time passes in it only while one of these functions runs.
-pub struct Cluster<'a> {
+pub struct ScenarioCluster<'a> {
     simulation: &'a mut Simulation,
     /// Whether regions split and move when it is disturbed.
     regions_move: bool,
 }
 
-impl Cluster<'_> {
+impl ScenarioCluster<'_> {
     /// Heals everything, and lets the checkers judge.
     fn finish(mut self) -> Result<(), String> {
         let settles = self.settles();

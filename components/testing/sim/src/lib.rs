@@ -43,7 +43,7 @@ mod world;
 
 pub use self::node::guests::{Guests, Host};
 pub use clients::txn::Api;
-pub use cluster::{Cluster, scenario, scenario_of_members};
+pub use cluster::{ScenarioCluster, scenario, scenario_of_members};
 pub use faults::races::Topic;
 pub use observation::{DiskContent, Event, Observation};
 pub use process::hosting::WayIn;

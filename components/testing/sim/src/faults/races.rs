@@ -160,13 +160,13 @@ pub(crate) struct Overtaken {
     peer: Peer,
     until: Until,
     choice: u64,
-    stage: Stage,
+    stage: OvertakeStep,
     polls: u32,
 }
 
 /// How far a region is that overtakes a member.
 #[derive(Clone, Copy, Debug)]
-enum Stage {
+enum OvertakeStep {
     /// Entries pile up in front of the member's apply, so that the split will wait behind them.
     Fills,
     /// The region, which had this version, is told to split.
@@ -364,7 +364,7 @@ impl Simulation {
         let Some(peer) = self.pick_sound(&mut chosen, at, &view) else { return };
         self.is_someone_absent = true;
         let (region, choice) = (view.descriptor.id, chosen.0);
-        let overtaken = Overtaken { region, peer, until, choice, stage: Stage::Fills, polls: 0 };
+        let overtaken = Overtaken { region, peer, until, choice, stage: OvertakeStep::Fills, polls: 0 };
         self.plan(Duration::ZERO, Happening::LookAtOvertaken(overtaken));
     }
 
@@ -372,7 +372,7 @@ impl Simulation {
     pub(crate) fn look_at_overtaken(&mut self, mut overtaken: Overtaken) -> Result<(), Wrong> {
         let Overtaken { region, peer, until, choice, stage, polls } = overtaken;
         let (store, at) = (peer.store_id, peer.store_id.0 as usize - 1);
-        let has_heard = matches!(stage, Stage::Hears { since } if polls > since + HEARING_POLLS);
+        let has_heard = matches!(stage, OvertakeStep::Hears { since } if polls > since + HEARING_POLLS);
         if self.faults.are_over || has_heard || polls > MOST_ASKS {
             self.recorder.tell(0, "overtaken", format!("peer {} of region {region}: {stage:?}", peer.id));
             self.is_someone_absent = false;
@@ -383,12 +383,12 @@ impl Simulation {
         if let Some((leader, view)) = led {
             let version = view.descriptor.epoch.version;
             overtaken.stage = match stage {
-                Stage::Fills if polls < FILLING_POLLS && !self.has_unapplied(region, store) => stage,
-                Stage::Fills => {
+                OvertakeStep::Fills if polls < FILLING_POLLS && !self.has_unapplied(region, store) => stage,
+                OvertakeStep::Fills => {
                     self.split_this(leader, &view, Choice(choice), 1, choice.is_multiple_of(2))?;
-                    Stage::Splits { version }
+                    OvertakeStep::Splits { version }
                 }
-                Stage::Splits { version: before } if version == before => {
+                OvertakeStep::Splits { version: before } if version == before => {
                     // The region may have been busy, or the key was its first one.
                     if polls.is_multiple_of(SPLIT_POLLS) {
                         let choice = choice.wrapping_add(u64::from(polls));
@@ -396,27 +396,29 @@ impl Simulation {
                     }
                     stage
                 }
-                Stage::Splits { .. } => {
+                OvertakeStep::Splits { .. } => {
                     let applied = self.stores_watch.ledger().region(region).map(|truth| truth.frontier());
-                    Stage::Follows { to: applied.unwrap_or_default() }
+                    OvertakeStep::Follows { to: applied.unwrap_or_default() }
                 }
-                Stage::Follows { to } => {
+                OvertakeStep::Follows { to } => {
                     let last = self.stores_watch.ledger().log(store, region).map(|log| log.last_index());
-                    if last >= Some(to) { Stage::Holds } else { stage }
+                    if last >= Some(to) { OvertakeStep::Holds } else { stage }
                 }
-                Stage::Holds if until == Until::Replaced => {
+                OvertakeStep::Holds if until == Until::Replaced => {
                     self.replace(leader, &view, store);
-                    if view.descriptor.peer(peer.id).is_some() { stage } else { Stage::Hears { since: polls } }
+                    if view.descriptor.peer(peer.id).is_some() { stage } else { OvertakeStep::Hears { since: polls } }
                 }
-                Stage::Holds if self.is_left_behind(leader, region, store) => Stage::Hears { since: polls },
-                Stage::Holds => {
+                OvertakeStep::Holds if self.is_left_behind(leader, region, store) => {
+                    OvertakeStep::Hears { since: polls }
+                }
+                OvertakeStep::Holds => {
                     for other in (0..self.shape.machines).filter(|other| *other != at) {
                         self.cut(other, at, ASK_INTERVAL);
                         self.cut(at, other, ASK_INTERVAL);
                     }
                     stage
                 }
-                Stage::Hears { .. } => stage,
+                OvertakeStep::Hears { .. } => stage,
             };
         }
         overtaken.polls += 1;

@@ -11,7 +11,7 @@ use routes::Seek;
 use txn::{Client, Error, Isolation, Oracle, Transaction, TxnOptions};
 use types::{KeyRange, Peer, RegionDescriptor, RequestError, SafePoints, StoreId, Timestamp};
 
-use super::stage::{MOMENT, Pending, Played, Stage};
+use super::stage::{MOMENT, Pending, Played, StagedCluster};
 use crate::check::txn::{End, Level, Op, Purpose, TxnEvent, value_of};
 use crate::clients::txn::Parts;
 use crate::observation::Event;
@@ -105,7 +105,7 @@ impl Oracle for Tap {
     }
 }
 
-impl Stage<'_> {
+impl StagedCluster<'_> {
     /// Another client, and the tap on its connections.
     pub(super) fn tapped_client(&self) -> (Client, Tap) {
         let Parts { executor, links, oracle, .. } = &self.parts;

@@ -8,11 +8,11 @@ use types::KeyRange;
 
 use super::actors::Mishap;
 use super::requests::{EXPIRY, one_phase_of};
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::check::txn::TxnEvent;
 
 /// A client believes that two keys share a region, and commits them in one phase.
-pub(super) fn a_split_divides_a_commit(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_split_divides_a_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.read_now("a")?;
     stage.split("b")?;
@@ -23,7 +23,7 @@ pub(super) fn a_split_divides_a_commit(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A reader begins. Then an older transaction commits, and the reader reads.
-pub(super) fn an_older_transaction_commits(stage: &mut Stage<'_>) -> Played {
+pub(super) fn an_older_transaction_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (writer, reader) = (stage.begin()?, stage.begin()?);
     stage.write(&writer, &["a"]);
@@ -34,7 +34,7 @@ pub(super) fn an_older_transaction_commits(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Two transactions lock two keys of two stores in opposite orders.
-pub(super) fn two_locks_close_a_cycle(stage: &mut Stage<'_>) -> Played {
+pub(super) fn two_locks_close_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.tell(TxnEvent::Faults(false));
     let (first, second) = (stage.begin()?, stage.begin()?);
@@ -47,7 +47,7 @@ pub(super) fn two_locks_close_a_cycle(stage: &mut Stage<'_>) -> Played {
 }
 
 /// One transaction waits for a prewritten lock, and another prewrite of that lock's transaction meets the waiter's lock.
-pub(super) fn a_prewrite_closes_a_cycle(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_prewrite_closes_a_cycle(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.tell(TxnEvent::Faults(false));
     let (holder, writer) = (stage.begin()?, stage.begin()?);
@@ -61,7 +61,7 @@ pub(super) fn a_prewrite_closes_a_cycle(stage: &mut Stage<'_>) -> Played {
 }
 
 /// No prewrite of an async commit gets an answer, and a reader commits the transaction before its client gives up.
-pub(super) fn a_resolver_commits_in_doubt(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_resolver_commits_in_doubt(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (client, tap) = stage.tapped_client();
     let options = TxnOptions { lock_ttl: Some(EXPIRY / 2), ..TxnOptions::default() };
@@ -76,7 +76,7 @@ pub(super) fn a_resolver_commits_in_doubt(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A commit in one phase gets no answer. Its client stands still until the version is overwritten and swept.
-pub(super) fn a_commit_is_swept_in_doubt(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_commit_is_swept_in_doubt(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (client, tap) = stage.tapped_client();
     let writer = stage.begin_with(&client, TxnOptions::default())?;
@@ -94,7 +94,7 @@ pub(super) fn a_commit_is_swept_in_doubt(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Two transactions find a range empty, and each puts a key into it.
-pub(super) fn two_scans_miss_each_other(stage: &mut Stage<'_>) -> Played {
+pub(super) fn two_scans_miss_each_other(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (first, second) = (stage.begin()?, stage.begin()?);
     for (transaction, key) in [(&first, "a"), (&second, "b")] {
@@ -106,7 +106,7 @@ pub(super) fn two_scans_miss_each_other(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A transaction has read a key that is then deleted and swept. It commits in a store that has an old safe point.
-pub(super) fn a_read_key_is_deleted_and_swept(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_read_key_is_deleted_and_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let skewed = stage.begin()?;

@@ -7,7 +7,7 @@ use proto::txn::SweepRequest;
 use types::Timestamp;
 
 use super::requests::{EXPIRY, commit, get, one_phase, one_phase_of, prewrite};
-use super::stage::{Played, Stage, require};
+use super::stage::{Played, StagedCluster, require};
 use crate::check::txn::{TxnEvent, garbage};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
 
 /// One store sweeps. Another one takes over before its next question for the safe points, and gets an old read.
-pub(super) fn a_new_leader_has_an_old_safe_point(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_new_leader_has_an_old_safe_point(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let old = stage.timestamp()?;
@@ -31,7 +31,7 @@ pub(super) fn a_new_leader_has_an_old_safe_point(stage: &mut Stage<'_>) -> Playe
 }
 
 /// The safe point passes between a commit in one phase and its repeat.
-pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(one_phase("a", start_ts))?;
@@ -41,7 +41,7 @@ pub(super) fn the_safe_point_passes_a_prewrite(stage: &mut Stage<'_>) -> Played 
 }
 
 /// A client dies after the commit of its primary key. That key is overwritten and swept, and then a reader wants the secondary key.
-pub(super) fn a_secondary_outlives_its_primary(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_secondary_outlives_its_primary(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite("a", start_ts))?;
@@ -56,7 +56,7 @@ pub(super) fn a_secondary_outlives_its_primary(stage: &mut Stage<'_>) -> Played 
 }
 
 /// The newest version of a key is a delete, and hides a put.
-pub(super) fn a_delete_is_swept(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_delete_is_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let start_ts = stage.timestamp()?;
@@ -68,7 +68,7 @@ pub(super) fn a_delete_is_swept(stage: &mut Stage<'_>) -> Played {
 }
 
 /// No store leads the empty key for longer than a life time, and old versions must go all the same.
-pub(super) fn the_first_region_changes_leaders(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_first_region_changes_leaders(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("second")?;
     for node in [2, 0].into_iter().cycle().take(6) {
@@ -82,7 +82,7 @@ pub(super) fn the_first_region_changes_leaders(stage: &mut Stage<'_>) -> Played 
 }
 
 /// No client does anything, so no barrier may delay a later walk.
-pub(super) fn walks_follow_each_other(stage: &mut Stage<'_>) -> Played {
+pub(super) fn walks_follow_each_other(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     for _ in 0..20 {
         stage.pass(LIFE_TIME / 8)?;
@@ -97,7 +97,7 @@ pub(super) fn walks_follow_each_other(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A reader uses one snapshot for four life times, while its key is overwritten.
-pub(super) fn a_reader_takes_long(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_reader_takes_long(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let reader = stage.begin()?;
     stage.put("first")?;

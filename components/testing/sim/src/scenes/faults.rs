@@ -7,13 +7,13 @@ use proto::txn::SweepRequest;
 use types::{Responder, Timestamp};
 
 use super::requests::get;
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::Fault;
 
 /// How long a store applies nothing. Long enough for six requests to start.
 const STALL: Duration = Duration::from_millis(600);
 
-impl Stage<'_> {
+impl StagedCluster<'_> {
     /// Makes a node the leader of a key.
     pub(super) fn lead(&mut self, key: &str, node: usize) -> Played {
         let to = self.simulation.nodes[node].store;

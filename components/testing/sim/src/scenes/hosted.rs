@@ -7,7 +7,7 @@ use engine::Reserve;
 use types::StoreId;
 
 use super::hosts::SILENCE;
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::chance::Dice;
 use crate::faults::Fault;
 use crate::faults::directives::Directive;
@@ -19,7 +19,7 @@ use crate::profiles::static_mode::Growth;
 const FIRST_LEAD: Duration = Duration::from_secs(10);
 
 /// The leader hears no other store, and hands over. Clients ask its successor, and then the old leader.
-pub(super) fn a_deposed_coordinator_is_asked(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_deposed_coordinator_is_asked(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.advance_at(0)?;
     // The other voters must have the whole log, because the leader hears no later acknowledgement.
@@ -35,7 +35,7 @@ pub(super) fn a_deposed_coordinator_is_asked(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A store loses the leadership and gets it back, while the tasks of its coordinator have no turn.
-pub(super) fn a_coordinator_misses_a_term(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_coordinator_misses_a_term(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.advance_at(0)?;
     stage.simulation.rest_tasks(0, Duration::from_secs(3));
@@ -50,7 +50,7 @@ pub(super) fn a_coordinator_misses_a_term(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The programs of two embedded members take timestamps in turn.
-pub(super) fn members_take_timestamps(stage: &mut Stage<'_>) -> Played {
+pub(super) fn members_take_timestamps(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.make_static(Dice::fork(0, "static", 0), Some(Growth::by_hand(3)), None);
     stage.simulation.found_static();
     stage.simulation.await_coordinator(LIVENESS_BOUND)?;
@@ -64,7 +64,7 @@ pub(super) fn members_take_timestamps(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A store whose clock is a year ahead becomes the leader.
-pub(super) fn a_wrong_clock_is_elected(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_wrong_clock_is_elected(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.simulation.set_clock_off(1, true);
     stage.host_at(1)?;
@@ -72,7 +72,7 @@ pub(super) fn a_wrong_clock_is_elected(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The leader's store applies nothing, so its coordinator cannot raise the bound of timestamps.
-pub(super) fn apply_stalls_under_the_coordinator(stage: &mut Stage<'_>) -> Played {
+pub(super) fn apply_stalls_under_the_coordinator(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.pass(FIRST_LEAD)?;
     stage.simulation.rest_apply(0, FIRST_LEAD);
@@ -87,7 +87,7 @@ pub(super) fn apply_stalls_under_the_coordinator(stage: &mut Stage<'_>) -> Playe
 }
 
 /// All disks are full, and a new store comes to help.
-pub(super) fn a_store_joins_full_disks(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_store_joins_full_disks(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 256 << 10;
     stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
     stage.open_hosted()?;
@@ -98,7 +98,7 @@ pub(super) fn a_store_joins_full_disks(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A voter's store looks for the region of a key right above the range of the system region.
-pub(super) fn a_key_lies_behind_the_system_region(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_key_lies_behind_the_system_region(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     let found = stage.simulation.nodes[0].running().and_then(|running| running.stepper.handle().region_at(&[2]));
     let range = found.map(|view| view.descriptor.range.clone());
@@ -106,7 +106,7 @@ pub(super) fn a_key_lies_behind_the_system_region(stage: &mut Stage<'_>) -> Play
 }
 
 /// Three stores for the coordinator alone join, so every voter must move.
-pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.simulation.hosting.exclusive.extend([4, 5, 6].map(StoreId));
     (0..3).try_for_each(|_| stage.join())?;
@@ -116,7 +116,7 @@ pub(super) fn the_coordinator_gets_its_own_stores(stage: &mut Stage<'_>) -> Play
 }
 
 /// A store with no peer but a voter of the system region dies, and is told to leave while the coordinator moves nothing.
-pub(super) fn a_silent_voter_is_removed(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_silent_voter_is_removed(stage: &mut StagedCluster<'_>) -> Played {
     let store = StoreId(4);
     stage.open_hosted()?;
     stage.simulation.hosting.exclusive.insert(store);

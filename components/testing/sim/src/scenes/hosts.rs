@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use types::{RequestError, SafePoints, Timestamp};
 
-use super::stage::{MOMENT, Played, Stage};
+use super::stage::{MOMENT, Played, StagedCluster};
 
 /// How many spare stores there are.
 pub(super) const SPARES: usize = 3;
 /// After so long without a heartbeat a store counts as disconnected.
 pub(super) const SILENCE: Duration = Duration::from_secs(21);
 
-impl Stage<'_> {
+impl StagedCluster<'_> {
     /// Starts the cluster, and waits until the first store leads a system region of three voters.
     pub(super) fn open_hosted(&mut self) -> Played {
         self.simulation.shape.store_interval = Duration::from_secs(1);

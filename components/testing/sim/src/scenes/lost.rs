@@ -9,7 +9,7 @@ use region::RegionMessage;
 use types::{MemberChange, NewRegion, PeerId, PeerRole, RegionId, Responder, SplitPlan, StoreId};
 
 use super::requests::get;
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::chance::Dice;
 use crate::profiles::disaster::Disaster;
 
@@ -30,7 +30,7 @@ pub(super) fn has_successors(kind: &Kind) -> bool {
     matches!(kind, Kind::Orders(orders) if orders.orders.iter().any(|order| !order.successors.is_empty()))
 }
 
-impl Stage<'_> {
+impl StagedCluster<'_> {
     /// Starts the cluster. Both regions have voters on these nodes, and the first node leads.
     pub(super) fn open_on(&mut self, nodes: &[usize]) -> Played {
         let shape = &mut self.simulation.shape;

@@ -8,7 +8,7 @@ use routes::Seek;
 use types::StoreId;
 
 use super::hosts::SILENCE;
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::Fault;
 use crate::node::{Node, Running};
 use crate::process::hosting::HostingFault;
@@ -17,7 +17,7 @@ use crate::process::hosting::HostingFault;
 const MEETING: Duration = Duration::from_secs(13);
 
 /// All stores start again at new addresses, and do not reach each other at first. The old addresses belong to another cluster now.
-pub(super) fn all_stores_move(stage: &mut Stage<'_>) -> Played {
+pub(super) fn all_stores_move(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.simulation.carry_out_hosting(HostingFault::NewAddresses {
         nodes: u64::MAX,
@@ -34,7 +34,7 @@ pub(super) fn all_stores_move(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The leader's machine vanishes. It was the only seed of a store without a voter.
-pub(super) fn the_leader_vanishes(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_leader_vanishes(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.simulation.hosting.seeds.truncate(1);
     stage.join()?;
@@ -51,7 +51,7 @@ pub(super) fn the_leader_vanishes(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A store starts without its volume, and is a new store at the old address. Then the volume returns.
-pub(super) fn a_volume_returns(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_volume_returns(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.turn_off(2);
     let address = std::mem::replace(&mut stage.simulation.nodes[2].address, "elsewhere:20160".to_owned());
@@ -64,14 +64,14 @@ pub(super) fn a_volume_returns(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Two seeds get an init at the same moment.
-pub(super) fn two_inits_meet(stage: &mut Stage<'_>) -> Played {
+pub(super) fn two_inits_meet(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.start_seeds()?;
     let inits = [stage.simulation.init(0)?, stage.simulation.init(1)?];
     stage.simulation.await_inits(&inits).map(drop)
 }
 
 /// The only seed loses its disk, and a second voter is off. The third one meets the empty seed, which then gets an init.
-pub(super) fn an_empty_seed_gets_an_init(stage: &mut Stage<'_>) -> Played {
+pub(super) fn an_empty_seed_gets_an_init(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.hosting.seeds.truncate(1);
     stage.open_hosted()?;
     stage.turn_off(0);
@@ -85,7 +85,7 @@ pub(super) fn an_empty_seed_gets_an_init(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A client asks for a route while the founder has the only copy of each region.
-pub(super) fn a_client_comes_during_init(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_client_comes_during_init(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.start_seeds()?;
     let init = stage.simulation.init(0)?;
     stage.simulation.await_inits(&[init])?;
@@ -100,7 +100,7 @@ pub(super) fn a_client_comes_during_init(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The single coordinator starts again after its records have left, and clients ask both coordinators in turn.
-pub(super) fn a_sealed_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_sealed_coordinator_restarts(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.hosting.keeps_home = true;
     stage.open_hosted()?;
     let home = stage.simulation.home();
@@ -113,7 +113,7 @@ pub(super) fn a_sealed_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Only one voter gets the decision. Then the sealed coordinator is lost, and all stores start again at new addresses.
-pub(super) fn one_voter_gets_the_decision(stage: &mut Stage<'_>) -> Played {
+pub(super) fn one_voter_gets_the_decision(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.shape.store_interval = Duration::from_secs(1);
     stage.simulation.found()?;
     let home = stage.simulation.home();
@@ -134,7 +134,7 @@ pub(super) fn one_voter_gets_the_decision(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A first voter is moved away. Then the sealed coordinator starts again, and sends its decision once more.
-pub(super) fn a_removed_voter_gets_the_decision(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_removed_voter_gets_the_decision(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.hosting.keeps_home = true;
     stage.open_hosted()?;
     stage.join()?;

@@ -31,7 +31,7 @@ use std::time::Duration;
 use txn::GcConfig;
 use types::ClusterKind;
 
-use self::stage::{Played, Stage};
+use self::stage::{Played, StagedCluster};
 use crate::clients::txn::prepare_scene;
 use crate::process::hosting::WayIn;
 use crate::run::{Failure, Report, Settings, caught};
@@ -46,7 +46,7 @@ pub struct Scene {
     stores: usize,
     /// With a life time the stores walk. Without one, only the script moves the safe points.
     life_time: Option<Duration>,
-    script: fn(&mut Stage<'_>) -> Played,
+    script: fn(&mut StagedCluster<'_>) -> Played,
 }
 
 macro_rules! scene {
@@ -171,7 +171,7 @@ impl Scene {
         let mut simulation = prepare_scene(settings.seed, (self.stores, spares), self.kind, gc, settings.verbose);
         simulation.choose_way(self.way, settings.seed);
         caught(settings, simulation, |simulation| {
-            let mut stage = Stage::new(simulation);
+            let mut stage = StagedCluster::new(simulation);
             (self.script)(&mut stage)?;
             stage.finish()
         })

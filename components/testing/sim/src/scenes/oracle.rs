@@ -7,13 +7,13 @@ use types::Timestamp;
 
 use super::actors::Mishap;
 use super::requests::{blind, commit, get, one_phase, prewrite};
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::Fault;
 
 const AN_HOUR_BACK: Fault = Fault::WallJump { by_ms: -3_600_000 };
 
 /// The answer to a client's question is late. Another client commits, and then the first one begins a second transaction.
-pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_question_is_in_flight(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (client, tap) = stage.tapped_client();
     tap.set(Mishap::HoldsTimestamps);
@@ -26,7 +26,7 @@ pub(super) fn a_question_is_in_flight(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The oracle's time falls a second behind the stores' estimates, so the gate passes a read from the future.
-fn read_ahead_of_a_slow_oracle(stage: &mut Stage<'_>) -> Played {
+fn read_ahead_of_a_slow_oracle(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.carry_out(AN_HOUR_BACK)?;
     stage.pass(Duration::from_secs(2))?;
     let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_millis(500));
@@ -34,7 +34,7 @@ fn read_ahead_of_a_slow_oracle(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A read has moved a commit ahead of the oracle. A blind write of the same key follows in two phases.
-pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
+pub(super) fn blind_writes_come_quickly(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     read_ahead_of_a_slow_oracle(stage)?;
     let (first, second) = (stage.timestamp()?, stage.timestamp()?);
@@ -48,7 +48,7 @@ pub(super) fn blind_writes_come_quickly(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A client reads five seconds ahead, and then within the gate's estimate. Each time another one commits, and reads.
-pub(super) fn a_read_lies_ahead(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_read_lies_ahead(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let ahead = Timestamp(stage.timestamp()?).plus(Duration::from_secs(5));
     let began = stage.simulation.now;
@@ -63,7 +63,7 @@ pub(super) fn a_read_lies_ahead(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The oracle's clock is set back an hour, and a client dies with a lock.
-pub(super) fn the_clock_is_set_back(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_clock_is_set_back(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.simulation.carry_out(AN_HOUR_BACK)?;
     let start_ts = stage.timestamp()?;
@@ -72,7 +72,7 @@ pub(super) fn the_clock_is_set_back(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A coordinator is asked for the safe points before it has replayed its log.
-pub(super) fn the_coordinator_restarts(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_coordinator_restarts(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.walk()?;
     let (home, client) = (stage.simulation.home(), stage.client.clone());

@@ -5,10 +5,10 @@ use proto::kvrpcpb::{BatchGetRequest, GetRequest, Op, ScanLockRequest, ScanReque
 use types::{KeyRange, Timestamp};
 
 use super::requests::{commit, get, lock, one_phase, one_phase_of, prewrite, prewrite_async, status};
-use super::stage::{Played, Stage, require};
+use super::stage::{Played, StagedCluster, require};
 
 /// A commit in one phase has chosen its timestamp, and waits for apply. Reads of each kind come at a later timestamp.
-pub(super) fn reads_meet_a_write(stage: &mut Stage<'_>) -> Played {
+pub(super) fn reads_meet_a_write(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.stall_apply();
@@ -26,7 +26,7 @@ pub(super) fn reads_meet_a_write(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A commit in one phase waits for its latch behind a status check, which blocks no reader. A read passes both.
-pub(super) fn a_read_passes_a_queued_write(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_read_passes_a_queued_write(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (other, start_ts) = (stage.timestamp()?, stage.timestamp()?);
     stage.stall_apply();
@@ -38,7 +38,7 @@ pub(super) fn a_read_passes_a_queued_write(stage: &mut Stage<'_>) -> Played {
 }
 
 /// An async commit has reached its secondary key, and not its primary key. A read wants the primary's newest version.
-pub(super) fn the_newest_version_is_locked(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_newest_version_is_locked(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     let locks = [stage.send(prewrite_async("a", start_ts))?, stage.send(prewrite_async("x", start_ts))?];
@@ -47,7 +47,7 @@ pub(super) fn the_newest_version_is_locked(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A transaction is committed, and its secondary key is still locked. All keys are read as a backup reads them (K2).
-pub(super) fn a_backup_meets_a_lock(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_backup_meets_a_lock(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     ["a", "x"].into_iter().try_for_each(|key| stage.send(prewrite(key, start_ts)).map(drop))?;
@@ -59,7 +59,7 @@ pub(super) fn a_backup_meets_a_lock(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A transaction has locked a key without a write. A read wants the value with its commit timestamp.
-pub(super) fn a_value_lies_behind_a_lock_record(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_value_lies_behind_a_lock_record(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let start_ts = stage.timestamp()?;
@@ -69,7 +69,7 @@ pub(super) fn a_value_lies_behind_a_lock_record(stage: &mut Stage<'_>) -> Played
 }
 
 /// A scan of locks meets a pessimistic lock. An older transaction commits behind the scan.
-pub(super) fn locks_are_scanned(stage: &mut Stage<'_>) -> Played {
+pub(super) fn locks_are_scanned(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (holder, writer, _) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     stage.send(lock("a", holder))?;

@@ -8,7 +8,7 @@ use types::MemberChange;
 
 use super::lost::{has_successors, store};
 use super::requests::one_phase;
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::Fault;
 use crate::node::coordinator_node::note_batch;
 
@@ -23,7 +23,7 @@ fn is_cordon(kind: &Kind) -> bool {
 }
 
 /// The survivor has a write, a split and another write in its log, and knows of no commit.
-pub(super) fn a_survivor_misses_the_commits(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_survivor_misses_the_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.pass(MOMENT)?;
     let region = stage.region("a")?;
@@ -43,7 +43,7 @@ pub(super) fn a_survivor_misses_the_commits(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The survivor's peer has applied its removal, and a write lies behind that entry.
-pub(super) fn a_removed_peer_survives(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_removed_peer_survives(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.put("b")?;
     let (region, now) = (stage.leader(b"a")?.1.descriptor, stage.timestamp()?);
@@ -64,7 +64,7 @@ pub(super) fn a_removed_peer_survives(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The survivor has led, and only its own log has a split.
-pub(super) fn a_split_is_never_committed(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_split_is_never_committed(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.deafen("a", &[1, 2])?;
     stage.cut_at("g")?;
@@ -73,7 +73,7 @@ pub(super) fn a_split_is_never_committed(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Node 4 stays behind with a long log of the first region, which then splits. Only node 3 has the child's write.
-fn leave_a_parent_behind(stage: &mut Stage<'_>) -> Played {
+fn leave_a_parent_behind(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     (0..8).try_for_each(|_| stage.put("a"))?;
     stage.pass(MOMENT)?;
@@ -84,7 +84,7 @@ fn leave_a_parent_behind(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The driver dies when all successors run.
-pub(super) fn a_parent_has_the_longer_log(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_parent_has_the_longer_log(stage: &mut StagedCluster<'_>) -> Played {
     leave_a_parent_behind(stage)?;
     stage.lose(THREE);
     stage.hold(|kind| matches!(kind, Kind::Orders(_)) && !has_successors(kind))?;
@@ -94,7 +94,7 @@ pub(super) fn a_parent_has_the_longer_log(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The orders of the first plan arrive after the second cordon. They would clear the child's keys in the parent.
-pub(super) fn a_winner_fails_too(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_winner_fails_too(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     stage.put("h")?;
     stage.pass(MOMENT)?;
@@ -114,7 +114,7 @@ pub(super) fn a_winner_fails_too(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The first region looks lost, and works again before the cordon arrives. Node 0, which would have won, hears nothing.
-fn serve_before_the_cordon(stage: &mut Stage<'_>) -> Played {
+fn serve_before_the_cordon(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[1, 0, 2])?;
     stage.pass(MOMENT)?;
     stage.deafen("a", THREE)?;
@@ -125,13 +125,13 @@ fn serve_before_the_cordon(stage: &mut Stage<'_>) -> Played {
     stage.put("h")
 }
 
-pub(super) fn a_write_comes_before_the_cordon(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_write_comes_before_the_cordon(stage: &mut StagedCluster<'_>) -> Played {
     serve_before_the_cordon(stage)?;
     stage.recover(&["h"])
 }
 
 /// A split is committed before the cordon, and applied after it.
-pub(super) fn a_cordoned_parent_splits(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_cordoned_parent_splits(stage: &mut StagedCluster<'_>) -> Played {
     serve_before_the_cordon(stage)?;
     stage.place("a", &[1])?;
     stage.pass(MOMENT * 5)?;
@@ -141,7 +141,7 @@ pub(super) fn a_cordoned_parent_splits(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The second region looks lost. Before the cordon arrives, the first one absorbs it, and each has a single voter.
-pub(super) fn a_neighbour_absorbs_lost_keys(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_neighbour_absorbs_lost_keys(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(&[0, 1])?;
     stage.place("a", &[0])?;
     stage.deafen("x", &[0, 1])?;
@@ -154,7 +154,7 @@ pub(super) fn a_neighbour_absorbs_lost_keys(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The first region is cordoned, and the healthy second one is told to merge into it.
-pub(super) fn a_merge_names_a_cordoned_target(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_merge_names_a_cordoned_target(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     let target = stage.region("a")?;
     stage.deafen("a", THREE)?;
@@ -170,7 +170,7 @@ pub(super) fn a_merge_names_a_cordoned_target(stage: &mut Stage<'_>) -> Played {
 
 /// Node 2 misses a merge, so it keeps the frozen source. The target gives the source's keys to a child that gets lost, and moves to
 /// healthy stores itself.
-fn keep_the_last_copy_in_a_source(stage: &mut Stage<'_>) -> Played {
+fn keep_the_last_copy_in_a_source(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(ALL)?;
     stage.pass(MOMENT)?;
     stage.deafen("a", &[2])?;
@@ -182,7 +182,7 @@ fn keep_the_last_copy_in_a_source(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Between the plan and its orders, the target's peer on node 2 is removed.
-pub(super) fn a_target_leaves_its_source(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_target_leaves_its_source(stage: &mut StagedCluster<'_>) -> Played {
     keep_the_last_copy_in_a_source(stage)?;
     stage.lose(&[0, 1]);
     stage.hold(has_successors)?;
@@ -195,7 +195,7 @@ pub(super) fn a_target_leaves_its_source(stage: &mut Stage<'_>) -> Played {
 }
 
 /// After the recovery, the target's peer on node 2 comes to the merge.
-pub(super) fn a_target_outlives_its_source(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_target_outlives_its_source(stage: &mut StagedCluster<'_>) -> Played {
     keep_the_last_copy_in_a_source(stage)?;
     stage.lose(&[0, 1]);
     stage.recover(&["second"])?;
@@ -210,7 +210,7 @@ pub(super) fn a_target_outlives_its_source(stage: &mut Stage<'_>) -> Played {
 }
 
 /// At each look of the driver, another region does not answer.
-pub(super) fn each_look_finds_a_gap(stage: &mut Stage<'_>) -> Played {
+pub(super) fn each_look_finds_a_gap(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.lose(&[4]);
     stage.simulation.person().timing.patience = Duration::from_secs(60);
@@ -229,7 +229,7 @@ pub(super) fn each_look_finds_a_gap(stage: &mut Stage<'_>) -> Played {
 }
 
 /// After the recovery the survivor restarts, and a failed store comes back.
-pub(super) fn a_failed_store_returns(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_failed_store_returns(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     stage.lose(&[0, 1]);
     stage.recover(&[])?;
@@ -243,7 +243,7 @@ pub(super) fn a_failed_store_returns(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A failed store comes back just before its ban, and leads.
-pub(super) fn a_failed_store_has_a_lease(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_failed_store_has_a_lease(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_on(THREE)?;
     stage.lose(&[0, 1]);
     stage.hold(|kind| matches!(kind, Kind::Ban(_)))?;
@@ -263,7 +263,7 @@ pub(super) fn a_failed_store_has_a_lease(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The hosted coordinator gives ids of which the survivor hears nothing.
-pub(super) fn the_survivor_has_old_bounds(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_survivor_has_old_bounds(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_hosted()?;
     let lasts = A_WHILE;
     stage.simulation.carry_out(Fault::CutOff { node: 2, from_all: false, incoming: true, outgoing: true, lasts })?;
@@ -274,7 +274,7 @@ pub(super) fn the_survivor_has_old_bounds(stage: &mut Stage<'_>) -> Played {
     take_ids(stage)
 }
 
-fn take_ids(stage: &mut Stage<'_>) -> Played {
+fn take_ids(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.run(stage.simulation.coordinator_node(), true, |running, _| {
         let life = running.life.clone();
         let reply = Reply::new(move |result: Result<IdBatch, _>| note_batch(&life, &result));

@@ -7,10 +7,10 @@ use proto::kvrpcpb::{
 };
 
 use super::requests::{EXPIRY, blind, commit, lock, prewrite, prewrite_async, rollback, status, undo};
-use super::stage::{Played, Stage, require};
+use super::stage::{Played, StagedCluster, require};
 
 /// Copies of a blind prewrite follow its commit: a repeat, the late first copy, and a copy that meets another lock.
-pub(super) fn a_prewrite_comes_after_its_commit(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_prewrite_comes_after_its_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     let first = blind(prewrite("a", start_ts));
@@ -26,7 +26,7 @@ pub(super) fn a_prewrite_comes_after_its_commit(stage: &mut Stage<'_>) -> Played
 }
 
 /// A resolver rolls an expired transaction back. The client has missed an answer, repeats its prewrite, and commits.
-pub(super) fn a_prewrite_comes_after_its_expiry(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_prewrite_comes_after_its_expiry(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite("a", start_ts))?;
@@ -34,13 +34,13 @@ pub(super) fn a_prewrite_comes_after_its_expiry(stage: &mut Stage<'_>) -> Played
 }
 
 /// The same when the primary key had no lock yet.
-pub(super) fn a_primary_comes_after_its_rollback(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_primary_comes_after_its_rollback(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     commit_behind_a_resolver(stage, start_ts)
 }
 
-fn commit_behind_a_resolver(stage: &mut Stage<'_>, start_ts: u64) -> Played {
+fn commit_behind_a_resolver(stage: &mut StagedCluster<'_>, start_ts: u64) -> Played {
     stage.send(prewrite("x", start_ts))?;
     stage.pass(EXPIRY)?;
     let now = stage.timestamp()?;
@@ -52,7 +52,7 @@ fn commit_behind_a_resolver(stage: &mut Stage<'_>, start_ts: u64) -> Played {
 }
 
 /// An async prewrite comes after a status check beyond its largest commit timestamp, and is repeated.
-pub(super) fn a_prewrite_falls_back(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_prewrite_falls_back(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (start_ts, max_commit_ts, now) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     stage.send(CheckTxnStatusRequest { rollback_if_not_exist: false, ..status(start_ts, now) })?;
@@ -63,7 +63,7 @@ pub(super) fn a_prewrite_falls_back(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A pessimistic lock is asked for again: with a new condition, and after its rollback. Another one is committed without a prewrite.
-pub(super) fn a_lock_comes_again(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_lock_comes_again(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.put("a")?;
     let (first, second, commit_ts) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
@@ -80,7 +80,7 @@ pub(super) fn a_lock_comes_again(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A transaction loses its lock, and another one writes the key. A late copy of the forced request takes the lock again.
-pub(super) fn a_forced_lock_comes_late(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_forced_lock_comes_late(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_version = stage.timestamp()?;
     let wake_up_mode = PessimisticLockWakeUpMode::WakeUpModeForceLock.into();

@@ -3,10 +3,10 @@
 use proto::kvrpcpb::{CleanupRequest, PrewriteRequest};
 
 use super::requests::{EXPIRY, blind, commit, lock, prewrite, prewrite_async, rollback};
-use super::stage::{Played, Stage, require};
+use super::stage::{Played, StagedCluster, require};
 
 /// A client learns of its async commit, commits the secondary key, and dies. An old client cleans the primary key up.
-pub(super) fn a_cleanup_meets_an_async_commit(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_cleanup_meets_an_async_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_version = stage.timestamp()?;
     let locks = [stage.send(prewrite_async("a", start_version))?, stage.send(prewrite_async("x", start_version))?];
@@ -17,7 +17,7 @@ pub(super) fn a_cleanup_meets_an_async_commit(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A reader commits the secondary key of an async commit. The client has missed an answer, and rolls the primary key back.
-pub(super) fn a_client_rolls_back_behind_a_resolver(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_client_rolls_back_behind_a_resolver(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite_async("a", start_ts))?;
@@ -28,7 +28,7 @@ pub(super) fn a_client_rolls_back_behind_a_resolver(stage: &mut Stage<'_>) -> Pl
 }
 
 /// A client misses the answer to its commit, and rolls the secondary key back.
-pub(super) fn a_client_rolls_back_behind_its_commit(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_client_rolls_back_behind_its_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite("a", start_ts))?;
@@ -39,7 +39,7 @@ pub(super) fn a_client_rolls_back_behind_its_commit(stage: &mut Stage<'_>) -> Pl
 }
 
 /// A pessimistic lock names `a` as its primary key, but the transaction commits by `b`. A writer meets the stale lock.
-pub(super) fn the_primary_has_changed(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_primary_has_changed(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(lock("x", start_ts))?;
@@ -53,7 +53,7 @@ pub(super) fn the_primary_has_changed(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The secondary key of an async commit has fallen back to two phases. A reader meets the expired locks before the client commits.
-pub(super) fn half_a_commit_is_async(stage: &mut Stage<'_>) -> Played {
+pub(super) fn half_a_commit_is_async(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite_async("a", start_ts))?;
@@ -68,7 +68,7 @@ pub(super) fn half_a_commit_is_async(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Heartbeats keep the primary lock alive. A reader meets the secondary lock, whose own time is over.
-pub(super) fn only_the_secondary_has_expired(stage: &mut Stage<'_>) -> Played {
+pub(super) fn only_the_secondary_has_expired(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(PrewriteRequest { lock_ttl: 60_000, ..prewrite("a", start_ts) })?;
@@ -81,7 +81,7 @@ pub(super) fn only_the_secondary_has_expired(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A client dies after the prewrite of the secondary key of an async commit. A reader meets that lock.
-pub(super) fn the_primary_never_comes(stage: &mut Stage<'_>) -> Played {
+pub(super) fn the_primary_never_comes(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.send(prewrite_async("x", start_ts))?;

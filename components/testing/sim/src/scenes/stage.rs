@@ -35,7 +35,7 @@ pub(super) struct Pending<T>(Arc<Mutex<Option<T>>>);
 /// The result of a single request.
 pub(super) type Sent = Pending<Result<Answer, RequestError>>;
 
-pub(super) struct Stage<'a> {
+pub(super) struct StagedCluster<'a> {
     pub(super) simulation: &'a mut Simulation,
     /// The process that sends single requests, and runs the tasks of the script.
     pub(super) parts: Parts,
@@ -48,7 +48,7 @@ pub(super) fn require(holds: bool, what: &str, found: impl Debug) -> Played {
     if holds { Ok(()) } else { Err(format!("scene: {what}, and here is {found:?}")) }
 }
 
-impl<'a> Stage<'a> {
+impl<'a> StagedCluster<'a> {
     /// A cluster with the settings of production, in which nothing runs yet.
     pub(super) fn new(simulation: &'a mut Simulation) -> Self {
         simulation.shape.store = StoreConfig { split: SplitConfig::default().never(), ..StoreConfig::default() };

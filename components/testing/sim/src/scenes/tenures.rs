@@ -9,7 +9,7 @@ use store::SplitConfig;
 use types::RequestError;
 
 use super::requests::{commit, get, mutation, one_phase, prewrite, rollback};
-use super::stage::{MOMENT, Played, Stage, require};
+use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::check::txn::value_of;
 use crate::faults::Fault;
 use crate::faults::moves::Moves;
@@ -18,7 +18,7 @@ use crate::faults::moves::Moves;
 const INTERREGNUM: Duration = Duration::from_secs(3);
 
 /// One store serves a read. Another one takes over, and commits an older transaction.
-pub(super) fn a_new_leader_commits(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_new_leader_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (start_ts, _, read_ts) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     stage.send(get("a", read_ts))?;
@@ -27,7 +27,7 @@ pub(super) fn a_new_leader_commits(stage: &mut Stage<'_>) -> Played {
 }
 
 /// One region serves a read. Its neighbour absorbs it, and commits an older transaction.
-pub(super) fn a_neighbour_commits(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_neighbour_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (start_ts, _, read_ts) = (stage.timestamp()?, stage.timestamp()?, stage.timestamp()?);
     stage.send(get("x", read_ts))?;
@@ -36,7 +36,7 @@ pub(super) fn a_neighbour_commits(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A thread stands still between its snapshot and its proposal, while another store leads and writes.
-pub(super) fn a_batch_misses_a_leader(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_batch_misses_a_leader(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     stage.pass(MOMENT)?;
@@ -49,7 +49,7 @@ pub(super) fn a_batch_misses_a_leader(stage: &mut Stage<'_>) -> Played {
 }
 
 /// The batch of a resolve is lost with the leadership. The request starts again when its store leads again.
-pub(super) fn a_resolve_starts_again(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_resolve_starts_again(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_version = stage.timestamp()?;
     stage.send(prewrite("a", start_version))?;
@@ -63,7 +63,7 @@ pub(super) fn a_resolve_starts_again(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A request's deadline passes while its entry waits for apply. Another request wants the same key.
-pub(super) fn a_client_gives_up(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_client_gives_up(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (first, second) = (stage.timestamp()?, stage.timestamp()?);
     stage.stall_apply();
@@ -73,7 +73,7 @@ pub(super) fn a_client_gives_up(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A leader stands still while its successor commits, and then gets a read.
-pub(super) fn a_deposed_leader_is_asked(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_deposed_leader_is_asked(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     stage.isolate(INTERREGNUM * 2)?;
     stage.simulation.carry_out(Fault::Pause { node: 0, lasts: INTERREGNUM })?;
@@ -85,7 +85,7 @@ pub(super) fn a_deposed_leader_is_asked(stage: &mut Stage<'_>) -> Played {
 }
 
 /// Regions split by their numbers of keys, and most stored keys are versions of two keys.
-pub(super) fn a_long_row_is_split(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_long_row_is_split(stage: &mut StagedCluster<'_>) -> Played {
     let split = SplitConfig { check_interval: MOMENT * 4, check_diff_bytes: 1, ..SplitConfig::default().never() };
     stage.simulation.shape.store.split = split.with_region_keys(8);
     stage.open()?;
@@ -95,7 +95,7 @@ pub(super) fn a_long_row_is_split(stage: &mut Stage<'_>) -> Played {
 }
 
 /// All disks fill up between a prewrite and its commit. Then they lose most of their reserve, and clients go on rolling back.
-pub(super) fn disks_fill_up(stage: &mut Stage<'_>) -> Played {
+pub(super) fn disks_fill_up(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 64 << 10;
     let is_refused = |result: &Result<_, _>| matches!(result, Err(RequestError::DiskFull { .. }));
     stage.simulation.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
@@ -120,7 +120,7 @@ pub(super) fn disks_fill_up(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A range delete arrives while the commit of a long value waits for apply.
-pub(super) fn a_range_delete_meets_a_commit(stage: &mut Stage<'_>) -> Played {
+pub(super) fn a_range_delete_meets_a_commit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let start_ts = stage.timestamp()?;
     let mutations = vec![mutation(Op::Put, "a", value_of(&[start_ts], 300))];
@@ -132,7 +132,7 @@ pub(super) fn a_range_delete_meets_a_commit(stage: &mut Stage<'_>) -> Played {
 }
 
 /// A raw and a transactional client come to two stores of an open cluster at one moment.
-pub(super) fn two_kinds_race(stage: &mut Stage<'_>) -> Played {
+pub(super) fn two_kinds_race(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let (header, store) = (stage.header(b"x")?, stage.simulation.nodes[1].store);
     let put = (stage.parts.put_raw)(store, header, key::encode(b"x"));

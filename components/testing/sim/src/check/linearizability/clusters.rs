@@ -58,7 +58,7 @@ fn told(found: &[String]) -> String {
 
 /// A write and the operations that saw its value.
 #[derive(Debug)]
-struct Cluster<'a, V> {
+struct ValueCluster<'a, V> {
     /// `None` for the empty register.
     value: &'a Option<V>,
     /// What was swapped for it; `None` when it was simply put.
@@ -76,7 +76,7 @@ struct Cluster<'a, V> {
     next: Option<usize>,
 }
 
-impl<V: Datum> Cluster<'_, V> {
+impl<V: Datum> ValueCluster<'_, V> {
     fn told(&self) -> String {
         let (first, last) = (self.first_end, self.last_begin);
         format!("{} (there at {first}, last asked for or written at {last})", Shown(self.value))
@@ -104,13 +104,13 @@ impl Chain {
 
 /// A register's clusters, and what was found wrong while they were gathered.
 pub(crate) struct Clusters<'a, V> {
-    clusters: Vec<Cluster<'a, V>>,
+    clusters: Vec<ValueCluster<'a, V>>,
     found: Vec<String>,
 }
 
 impl<'a, V: Datum> Clusters<'a, V> {
     pub(crate) fn gather(operations: &'a [Operation<V>]) -> Self {
-        let empty = Cluster {
+        let empty = ValueCluster {
             value: &None,
             swapped: None,
             write_begin: Moment::ORIGIN,
@@ -139,7 +139,7 @@ impl<'a, V: Datum> Clusters<'a, V> {
         if by_value.insert(value, self.clusters.len()).is_some() {
             self.found.push(format!("{} was written by two operations: the workload is wrong", Shown(value)));
         }
-        self.clusters.push(Cluster {
+        self.clusters.push(ValueCluster {
             value,
             swapped: operation.action.seen(),
             write_begin: operation.begin,
@@ -170,7 +170,7 @@ impl<'a, V: Datum> Clusters<'a, V> {
 
     /// Finds out which writes took effect, and puts those that were swapped behind what they were swapped for.
     fn link(&mut self, by_value: &BTreeMap<&Option<V>, usize>) {
-        let certain = |cluster: &Cluster<'_, V>| cluster.was_seen || cluster.is_acknowledged;
+        let certain = |cluster: &ValueCluster<'_, V>| cluster.was_seen || cluster.is_acknowledged;
         let mut left: Vec<_> = (0..self.clusters.len()).filter(|place| certain(&self.clusters[*place])).collect();
         while let Some(place) = left.pop() {
             if std::mem::replace(&mut self.clusters[place].stands, true) {
@@ -200,7 +200,7 @@ impl<'a, V: Datum> Clusters<'a, V> {
     /// The chains of all writes that took effect.
     pub(crate) fn chains(&mut self) -> Vec<Chain> {
         let mut is_linked = vec![false; self.clusters.len()];
-        let standing = |cluster: &&Cluster<'_, V>| cluster.stands;
+        let standing = |cluster: &&ValueCluster<'_, V>| cluster.stands;
         self.clusters
             .iter()
             .filter(standing)
@@ -221,12 +221,13 @@ impl<'a, V: Datum> Clusters<'a, V> {
     fn chain(&self, head: usize) -> Chain {
         let links = std::iter::successors(Some(head), |place| self.clusters[*place].next);
         let members: Vec<_> = links.take(self.clusters.len()).collect();
-        let of = |pick: fn(&Cluster<'a, V>) -> Moment| members.iter().map(move |place| pick(&self.clusters[*place]));
+        let of =
+            |pick: fn(&ValueCluster<'a, V>) -> Moment| members.iter().map(move |place| pick(&self.clusters[*place]));
         let first_end = of(|cluster| cluster.first_end).min().unwrap_or(Moment::NEVER);
         let last_begin = of(|cluster| cluster.last_begin).max().unwrap_or(Moment::ORIGIN);
         // The two members that give the chain its span.
-        let member = |found: &dyn Fn(&Cluster<'a, V>) -> bool| {
-            members.iter().map(|place| &self.clusters[*place]).find(|cluster| found(cluster)).map(Cluster::told)
+        let member = |found: &dyn Fn(&ValueCluster<'a, V>) -> bool| {
+            members.iter().map(|place| &self.clusters[*place]).find(|cluster| found(cluster)).map(ValueCluster::told)
         };
         let first = member(&|cluster| cluster.first_end == first_end).unwrap_or_default();
         let last = member(&|cluster| cluster.last_begin == last_begin).unwrap_or_default();

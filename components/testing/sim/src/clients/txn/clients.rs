@@ -11,7 +11,7 @@ use txn::Oracle;
 use types::{Instant, RequestHeader, StoreId};
 
 use super::port::Port;
-use super::shared::Shared;
+use super::shared::TxnRun;
 use super::user::User;
 use crate::chance::Dice;
 use crate::node::executor::Runner;
@@ -27,7 +27,7 @@ pub(crate) struct Parts {
 
 /// All clients of a run.
 pub(super) struct Clients {
-    shared: Arc<Shared>,
+    shared: Arc<TxnRun>,
     dice: Dice,
     /// Those that take jobs.
     workers: Vec<Process>,
@@ -43,7 +43,7 @@ struct Process {
 }
 
 impl Process {
-    fn new(shared: &Arc<Shared>, dice: &mut Dice) -> Self {
+    fn new(shared: &Arc<TxnRun>, dice: &mut Dice) -> Self {
         let runner = Runner::new(shared.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
         let port = Port::new(Arc::clone(shared), runner.executor.clone(), None, Dice::fork(dice.number(), "port", 0));
         Self { runner, port, is_busy: Arc::default() }
@@ -68,7 +68,7 @@ impl Process {
 }
 
 impl Clients {
-    pub(super) fn new(shared: Arc<Shared>, mut dice: Dice) -> Self {
+    pub(super) fn new(shared: Arc<TxnRun>, mut dice: Dice) -> Self {
         let workers = (0..shared.mix.clients).map(|_| Process::new(&shared, &mut dice)).collect();
         Self { shared, dice, workers, others: Vec::new() }
     }

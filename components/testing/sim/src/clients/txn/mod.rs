@@ -41,7 +41,7 @@ pub(crate) use self::message::{Envelope, Message};
 use self::mix::Mix;
 use self::oracle::OwnOracle;
 pub(crate) use self::server::{Server, Unattached};
-use self::shared::Shared;
+use self::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::{self, Checker};
 use crate::clients::workload::Workload;
@@ -97,7 +97,7 @@ impl FromStr for Api {
 
 /// The part of a simulation that only a run with transactions has.
 pub(crate) struct Transactions {
-    shared: Arc<Shared>,
+    shared: Arc<TxnRun>,
     clients: Clients,
     /// The planned run of the clients.
     wakes_at: Option<Instant>,
@@ -149,7 +149,7 @@ impl Simulation {
         self.recorder.tell(0, "mix", format!("{mix:?}"));
         // The layer proposes without being watched, as a guest does.
         self.admit_guests();
-        let shared = Arc::new(Shared::new(mix, self.recorder.clone()));
+        let shared = Arc::new(TxnRun::new(mix, self.recorder.clone()));
         self.transactions = Some(Transactions {
             clients: Clients::new(Arc::clone(&shared), Dice::fork(dice.number(), "clients", 0)),
             shared,

@@ -17,7 +17,7 @@ use txn::Oracle;
 use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, SafePoints, StoreId, Timestamp};
 
 use super::message::{Address, Envelope, LayerCall, Message, Question, Told};
-use super::shared::Shared;
+use super::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
 use crate::node::cell::{Life, Outgoing};
@@ -30,7 +30,7 @@ const BROKEN: RequestError = RequestError::Undetermined { reason: "the connectio
 /// [`Links`] and [`Oracle`] over the simulated network.
 pub(super) struct Port {
     this: Weak<Self>,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<TxnRun>,
     pub(super) executor: Arc<dyn Executor>,
     /// `None` in a client.
     store: Option<(Life, WeakStoreHandle)>,
@@ -58,7 +58,7 @@ enum Passage {
 
 impl Port {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<TxnRun>,
         executor: Arc<dyn Executor>,
         store: Option<(Life, WeakStoreHandle)>,
         dice: Dice,
@@ -169,7 +169,7 @@ impl Port {
 
 /// Forgets a question when its caller stops waiting.
 struct Caller {
-    shared: Arc<Shared>,
+    shared: Arc<TxnRun>,
     number: u64,
 }
 

@@ -16,7 +16,7 @@ use types::{ClusterKind, ColumnFamily, Instant, RequestError, RequestHeader, Res
 use super::message::{LayerCall, Told, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
-use super::shared::Shared;
+use super::shared::TxnRun;
 use super::spy::Spy;
 use crate::chance::Dice;
 use crate::check::txn::TxnEvent;
@@ -32,7 +32,7 @@ const SERVED: Kind = Kind { name: "layer answer", numbers: "call served" };
 pub(crate) struct Unattached {
     pub(super) spy: Spy,
     chores: Chores,
-    shared: Arc<Shared>,
+    shared: Arc<TxnRun>,
     dice: Dice,
 }
 
@@ -58,7 +58,7 @@ struct Entrance {
 }
 
 impl Unattached {
-    pub(super) fn new(shared: &Arc<Shared>, life: &Life, mut dice: Dice) -> Self {
+    pub(super) fn new(shared: &Arc<TxnRun>, life: &Life, mut dice: Dice) -> Self {
         let (mvcc, chores) = Mvcc::new(TxnMetrics::new(&Registry::new(), life.cell.store));
         let spy = Spy::new(mvcc, life.clone(), Arc::clone(shared), Dice::fork(dice.number(), "spy", 0));
         Self { spy, chores, shared: Arc::clone(shared), dice }

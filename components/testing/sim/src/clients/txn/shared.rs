@@ -12,7 +12,7 @@ use crate::node::clock::NodeClock;
 use crate::observation::recorder::Recorder;
 
 /// One thread runs everything, so the locks are never contended.
-pub(super) struct Shared {
+pub(super) struct TxnRun {
     pub(super) mix: Mix,
     pub(super) recorder: Recorder,
     /// The simulation's own clock, by which clients go.
@@ -51,7 +51,7 @@ pub(super) struct State {
     pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
 }
 
-impl Shared {
+impl TxnRun {
     pub(super) fn new(mix: Mix, recorder: Recorder) -> Self {
         let (clock, callers, outbox, state) = Default::default();
         Self { mix, recorder, clock, callers, outbox, state }

@@ -8,7 +8,7 @@ use mvcc::{Answer, Mvcc, Request};
 use parking_lot::Mutex;
 use types::{ColumnFamily, KeyRange, RegionDescriptor, Term, Timestamp};
 
-use super::shared::Shared;
+use super::shared::TxnRun;
 use crate::chance::Dice;
 use crate::check::txn::{Evaluation, TxnEvent};
 use crate::node::cell::Life;
@@ -21,18 +21,18 @@ const FIRST_SLICE: u64 = 1024;
 pub(super) struct Spy {
     pub(super) mvcc: Mvcc,
     life: Life,
-    shared: Arc<Shared>,
+    shared: Arc<TxnRun>,
     dice: Arc<Mutex<Dice>>,
 }
 
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct SpyProgress {
     inner: <Mvcc as Layer>::Progress,
     declared: Option<Access>,
 }
 
 impl Spy {
-    pub(super) fn new(mvcc: Mvcc, life: Life, shared: Arc<Shared>, dice: Dice) -> Self {
+    pub(super) fn new(mvcc: Mvcc, life: Life, shared: Arc<TxnRun>, dice: Dice) -> Self {
         Self { mvcc, life, shared, dice: Arc::new(Mutex::new(dice)) }
     }
 
@@ -52,7 +52,7 @@ impl Layer for Spy {
     type Request = Request;
     type Answer = Answer;
     type Memory = <Mvcc as Layer>::Memory;
-    type Progress = Progress;
+    type Progress = SpyProgress;
 
     fn row(stored_key: &[u8]) -> Option<&[u8]> {
         Mvcc::row(stored_key)
@@ -63,7 +63,7 @@ impl Layer for Spy {
         self.mvcc.begin(region, term)
     }
 
-    fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut Progress) -> Access {
+    fn declare(&self, memory: &Self::Memory, request: &Request, progress: &mut SpyProgress) -> Access {
         progress.declared.insert(self.mvcc.declare(memory, request, &mut progress.inner)).clone()
     }
 
@@ -71,7 +71,7 @@ impl Layer for Spy {
         &self,
         memory: &Self::Memory,
         request: &Request,
-        progress: &mut Progress,
+        progress: &mut SpyProgress,
         turn: &Turn<'_>,
     ) -> Result<Step<Answer>, ReadError> {
         // A real thread may lose its core between its snapshot and its proposal.

@@ -10,7 +10,7 @@ use types::{Instant, RequestError};
 use super::requests::covered;
 use super::required::RequiredTask;
 use super::retry::{other_member, refused};
-use super::shared::{Mode, Pending, Purpose, Shared};
+use super::shared::{Mode, Pending, Purpose, WorkloadState};
 use super::task::Task;
 use crate::call::{Call, CallId, ClientId, Reply, Wires};
 use crate::history::{Moment, OperationId};
@@ -55,12 +55,12 @@ struct Job {
 /// What a client uses while it acts.
 pub struct Context<'a> {
     pub now: Instant,
-    pub shared: &'a mut Shared,
+    pub shared: &'a mut WorkloadState,
     pub wires: &'a mut dyn Wires,
 }
 
 impl Client {
-    pub fn new(id: ClientId, seed: u64, shared: &Shared) -> Self {
+    pub fn new(id: ClientId, seed: u64, shared: &WorkloadState) -> Self {
         let (shortest, longest) = shared.config.backoff;
         let seed = Seed(seed);
         Self {

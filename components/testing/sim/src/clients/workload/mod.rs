@@ -35,7 +35,7 @@ pub use report::{ProbeReport, Report, Tally};
 
 use client::{Client, Context};
 use required::RequiredTask;
-use shared::{Mode, Shared};
+use shared::{Mode, WorkloadState};
 use task::Task;
 
 use crate::call::{CallId, ClientId, Reply, Wires};
@@ -47,7 +47,7 @@ use crate::history::History;
 #[derive(Debug)]
 pub struct Workload {
     clients: Vec<Client>,
-    shared: Shared,
+    shared: WorkloadState,
 }
 
 impl Workload {
@@ -58,7 +58,7 @@ impl Workload {
     pub fn new(config: WorkloadConfig, seed: u64) -> Self {
         assert!(config.clients > 0, "a workload needs clients");
         let count = config.clients;
-        let shared = Shared::new(config);
+        let shared = WorkloadState::new(config);
         let clients = (0..count).map(|number| Client::new(ClientId(number), seed, &shared)).collect();
         Self { clients, shared }
     }
@@ -96,7 +96,7 @@ impl Workload {
 
     /// A recovery may take writes of these keys back. Checks their registers, and puts new ones in their place.
     pub fn excuse(&mut self, keys: &KeySet) {
-        let Shared { layout, history, .. } = &mut self.shared;
+        let WorkloadState { layout, history, .. } = &mut self.shared;
         let is_lost = |id| history.register(id).keys.iter().any(|key| keys.ranges().any(|range| range.contains(key)));
         let lost: Vec<_> = layout.registers().enumerate().filter(|(_, id)| is_lost(*id)).collect();
         let verdict = lost.iter().try_for_each(|(_, id)| verdict::check_register(history.register(*id)).map(drop));

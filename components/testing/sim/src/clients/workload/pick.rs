@@ -3,7 +3,7 @@
 use routes::RangeWalk;
 use types::seed::Rng;
 
-use super::shared::Shared;
+use super::shared::WorkloadState;
 use super::task::{Task, TaskKind};
 use super::verdict;
 use crate::check::linearizability::Verdict;
@@ -12,7 +12,7 @@ use crate::history::{RegisterId, RegisterKind};
 /// How often a client draws before it asks for a timestamp instead.
 const MAX_DRAWS: u32 = 16;
 
-impl Shared {
+impl WorkloadState {
     /// Something to do.
     pub fn pick(&mut self, rng: &mut Rng) -> Task {
         for _ in 0..MAX_DRAWS {

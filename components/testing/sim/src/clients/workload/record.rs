@@ -6,7 +6,7 @@ use bytes::Bytes;
 use node::serve::Response;
 use types::{ColumnFamily, CommandOutput, Instant, KeyRange, RequestError};
 
-use super::shared::{Pending, Purpose, Shared};
+use super::shared::{Pending, Purpose, WorkloadState};
 use super::verdict;
 use crate::call::{CallId, Pair, Reply};
 use crate::history::{Action, Moment, Operation, OperationId, Outcome, RegisterId, Snapshot};
@@ -14,7 +14,7 @@ use crate::history::{Action, Moment, Operation, OperationId, Outcome, RegisterId
 /// The most values that snapshots may hold before they are checked and forgotten.
 const MAX_SNAPSHOT_VALUES: usize = 1 << 20;
 
-impl Shared {
+impl WorkloadState {
     /// The coordinator handed something out.
     pub fn handed_out(&mut self, id: CallId, pending: &Pending, reply: &Reply, now: Instant) {
         let moments = (pending.begin, self.history.moment(now));

@@ -7,13 +7,13 @@ use proto::log::Command;
 use store::{Query, Scan};
 use types::{KeyRange, successor};
 
-use super::shared::Shared;
+use super::shared::WorkloadState;
 use super::task::Task;
 use super::value::Values;
 use crate::call::Pair;
 use crate::history::{Action, Register};
 
-impl Shared {
+impl WorkloadState {
     /// The key by which a task is routed; `None` when it goes to the coordinator.
     pub fn routing_key(&self, task: &Task) -> Option<Bytes> {
         match task {

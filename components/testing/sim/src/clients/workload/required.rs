@@ -4,7 +4,7 @@ use types::{ColumnFamily, KeyRange};
 
 use super::layout;
 use super::report::ProbeReport;
-use super::shared::{Mode, Shared};
+use super::shared::{Mode, WorkloadState};
 use super::task::Task;
 use crate::history::RegisterKind;
 
@@ -26,7 +26,7 @@ pub struct Probed {
     pub index: usize,
 }
 
-impl Shared {
+impl WorkloadState {
     pub fn begin_probe(&mut self, regions: &[KeyRange]) {
         self.mode = Mode::Required;
         self.probe_round += 1;

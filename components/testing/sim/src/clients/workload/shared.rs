@@ -52,7 +52,7 @@ pub enum Purpose {
 
 /// What all clients share.
 #[derive(Debug)]
-pub struct Shared {
+pub struct WorkloadState {
     pub config: WorkloadConfig,
     pub history: History,
     pub layout: Layout,
@@ -71,7 +71,7 @@ pub struct Shared {
     found: Option<Violation>,
 }
 
-impl Shared {
+impl WorkloadState {
     pub fn new(config: WorkloadConfig) -> Self {
         let mut history = History::default();
         let layout = Layout::new(&config, &mut history);

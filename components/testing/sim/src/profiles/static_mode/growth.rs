@@ -29,7 +29,7 @@ const RESTARTS_ONE_IN: u64 = 50;
 
 /// How far the administrator has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum GrowthStep {
     /// The cluster is static until this moment at least.
     Static(Instant),
     /// Members are restarted with `replicas`, and the coordinator does not lead yet.
@@ -42,7 +42,7 @@ enum Stage {
 
 /// What the administrator knows and plans.
 pub(crate) struct Growth {
-    stage: Stage,
+    stage: GrowthStep,
     /// The number of members at which the cluster stops growing.
     peak: usize,
     /// The members that have `replicas` in their configuration, while not all have it.
@@ -57,7 +57,7 @@ impl Growth {
     /// For a cluster that is founded with `replicas`, and does not grow by itself.
     pub(crate) fn by_hand(founders: usize) -> Self {
         let asking = (1..=founders as u64).map(StoreId).collect();
-        Self { stage: Stage::Asking, peak: 0, asking, leaving: BTreeMap::new(), unregistered: None }
+        Self { stage: GrowthStep::Asking, peak: 0, asking, leaving: BTreeMap::new(), unregistered: None }
     }
 
     /// The plan of a run, and its shape. In half of the runs without a topic the members stay static.
@@ -74,7 +74,8 @@ impl Growth {
         }
         let mut growth = Self { peak, ..Self::by_hand(shape.stores) };
         if !dice.one_in(3) {
-            (growth.stage, growth.asking) = (Stage::Static(Instant::ORIGIN + dice.millis(0, 8000)), BTreeSet::new());
+            (growth.stage, growth.asking) =
+                (GrowthStep::Static(Instant::ORIGIN + dice.millis(0, 8000)), BTreeSet::new());
         }
         growth.unregistered = (topic == Some(Topic::Replicas)).then(|| StoreId(dice.within(1, shape.stores as u64)));
         Some(growth)
@@ -82,12 +83,12 @@ impl Growth {
 
     /// Whether the coordinator has led.
     pub(super) fn is_hosted(&self) -> bool {
-        !matches!(self.stage, Stage::Static(_) | Stage::Asking)
+        !matches!(self.stage, GrowthStep::Static(_) | GrowthStep::Asking)
     }
 
     /// Whether members are still replaced as in a static cluster.
     pub(super) fn is_static(&self) -> bool {
-        matches!(self.stage, Stage::Static(_))
+        matches!(self.stage, GrowthStep::Static(_))
     }
 
     pub(super) fn has_replicas(&self, store: StoreId) -> bool {
@@ -129,32 +130,32 @@ impl Simulation {
         let staying: Vec<StoreId> = members.iter().copied().filter(|store| !self.growth().is_leaving(*store)).collect();
         let stage = self.growth().stage;
         match stage {
-            Stage::Static(until) if (now >= until || !is_disturbed) && self.are_members_sound(None) => {
-                self.growth().stage = Stage::Asking;
+            GrowthStep::Static(until) if (now >= until || !is_disturbed) && self.are_members_sound(None) => {
+                self.growth().stage = GrowthStep::Asking;
             }
-            Stage::Asking if self.ask_coordinator(|_| ()).is_some() && self.are_members_sound(None) => {
+            GrowthStep::Asking if self.ask_coordinator(|_| ()).is_some() && self.are_members_sound(None) => {
                 let growth = self.growth();
-                growth.stage = if growth.peak == 0 { Stage::Done } else { Stage::Growing };
+                growth.stage = if growth.peak == 0 { GrowthStep::Done } else { GrowthStep::Growing };
             }
-            Stage::Asking if is_due => {
+            GrowthStep::Asking if is_due => {
                 if let Some(store) = members.into_iter().find(|store| self.growth().asking.insert(*store)) {
                     self.recorder.tell(store.0, "replicas", String::new());
                     self.kill(store.0 as usize - 1, false);
                 }
             }
-            Stage::Growing | Stage::Shrinking if !is_disturbed => self.growth().stage = Stage::Done,
-            Stage::Growing if is_due => {
+            GrowthStep::Growing | GrowthStep::Shrinking if !is_disturbed => self.growth().stage = GrowthStep::Done,
+            GrowthStep::Growing if is_due => {
                 let has_joined = staying.len() < self.growth().peak && self.join_member().is_ok();
                 if !has_joined && self.have_all_regions(&staying) {
-                    self.growth().stage = Stage::Shrinking;
+                    self.growth().stage = GrowthStep::Shrinking;
                 }
             }
-            Stage::Shrinking if is_due && staying.len() > self.shape.stores => {
+            GrowthStep::Shrinking if is_due && staying.len() > self.shape.stores => {
                 let store = *self.cluster().dice.pick(&staying);
                 // A member that still joins is asked again later.
                 _ = self.dismiss_member(store);
             }
-            Stage::Shrinking if members.len() <= self.shape.stores => self.growth().stage = Stage::Done,
+            GrowthStep::Shrinking if members.len() <= self.shape.stores => self.growth().stage = GrowthStep::Done,
             _ => {}
         }
         if !is_disturbed {
@@ -255,6 +256,8 @@ impl Simulation {
 
     /// Steps until the cluster has grown and shrunk.
     pub(crate) fn await_growth(&mut self) -> Result<(), Wrong> {
-        self.until(GROWTH_BOUND, "the cluster grows and shrinks", |simulation| simulation.growth().stage == Stage::Done)
+        self.until(GROWTH_BOUND, "the cluster grows and shrinks", |simulation| {
+            simulation.growth().stage == GrowthStep::Done
+        })
     }
 }
