@@ -1,7 +1,7 @@
 //! Planted bugs, which prove that the tests would find them.
 //!
-//! A rule that no test can break is a rule that no test checks. So a hook, [`planted!`](crate::planted!), breaks one rule at the
-//! one place that keeps it, and the simulator must find the bug. Its list has all bugs but those for [`assert_found`].
+//! A checker that finds nothing proves nothing. So a hook, [`planted!`](crate::planted!), breaks one rule at the place that keeps
+//! it, and a checker of the simulator must find the bug. A hook is one statement, and the rule reads whole without it.
 //!
 //! A bug is planted for one thread, because a simulated cluster runs on one thread. Only builds with the feature `planted` have
 //! this switch. In other builds a hook is the constant `false`, and the compiler removes the code behind it. Only the simulator's
@@ -17,10 +17,15 @@ thread_local! {
 }
 
 /// Whether the bug of this name is planted on this thread.
+///
+/// As a statement, `planted!("name", variable = value);` gives a variable a wrong value while the bug is planted.
 #[macro_export]
 macro_rules! planted {
     ($bug:literal) => {
         ($crate::planted::IS_BUILT_IN && $crate::planted::current() == Some($bug))
+    };
+    ($bug:literal, $variable:ident = $wrong:expr) => {
+        let $variable = if $crate::planted!($bug) { $wrong } else { $variable };
     };
 }
 
@@ -33,15 +38,6 @@ pub fn current() -> Option<&'static str> {
 /// Plants a bug, or none, on this thread until the result is dropped.
 pub fn plant(bug: Option<&'static str>) -> Planted {
     Planted { before: BUG.replace(bug) }
-}
-
-/// Requires that a test fails with a bug. For rules whose code no checker of the simulator watches.
-///
-/// # Panics
-/// If the test passes. It always does in a build without planted bugs, so run it with `make test`.
-pub fn assert_found(bug: &'static str, test: fn()) {
-    let _bug = plant(Some(bug));
-    assert!(std::panic::catch_unwind(test).is_err(), "the test passes with {bug}; built in: {IS_BUILT_IN}");
 }
 
 /// Keeps a bug planted.
@@ -66,6 +62,10 @@ mod tests {
         let bug = plant(Some("one"));
         assert_eq!(planted!("one"), IS_BUILT_IN);
         assert!(!planted!("another"));
+        let value = 1;
+        planted!("one", value = 2);
+        planted!("another", value = 3);
+        assert_eq!(value, if IS_BUILT_IN { 2 } else { 1 });
         drop(bug);
         assert!(!planted!("one"));
     }

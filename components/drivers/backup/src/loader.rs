@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
-use types::{ClusterKind, ColumnFamily, KeyRange, planted};
+use types::{ClusterKind, ColumnFamily, KeyRange};
 
 use crate::cluster::{Batch, Cluster, Failure, Pair};
 use crate::error::{BackupError, Result};
@@ -69,7 +69,7 @@ impl Loader<'_> {
                 Err(Failure::Unknown { region, cause }) if unknown < MAX_UNKNOWN => {
                     unknown += 1;
                     // Before the repetition: the first copy could otherwise take effect after the end of all work.
-                    if !planted!("late-write") && !self.fence(&region, batch.within(&region)).await? {
+                    if !self.fence(&region, batch.within(&region)).await? {
                         return Err(BackupError::NotServed(cause));
                     }
                 }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use serde::{Deserialize, Serialize};
 use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
-use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex, planted};
+use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
 
 use crate::chunk::{self, Chunk, sha256};
 
@@ -175,7 +175,7 @@ impl Manifest {
             Some(version) => return Err(Fault::Newer(version)),
         }
         let (body, last) = text.split_at(text.len().saturating_sub(last_line(b"").len()));
-        let is_whole = last == last_line(body).as_bytes() || planted!("manifest-end-unchecked");
+        let is_whole = last == last_line(body).as_bytes();
         if !is_whole || !body.ends_with(b"\n") {
             return Err(damaged("its last line is not the SHA-256 of the other lines, so it is cut or changed"));
         }
@@ -264,7 +264,7 @@ fn entry(line: &[u8]) -> Result<Entry, String> {
 }
 
 fn checked_chunk(ChunkField { number, pairs, plain, packed, sha256 }: ChunkField) -> Result<Chunk, String> {
-    if plain.max(packed) > chunk::MAX_BYTES && !planted!("size-believed") {
+    if plain.max(packed) > chunk::MAX_BYTES {
         return Err(format!("its chunk is larger than {} bytes", chunk::MAX_BYTES));
     } else if pairs == 0 || packed == 0 || pairs > plain / chunk::LENGTH_BYTES as u64 {
         return Err("the sizes of its chunk contradict each other".to_owned());

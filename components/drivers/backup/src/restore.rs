@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::lock::Mutex;
-use types::{ClusterKind, ColumnFamily, KeyRange, planted};
+use types::{ClusterKind, ColumnFamily, KeyRange};
 
 use crate::chunk::{Limits, Pairs};
 use crate::cluster::{Cluster, Pair, behind_part};
@@ -50,7 +50,7 @@ pub async fn restore(cluster: &Cluster, backup: &Backup<'_>, options: &RestoreOp
     };
     let (entries, pace) = (backup.entries(&range), Pace::new(&*cluster.regions, options.rate)?);
     backup.check_sizes(&entries).await?;
-    if options.replace && !planted!("deletes-before-verify") {
+    if options.replace {
         // Before the first delete: a damaged backup must not cost the last copy of any data.
         backup.check_chunks(&entries, progress).await?;
     }

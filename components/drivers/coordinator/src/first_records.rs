@@ -112,10 +112,11 @@ pub fn for_members(
 ) -> Result<FirstRecords, CoordinatorError> {
     config.validate()?;
     let record = |member: &Member| {
+        planted!("instances-unrecorded", member = &Member { instance: None, ..*member });
         Record::Store(StoreRecord {
             description: StoreDescription { id: member.store, ..StoreDescription::default() },
             state: if member.is_removed { StoreState::Tombstone } else { StoreState::Up },
-            instance: member.instance.filter(|_| !planted!("instances-unrecorded")),
+            instance: member.instance,
             bootstrapped: true,
         })
     };

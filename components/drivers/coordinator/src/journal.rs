@@ -7,7 +7,7 @@ use engine::state::{Family, IterRange};
 use engine::{EngineError, RegionSnapshot};
 use proto::log::{Command, Delete, Operation, Put, WriteBatch, command, operation};
 use store::{ReadResponder, StoreHandle};
-use types::{ColumnFamily, LogIndex, RegionId, RequestError, RequestHeader, Responder, Term, WriteResponder, planted};
+use types::{ColumnFamily, RegionId, RequestError, RequestHeader, Responder, Term, WriteResponder};
 
 use crate::machine::LoadError;
 use crate::record::{RawRecord, RecordWrite};
@@ -95,13 +95,6 @@ impl StoreJournal {
         self.region
     }
 
-    /// What the region's replica here happens to hold now, for a planted bug.
-    fn unconfirmed(&self) -> Result<RegionSnapshot, RequestError> {
-        let view = self.store.region(self.region).ok_or(RequestError::RegionNotFound { region: self.region })?;
-        let data = self.store.engines().state.snapshot();
-        Ok(RegionSnapshot { descriptor: view.descriptor, applied: LogIndex(0), data })
-    }
-
     /// The region accepts a term that is one behind its own. That does no harm: a leader of the term after ours that is
     /// on this store follows us without another leader between, and one on another store leads two terms before we can
     /// lead again.
@@ -125,9 +118,7 @@ impl Journal for StoreJournal {
         let Some(header) = self.header(None) else {
             return done.respond(Err(RequestError::RegionNotFound { region: self.region }));
         };
-        let early = planted!("coordinator-loads-early").then(|| self.unconfirmed());
-        let answer = |confirmed: Result<RegionSnapshot, RequestError>| {
-            let snapshot = confirmed.and_then(|confirmed| early.unwrap_or(Ok(confirmed)));
+        let answer = |snapshot: Result<RegionSnapshot, RequestError>| {
             let read = |snapshot| read_all(&snapshot).map_err(|error| LoadError::Engine(error.to_string()));
             done.respond(snapshot.map(read));
         };

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{Drain, Obstacle, RegionCommand};
-use types::{Instant, RequestError, SafePoints, StoreId, Term, planted};
+use types::{Instant, RequestError, StoreId, Term};
 
 use crate::config::{Admission, CoordinatorConfig};
 use crate::error::CoordinatorError;
@@ -340,9 +340,6 @@ impl Machine {
             return;
         }
         if let (Phase::Idle, Some(term), None) = (&self.phase, self.leadership, &self.flight) {
-            if planted!("coordinator-loads-early") {
-                return self.load(term, effects);
-            }
             self.phase = Phase::Claiming { term };
             self.write(term, vec![Record::Claim(term).put()], Purpose::Claim, effects);
         }
@@ -384,12 +381,7 @@ impl Machine {
             }
             Phase::Failed(error) => effects.push(Effect::Answer(request.refuse(error.clone()))),
             _ => {
-                effects.push(Effect::Answer(match request {
-                    Request::SafePoints { reply } if planted!("safe-point-unconfirmed") => {
-                        reply.answer(Ok(SafePoints::default()))
-                    }
-                    request => request.refuse(CoordinatorError::NotLeader),
-                }));
+                effects.push(Effect::Answer(request.refuse(CoordinatorError::NotLeader)));
                 self.claim(effects);
             }
         }
@@ -457,10 +449,9 @@ impl Machine {
                 return effects.push(Effect::NotLoaded(cause));
             }
         };
-        let early = planted!("coordinator-loads-early");
         match meta::load(&records, self.latest.now) {
             Err(error) => self.fail(error, effects),
-            Ok(loaded) if loaded.claim != Some(term) && !early => {}
+            Ok(loaded) if loaded.claim != Some(term) => {}
             Ok(loaded) => {
                 if let Err(error) = self.open(term, loaded.meta, &records, effects) {
                     self.fail(error, effects);
@@ -478,10 +469,8 @@ impl Machine {
     ) -> Result<(), CoordinatorError> {
         if let Some(system) = meta.as_ref().and_then(|meta| meta.sealed.clone()) {
             effects.push(Effect::Sealed(Arc::new(first_records::for_move_in(system, records)?)));
-            if !planted!("serves-while-sealed") {
-                self.phase = Phase::Sealed;
-                return Ok(());
-            }
+            self.phase = Phase::Sealed;
+            return Ok(());
         }
         let (leader, plan) = Leader::open(&self.config, self.admission, meta, term, self.latest)?;
         self.phase = Phase::Opening(Box::new(leader));

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use types::{Instant, Timestamp, planted};
+use types::{Instant, Timestamp};
 
 use crate::error::CoordinatorError;
 use crate::request::Moment;
@@ -79,7 +79,7 @@ impl TimestampOracle {
     pub(crate) fn keep_pace(&mut self, at: Moment) {
         let is_full_speed = self.lead(at) > FAR_AHEAD;
         // A new beginning at each call would lose the parts of milliseconds.
-        if self.pace.is_none_or(|pace| pace.is_full_speed != is_full_speed) && !planted!("time-stands-still") {
+        if self.pace.is_none_or(|pace| pace.is_full_speed != is_full_speed) {
             self.pace = Some(Pace { physical_ms: self.physical_ms(at), since: at.now, is_full_speed });
         }
     }

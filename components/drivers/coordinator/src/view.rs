@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use placement::{Drain, Placement, RegionCounts, RegionInfo, RegionTable, Route, Scheduler, StoreCounts};
-use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp, planted};
+use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp};
 
 use crate::config::CoordinatorConfig;
 use crate::error::CoordinatorError;
@@ -112,11 +112,7 @@ impl<'a> View<'a> {
 
     /// The table that routes clients. Without a route a client cannot write, so no write rests on the founder's disk alone.
     fn routes(&self) -> &'a RegionTable {
-        if self.is_ready() || planted!("routes-before-copies") {
-            self.placement().table()
-        } else {
-            &self.leader.no_routes
-        }
+        if self.is_ready() { self.placement().table() } else { &self.leader.no_routes }
     }
 
     /// How many replicas a region has.

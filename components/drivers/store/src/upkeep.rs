@@ -98,9 +98,12 @@ impl Upkeep {
 
     fn delete_passed(&mut self, now: Instant) -> Result<(), StoreError> {
         let mut batch = LogBatch::default();
-        let early = planted!("log-deleted-early");
         for (writer, written) in self.watermark.written() {
-            let durable = if early { written } else { self.env.engines.state.persisted_round(writer)? };
+            if planted!("log-deleted-early") {
+                batch.ops.extend(self.watermark.advance(writer, written, now).into_iter().map(delete));
+                continue;
+            }
+            let durable = self.env.engines.state.persisted_round(writer)?;
             batch.ops.extend(self.watermark.advance(writer, durable, now).into_iter().map(delete));
         }
         if !batch.is_empty() {

@@ -67,11 +67,6 @@ fn another_leader_does_not_go_on_with_other_data() {
 }
 
 #[test]
-fn a_leader_that_goes_on_is_found() {
-    types::planted::assert_found("export-goes-on-elsewhere", another_leader_does_not_go_on_with_other_data);
-}
-
-#[test]
 fn snapshots_are_bounded_in_number_and_time() {
     let mut cluster = cluster();
     let kept: Vec<Page> = (0..8).map(|_| begin(&mut cluster).unwrap()).collect();

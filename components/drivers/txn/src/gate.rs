@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mvcc::{Answer, Request};
-use types::{Instant, RequestError, Responder, Timestamp, planted};
+use types::{Instant, RequestError, Responder, Timestamp};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -54,7 +54,7 @@ impl Gate {
         let timestamp = request.newest_timestamp();
         let oracle = self.cluster.oracle();
         let limit = if is_stale_read(request) { oracle.last() } else { oracle.estimate().map(|now| now.plus(SLACK)) };
-        timestamp == Timestamp::ZERO || limit.is_some_and(|limit| timestamp <= limit) || planted!("future-read-served")
+        timestamp == Timestamp::ZERO || limit.is_some_and(|limit| timestamp <= limit)
     }
 
     /// Waits until the oracle has reached the request's timestamps.

@@ -9,7 +9,7 @@ use futures::channel::oneshot;
 use layer::{Host, Reply};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
-use types::{Instant, RequestError, SafePoints, Timestamp, planted};
+use types::{Instant, RequestError, SafePoints, Timestamp};
 
 use crate::patience::Patience;
 
@@ -199,17 +199,11 @@ impl SharedOracle {
 
     async fn serve<T: Shareable>(&self) {
         // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
-        while let Some(mut callers) = self.next_callers::<T>() {
-            let count = if planted!("shared-timestamp") { MAX_SHARERS } else { callers.len() };
-            let question = T::ask(&*self.oracle, count as u32);
+        while let Some(callers) = self.next_callers::<T>() {
+            let question = T::ask(&*self.oracle, callers.len() as u32);
             let answer = self.host.before(self.host.now() + QUESTION_TIMEOUT, question).await.unwrap_or(Err(SILENT));
             if let Ok(answer) = &answer {
                 answer.note(self);
-            }
-            if planted!("shared-timestamp")
-                && let Some(late) = T::queue(self).lock().as_mut()
-            {
-                callers.extend(late.drain(..late.len().min(count - callers.len())));
             }
             for (behind, caller) in (0..callers.len() as u64).rev().zip(callers) {
                 let _ = caller.send(answer.clone().map(|answer| answer.share(behind)));

@@ -14,7 +14,7 @@ use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, LockInfo, Op, PessimisticRollbackRequest,
     ResolveLockRequest,
 };
-use types::{Timestamp, planted};
+use types::Timestamp;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -88,7 +88,6 @@ async fn resolve_group(
     let resolver = Resolver { cluster, primary: &lock.primary_lock, start_ts: Timestamp(lock.lock_version) };
     match resolver.status(&lock, reader, now).await? {
         Status::Running { is_pushed } => return Ok(Some(LiveLock { lock, is_pushed })),
-        Status::Ended(Outcome::RolledBack) if lock.use_async_commit && planted!("met-lock-left") => {}
         Status::Ended(outcome) => resolver.finish(&keys, outcome).await?,
         Status::Unlocked => resolver.unlock(&keys).await?,
     }
@@ -167,14 +166,9 @@ impl Resolver<'_> {
         let commit_ts = match committed {
             Some(commit_ts) => commit_ts,
             None if locks.len() < keys.len() => return self.roll_back().await.map(Some),
-            None if locks.iter().any(|lock| !lock.use_async_commit) && !planted!("fallback-ignored") => {
-                return Ok(None);
-            }
+            None if locks.iter().any(|lock| !lock.use_async_commit) => return Ok(None),
             None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
         };
-        if planted!("resolver-skips-primary") {
-            return Ok(Some(Outcome::Committed(commit_ts)));
-        }
         // A client in doubt may roll the primary key back at this moment. So that key comes first, and its answer counts.
         match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
             None => Ok(Some(Outcome::Committed(commit_ts))),
@@ -217,12 +211,8 @@ impl Resolver<'_> {
 
     /// The status of the transaction of a lock that a request has met.
     async fn status(&self, met: &LockInfo, reader: Timestamp, now: Timestamp) -> Result<Status, Error> {
-        if !now.is_finite() && planted!("walk-skips-status") {
-            return Ok(Status::Ended(Outcome::RolledBack));
-        }
         // Heartbeats reach only the primary lock. The met lock's time counts only while the primary key has no lock.
         let is_old = has_expired(met, now);
-        let now = if is_old && planted!("secondary-ttl-counts") { Timestamp::MAX } else { now };
         let question = CheckTxnStatusRequest {
             caller_start_ts: reader.get(),
             current_ts: now.get(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use layer::BoxFuture;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
-use types::{KeyRange, Timestamp, planted, successor};
+use types::{KeyRange, Timestamp, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
@@ -201,7 +201,6 @@ fn until_lock(page: Vec<KvPair>, wanted: usize) -> Result<(Pairs, Vec<LockInfo>)
     for pair in page {
         match pair.error {
             _ if pairs.len() == wanted => break,
-            Some(_) if planted!("lock-skipped") => {}
             Some(error) => locks.push(Error::lock_in(*error)?),
             None if locks.is_empty() => pairs.push((pair.key, pair.value)),
             None => {}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::kvrpcpb::{LockInfo, ScanLockRequest};
-use types::{KeyRange, SafePoints, Timestamp, planted, successor};
+use types::{KeyRange, SafePoints, Timestamp, successor};
 
 use crate::cluster::{Cluster, Direction};
 use crate::error::Error;
@@ -24,7 +24,7 @@ pub async fn walk(cluster: &Cluster, target: Timestamp, pause: Duration) -> Resu
         return Ok(points);
     }
     let (mut old_locks, mut requests) = (OldLocks::new(cluster, KeyRange::all(), points.txn), 0_u64);
-    while let Some(locks) = old_locks.next(usize::MAX).await?.filter(|_| !planted!("sweep-before-resolve")) {
+    while let Some(locks) = old_locks.next(usize::MAX).await? {
         if let Some(live) = resolve_at(cluster, locks, Timestamp::ZERO, Timestamp::MAX).await?.first() {
             return Err(Error::locked(&live.lock));
         }

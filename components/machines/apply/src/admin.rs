@@ -28,8 +28,7 @@ impl ApplyRound {
     ) -> Result<Option<ChangeKind>, ApplyError> {
         let AdminCommand { epoch, kind } = command;
         let (region, command) = (Arc::clone(&applier.descriptor), kind.command());
-        let takes_any = command == CommandKind::Absorb && planted!("absorb-any-epoch");
-        if !region.epoch.admits(command, epoch) && !takes_any {
+        if !region.epoch.admits(command, epoch) {
             let error = RequestError::EpochNotMatch { region: region.id, current: vec![(*region).clone()] };
             return Ok(Some(ChangeKind::Refused(error)));
         }

@@ -24,7 +24,10 @@ pub(crate) struct PendingBatch {
 impl PendingBatch {
     /// A key's value as it is behind all changes so far.
     pub fn get(&mut self, engine: &dyn StateRead, family: ColumnFamily, key: &[u8]) -> engine::Result<Option<Bytes>> {
-        if self.batch.is_empty() || planted!("swap-reads-engine") {
+        if planted!("swap-reads-engine") {
+            return engine.get(family.into(), key);
+        }
+        if self.batch.is_empty() {
             return engine.get(family.into(), key);
         }
         match self.overlay.look_up(self.batch.ops(), family, key) {

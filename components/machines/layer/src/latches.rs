@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{KeyRange, planted};
+use types::KeyRange;
 
 /// What a request needs before it evaluates: an [`Access`](crate::Access) with sorted rows, each once.
 #[derive(Clone, Debug)]
@@ -141,7 +141,7 @@ impl<T> Latches<T> {
             let writer = &self.writers[ticket];
             writer.waiting.is_none() && writer.blocks_from.is_some_and(|from| from <= at)
         };
-        queues.map(|queue| queue[0]).filter(|ticket| blocks(ticket) && !planted!("reader-skips-latch")).collect()
+        queues.map(|queue| queue[0]).filter(blocks).collect()
     }
 
     fn read_after(&mut self, writers: &BTreeSet<Ticket>, request: T) -> Option<Granted<T>> {
@@ -157,15 +157,14 @@ impl<T> Latches<T> {
     }
 
     fn may_enter(&self, claim: &Claim) -> bool {
-        self.whole.is_none()
-            && (self.writers.is_empty() || !matches!(claim, Claim::Region) || planted!("range-delete-unlatched"))
+        self.whole.is_none() && (self.writers.is_empty() || !matches!(claim, Claim::Region))
     }
 
     fn enter(&mut self, claim: Claim, request: T) -> Option<Granted<T>> {
         self.next += 1;
         let ticket = Ticket(self.next);
         let Claim::Write(rows, blocks_from) = claim else {
-            self.whole = Some(ticket).filter(|_| !planted!("range-delete-unlatched"));
+            self.whole = Some(ticket);
             return Some((request, Some(ticket)));
         };
         let mut behind = 0;

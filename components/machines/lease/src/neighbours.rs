@@ -146,7 +146,8 @@ impl Neighbours {
         }
         let heartbeat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
             let needs_you = needed.contains(store);
-            let hears_you = neighbour.heard_for > 0 || planted!("deaf-store-beats");
+            let hears_you = neighbour.heard_for > 0;
+            planted!("deaf-store-beats", hears_you = true);
             let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
             let heartbeat = LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions };
             (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
@@ -190,7 +191,8 @@ impl Neighbours {
         }
         let mut stores = self.stores.lock();
         let Some(neighbour) = stores.get_mut(&from) else { return };
-        let begin = if planted!("lease-from-answer") { now } else { response.sent };
+        let begin = response.sent;
+        planted!("lease-from-answer", begin = now);
         let end = begin + response.lasts.min(self.timing.promise()) / 3 * 2;
         match &mut neighbour.support {
             Some((_, renewed)) if response.sent < *renewed => {}
@@ -216,9 +218,11 @@ impl Neighbours {
 
     /// Puts a question into the next heartbeat to a store.
     pub fn ask(&self, store: StoreId, mut question: Question) {
+        if planted!("no-question") {
+            return;
+        }
         if let Some(Neighbour { questions, .. }) = self.stores.lock().get_mut(&store)
             && questions.len() < self.most_questions
-            && !planted!("no-question")
         {
             question.wants_heartbeat |= questions.get(&question.region).is_some_and(|earlier| earlier.wants_heartbeat);
             questions.insert(question.region, question);

@@ -116,8 +116,6 @@ impl<'a> Changes<'a> {
             if self.commit.is_none() && key::encode(&lock.primary) == row {
                 self.count(if lock.is_async { CommitMode::Async } else { CommitMode::TwoPhase });
             }
-        } else if planted!("pessimistic-lock-committed") {
-            self.put_version(row, commit_ts, &Record { kind: Kind::Lock, ..lock.to_record() })?;
         }
         self.unlock(row);
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use layer::Waker;
 use parking_lot::Mutex;
-use types::{Responder, Timestamp, planted};
+use types::{Responder, Timestamp};
 
 use crate::chores::Chore;
 use crate::graph::Graph;
@@ -50,7 +50,7 @@ impl Memory {
     }
 
     pub(crate) fn is_synced(&self) -> bool {
-        self.reads.is_synced.load(Ordering::SeqCst) || planted!("no-sync")
+        self.reads.is_synced.load(Ordering::SeqCst)
     }
 
     /// Asks the oracle, unless a question is on its way. The waker is used after an answer, and not after a failure.
@@ -64,9 +64,7 @@ impl Memory {
         let (reads, layer) = (Arc::clone(&self.reads), mvcc.clone());
         mvcc.queue(Chore::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
             if let Some((timestamp, safe_points)) = answer {
-                if !planted!("sync-without-safe-point") {
-                    layer.learn(safe_points);
-                }
+                layer.learn(safe_points);
                 reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);
                 reads.given.fetch_max(timestamp.0, Ordering::SeqCst);
                 // Last: a request that sees the flag relies on all of these.

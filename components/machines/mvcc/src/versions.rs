@@ -4,7 +4,7 @@ use bytes::Bytes;
 use engine::IterRange;
 use layer::{Cursor, ReadError, Turn};
 use types::codec::DecodeError;
-use types::{ColumnFamily, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::chores::Outcome;
 use crate::errors::Rival;
@@ -176,14 +176,10 @@ fn damaged(stored: &[u8]) -> ReadError {
 
 /// Moves a cursor to the row's next put or delete, and reads that version.
 pub(crate) fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, ReadError> {
-    let mut passed = None;
     while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
         let (timestamp, entry) = entry(stored, value)?;
-        match entry {
-            Entry::Data(record) => return Ok(Some(Version { commit_ts: passed.unwrap_or(timestamp), record })),
-            Entry::Lock { .. } if planted!("lock-record-hides-value") => return Ok(None),
-            Entry::Lock { .. } if planted!("commit-ts-of-lock-record") => passed = passed.or(Some(timestamp)),
-            _ => {}
+        if let Entry::Data(record) = entry {
+            return Ok(Some(Version { commit_ts: timestamp, record }));
         }
         // The cursor must move forward.
         match entry.last_change().filter(|last_change| *last_change < timestamp) {

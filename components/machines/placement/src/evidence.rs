@@ -41,9 +41,12 @@ pub(crate) fn suffices_for_balancers(cluster: &Cluster, now: Instant, age: Durat
 pub(crate) fn proves_empty(context: Context<'_>, store: StoreId, told: Option<Instant>) -> bool {
     let Context { now, cluster, controller, .. } = context;
     let Some(known) = cluster.store(store) else { return false };
+    if planted!("buried-by-old-reports") {
+        return cluster.table().is_complete();
+    }
     // An operator that has ended may still have added its peer, so the store must have counted afterwards.
     let counts_none = known.load.is_some_and(|load| load.region_count == 0)
         && controller.recent().targeted(store).is_none_or(|ended| known.heard >= ended);
     let is_unnamed = || !known.is_connected(now) && told.is_some_and(|told| cluster.table().has_reported_since(told));
-    (counts_none || is_unnamed() || planted!("buried-by-old-reports")) && cluster.table().is_complete()
+    (counts_none || is_unnamed()) && cluster.table().is_complete()
 }

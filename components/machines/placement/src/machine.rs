@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId, planted};
+use types::{Instant, PeerId, RegionDescriptor, RegionId, StoreId};
 
 use crate::admin::scatter::Scatterer;
 use crate::admin::{self, AdminRequest};
@@ -221,9 +221,7 @@ impl Placement {
     pub fn is_vacant(&self, store: StoreId) -> bool {
         let has_system_peer =
             self.cluster.system().map_or(self.policy.is_hosted, |system| system.peer_on(store).is_some());
-        self.cluster.counts(store).regions == 0
-            && self.controller.influence(store).adding == 0
-            && (!has_system_peer || planted!("system-peer-overlooked"))
+        self.cluster.counts(store).regions == 0 && self.controller.influence(store).adding == 0 && !has_system_peer
     }
 
     /// Whether a store may be buried: it is vacant, and the reports that say so are new enough (C11).

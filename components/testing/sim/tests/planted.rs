@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use sim::check::{self, Config};
 use sim::planted::{HUNTS, Hunt, SEEDS};
-use sim::scenes::SCENES;
+use store::StoreConfig;
 
 fn hunt(bug: &str) {
     let hunt = Hunt::of(bug).unwrap();
@@ -47,18 +48,62 @@ fn collect(directory: &Path, call: &str, hooks: &mut BTreeSet<String>) {
 fn every_bug_is_hunted_once() {
     let (components, mut hooks) = (Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), BTreeSet::new());
     collect(components, "planted!(\"", &mut hooks);
-    let mut listed: BTreeSet<String> = HUNTS.iter().map(|hunt| hunt.bug.to_owned()).collect();
+    let listed: BTreeSet<String> = HUNTS.iter().map(|hunt| hunt.bug.to_owned()).collect();
     assert_eq!(listed.len(), HUNTS.len(), "a bug stands twice in the list");
-    collect(&components.join("drivers"), "assert_found(\"", &mut listed);
     let unmatched: Vec<_> = hooks.symmetric_difference(&listed).collect();
     assert!(unmatched.is_empty(), "these bugs lack their hook, or their entry in src/planted/bugs.rs: {unmatched:?}");
 }
 
-/// The hunt plays its scene without the bug too, so no scene needs a test of its own.
+/// The checkers that have no constant `NAME`. `scene` is a scene's own expectation.
+const UNNAMED: &[&str] = &[
+    "absence",
+    "counters",
+    "garbage",
+    "linearizability",
+    "members",
+    "reports",
+    "rest",
+    "scans",
+    "scene",
+    "seeds",
+    "settling",
+    "sleep",
+    "swings",
+    "timestamps",
+    "upgrade",
+];
+
+/// Each bug of these checkers harms in several ways, and the seed decides which checker sees it first.
+const IN_A_RACE: &[&str] =
+    &["counters", "extents", "ids", "linearizability", "regions", "scans", "silence", "splits", "timestamps"];
+
+/// These checkers have only tests with hand-made observations.
+const WITHOUT_A_BUG: &[&str] = &["applied", "election", "leftovers", "proposals", "resources"];
+
+/// A hunt that several checkers may end proves none of them for certain. So a checker needs a hunt that no other checker may end.
 #[test]
-fn every_scene_has_a_hunt() {
-    let hunted: BTreeSet<&str> = HUNTS.iter().filter_map(|hunt| hunt.scene).collect();
-    assert_eq!(hunted, SCENES.iter().map(|scene| scene.name).collect());
+fn every_checker_finds_a_bug() {
+    let watching = check::all(&Config { store: StoreConfig::default() });
+    let mut checkers: BTreeSet<String> = watching.iter().map(|checker| checker.name().to_owned()).collect();
+    checkers.extend(UNNAMED.iter().map(|name| (*name).to_owned()));
+    collect(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/src")), "const NAME: &str = \"", &mut checkers);
+
+    let finders: Vec<BTreeSet<&str>> =
+        HUNTS.iter().map(|hunt| hunt.finders.iter().map(|(checker, _)| *checker).collect()).collect();
+    for finder in finders.iter().flatten() {
+        assert!(checkers.contains(*finder), "a hunt names the unknown checker {finder}");
+    }
+    let mut in_a_race = Vec::new();
+    let mut without_a_bug = Vec::new();
+    for checker in checkers.iter().map(String::as_str) {
+        match finders.iter().filter(|finders| finders.contains(checker)).map(BTreeSet::len).min() {
+            Some(1) => {}
+            Some(_) => in_a_race.push(checker),
+            None => without_a_bug.push(checker),
+        }
+    }
+    assert_eq!(in_a_race, IN_A_RACE, "these checkers share all their hunts with others");
+    assert_eq!(without_a_bug, WITHOUT_A_BUG, "no hunt names these checkers");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::ops::{Add, Bound};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use types::{ColumnFamily, KeyRange, planted};
+use types::{ColumnFamily, KeyRange};
 
 use super::file::Pair;
 use super::space::Space;
@@ -152,12 +152,7 @@ impl StateContent {
             self.statistics.flushes += 1;
             self.statistics.flushed_bytes += self.unflushed_bytes;
         }
-        let current = self.current.clone();
-        let before = std::mem::take(&mut self.flushed);
-        self.restart_from(current, space);
-        if planted!("one-family-flushed") {
-            user_families().for_each(|family| *self.flushed.family_mut(family) = before.family(family).clone());
-        }
+        self.restart_from(self.current.clone(), space);
     }
 
     /// Makes a moment the durable one and the only one.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::executor::block_on;
-use types::planted::assert_found;
 use types::range::HexKey;
 use types::seed::Rng;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
@@ -117,13 +116,6 @@ fn right_hashes_are_not_enough() {
 fn a_chunk_gets_no_buffer_past_the_bound() {
     let words = forged(|manifest, _| first_chunk(manifest).plain_bytes = chunk::MAX_BYTES + 1);
     assert!(words.contains("its chunk is larger than"), "{words}");
-}
-
-#[test]
-fn a_reader_that_trusts_is_found() {
-    assert_found("manifest-end-unchecked", any_damage_of_any_file_is_refused_with_the_name_of_the_file);
-    assert_found("deletes-before-verify", any_damage_of_any_file_is_refused_with_the_name_of_the_file);
-    assert_found("size-believed", a_chunk_gets_no_buffer_past_the_bound);
 }
 
 #[test]

@@ -204,11 +204,6 @@ fn a_write_with_an_unknown_outcome_never_comes_after_the_restore() {
 }
 
 #[test]
-fn a_repetition_without_a_split_is_found() {
-    types::planted::assert_found("late-write", a_write_with_an_unknown_outcome_never_comes_after_the_restore);
-}
-
-#[test]
 fn a_write_of_an_interrupted_restore_never_comes_after_the_next_one() {
     let folder = Model::with(numbered(20, "0"), &[]).backup();
     for options in [replacing(), RestoreOptions::default()] {

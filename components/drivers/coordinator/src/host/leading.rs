@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use layer::Executor;
 use placement::{LEAST_LEADERSHIP, TICK};
-use types::{Term, planted};
+use types::Term;
 
 use super::mailbox::Question;
 use super::surroundings::HandOver;
@@ -51,5 +51,5 @@ fn reason_to_hand_over(shared: &Shared) -> Option<HandOver> {
         return Some(HandOver::Failed);
     }
     let is_stalled = mailbox.waits_since().is_some_and(|since| now.since(since) >= STALL);
-    (is_stalled && !planted!("stalled-leader-stays")).then_some(HandOver::Stalled)
+    is_stalled.then_some(HandOver::Stalled)
 }

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use region::Role;
 use store::RegionView;
 pub use surroundings::{CommandSink, HandOver, Hosting, Surroundings};
-use types::{Instant, Term, planted};
+use types::{Instant, Term};
 
 use self::mailbox::{Letter, Mailbox, Query, Question};
 use self::turn::{HostedParts, Shared};
@@ -230,17 +230,13 @@ impl Coordinator {
 
     fn ask(&self, question: Question) {
         let is_hosted = self.0.hosted.is_some();
-        let is_unconfirmed = match question.is_for_timestamps() {
-            true => planted!("timestamps-unconfirmed"),
-            false => planted!("queries-unconfirmed"),
-        };
         let mut mailbox = self.0.mailbox.lock();
         let refusal = if mailbox.is_lost {
             is_hosted.then_some(CoordinatorError::NotLeader)
         } else if mailbox.is_full() && !matches!(question, Question::Tick) {
             Some(CoordinatorError::Busy { queue: "the mailbox" })
         } else {
-            mailbox.ask(question, is_hosted && !is_unconfirmed);
+            mailbox.ask(question, is_hosted);
             return self.0.run(mailbox);
         };
         // A reply calls its caller, also when it is dropped, and the caller may ask again.

@@ -11,7 +11,7 @@ use placement::Members;
 use runtime::clock::{Clock, WallClock};
 use slog::warn;
 use types::backoff::Backoff;
-use types::{Instant, Peer, RegionDescriptor, StoreId, Term, planted};
+use types::{Instant, Peer, RegionDescriptor, StoreId, Term};
 
 use super::meeting::meet;
 use super::roster::Roster;
@@ -52,7 +52,7 @@ impl WallClock for ClusterClock {
     fn unix_ms(&self) -> u64 {
         let own = self.own.unix_ms();
         let median = self.origin_ms.load(Ordering::Relaxed).wrapping_add(self.clock.now().0 / 1_000_000);
-        if own.abs_diff(median) <= MAX_OFFSET_MS || planted!("own-clock-believed") { own } else { median }
+        if own.abs_diff(median) <= MAX_OFFSET_MS { own } else { median }
     }
 }
 

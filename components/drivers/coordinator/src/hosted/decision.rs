@@ -12,7 +12,7 @@ use proto::cluster::{self, Answer, Meet, Question, answer, question};
 use slog::{Logger, warn};
 use store::StoreHandle;
 use types::backoff::Backoff;
-use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term, planted};
+use types::{Records, RegionDescriptor, RegionEpoch, StoreId, Term};
 
 use super::error::HostedError;
 use super::knowledge::Leader;
@@ -146,7 +146,7 @@ pub(super) async fn pass_on(shared: &Shared) {
             shared.sleep(PASS_PAUSE).await;
             let store = shared.store()?;
             let decision = shared.job(move || stored(&store)).await??;
-            let others = decision.roster.voters().filter(|voter| *voter != id && !planted!("decision-not-passed-on"));
+            let others = decision.roster.voters().filter(|voter| *voter != id);
             Some(join_all(others.map(|voter| pass_to(shared, voter, &decision))).await)
         };
         unless(shared.until(&|state| state.known.leader()), pass).await;

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use proto::cluster::Empty;
 use slog::{error, info};
 use store::Engines;
-use types::{ClusterKind, InstanceId, planted};
+use types::{ClusterKind, InstanceId};
 
 use super::clock::MAX_OFFSET_MS;
 use super::decision::Decision;
@@ -50,12 +50,8 @@ pub(super) async fn found(shared: &Shared, founding: Founding) -> Result<StoreId
     let store = first.system.peers[0].store_id;
     let ident = StoreIdent { cluster: first.cluster, store, instance, kind: first.kind };
 
-    let asks_first = asks_seeds && planted!("asks-before-marking");
-    if asks_first {
-        ask_seeds(shared, kind).await?;
-    }
     shared.change(|state| check_empty(&state.known, own).map(|()| state.known.stage = Stage::Asking))?;
-    let agreed = if asks_seeds && !asks_first { ask_seeds(shared, kind).await } else { Ok(()) };
+    let agreed = if asks_seeds { ask_seeds(shared, kind).await } else { Ok(()) };
     shared.change(|state| {
         // A member may have met this store meanwhile.
         state.known.stage = Stage::Empty;

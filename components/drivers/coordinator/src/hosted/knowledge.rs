@@ -189,18 +189,15 @@ impl Knowledge {
     }
 
     fn takes(&self, roster: &Roster, meet: &Meet) -> bool {
-        let is_of_leader = meet.leader.is_some_and(|leader| leader.store_id == meet.store_id && !leader.is_doubted);
-        if planted!("addresses-from-leader-only") && !is_of_leader && self.leads.is_none() {
-            return false;
-        }
         match self.stage {
             _ if self.cluster().is_some_and(|cluster| cluster != roster.cluster) => false,
             _ if self.roster().is_some_and(|own| !own.fits(roster)) => false,
             Stage::Founding | Stage::Broken(_) => false,
             _ if self.roster.is_some() || self.searches => true,
+            Stage::Empty | Stage::Asking if planted!("met-seed-is-empty") => false,
             // The address of any other store may have passed to a server that is meant for another cluster. And empty
             // seeds must not keep the roster of a cluster without members alive among themselves.
-            Stage::Empty | Stage::Asking => meet.is_for_seed && meet.store_id != 0 && !planted!("met-seed-is-empty"),
+            Stage::Empty | Stage::Asking => meet.is_for_seed && meet.store_id != 0,
             Stage::Joining(_) => true,
             Stage::Member(_) => self.is_in(roster),
         }

@@ -10,7 +10,7 @@ use futures::channel::oneshot;
 use futures::future::join3;
 use futures::stream::FuturesUnordered;
 use slog::{info, warn};
-use types::{PeerRole, Responder, StoreId, Term, planted};
+use types::{PeerRole, Responder, StoreId, Term};
 
 use super::clock::{self, ClusterClock};
 use super::meeting::{in_turn, meet};
@@ -62,9 +62,7 @@ async fn announce(shared: &Shared, coordinator: &Coordinator) {
         let (mut outdated, mut due): (Vec<_>, Vec<_>) = others.partition(|store| recorded.reported.contains(store));
         outdated.retain(|store| digests.get(store) != Some(&digest));
         due.extend(in_turn(outdated, &mut cursor, OUTDATED_PER_ROUND));
-        if !planted!("leader-meets-nobody") {
-            meetings.extend(due.into_iter().map(|store| meet(shared, recorded.destination(&roster, store))));
-        }
+        meetings.extend(due.into_iter().map(|store| meet(shared, recorded.destination(&roster, store))));
 
         // A meeting with a silent store goes on in the next round, and delays no other store.
         let hear_all = async {

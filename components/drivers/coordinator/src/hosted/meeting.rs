@@ -3,7 +3,6 @@
 //! The caller sends the digest of its roster. The answer has the other roster if that differs. A second call then has the merged
 //! roster, or only its digest if both are the same now. A banned store is not heard, but it gets the roster, and stops (U11).
 
-use std::future::pending;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -12,7 +11,7 @@ use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Meet, Question, answer, question};
 use slog::{debug, info};
 use types::backoff::Backoff;
-use types::{Instant, StoreId, planted};
+use types::{Instant, StoreId};
 
 use super::error::HostedError;
 use super::knowledge::Stage;
@@ -72,9 +71,7 @@ fn hear(shared: &Shared, meet: &mut Meet) -> Result<bool, HostedError> {
             if state.known.ident().is_some_and(|ident| theirs.shuts_out(ident.store, ident.instance, own)) {
                 state.banned_by = Some(meet.store_id.into());
                 // No merge: a lost coordinator that still runs here would add its records to the new roster.
-                if !planted!("old-roster-merged") {
-                    return false;
-                }
+                return false;
             } else if theirs.version() < own.version() {
                 meet.leader = None;
             } else if theirs.version() > own.version() && theirs.stores.is_empty() {
@@ -134,9 +131,6 @@ async fn exchange(shared: &Shared, to: &Destination) -> Result<Met, String> {
 
     let own = Meet { is_for_seed, ..tell(shared, Some(&theirs)) };
     if ![0, own.cluster_id].contains(&theirs.cluster_id) || has_differed && !is_ours {
-        if planted!("other-cluster-ends-search") {
-            pending::<()>().await;
-        }
         return Err(format!("the store there belongs to another cluster, with the id {}", theirs.cluster_id));
     }
     let (store, mut digest) = (StoreId(theirs.store_id), theirs.digest);

@@ -56,7 +56,7 @@ impl Entry {
 
     pub(super) fn of_record(record: &StoreRecord) -> Self {
         if !record.is_live() {
-            return Self::removed(record.is_banned() && !planted!("old-roster-merged"));
+            return Self::removed(record.is_banned());
         }
         Self {
             instance: record.instance.unwrap_or_default(),
@@ -111,7 +111,8 @@ impl Roster {
         let is_newer = self.version() > own.version() && !self.stores.is_empty();
         let is_left_out = is_newer && own.names(store, instance) && !self.names(store, instance);
         let is_banned = self.version() >= own.version() && self.bans(store);
-        own.fits(self) && (is_banned || is_left_out && !planted!("unknown-store-admitted"))
+        planted!("unknown-store-admitted", is_left_out = false);
+        own.fits(self) && (is_banned || is_left_out)
     }
 
     /// Whether another roster can be of the same cluster. Two embedded clusters may have the same id, but never the same disks. Two
@@ -130,7 +131,6 @@ impl Roster {
         assert_eq!(self.cluster, other.cluster, "rosters of different clusters are never merged");
         // A recovery may bring a removed store back, and gives up stores that it does not know.
         match other.version().cmp(&self.version()) {
-            _ if planted!("old-roster-merged") => {}
             Ordering::Less => return,
             Ordering::Equal => {}
             Ordering::Greater => self.stores.clear(),

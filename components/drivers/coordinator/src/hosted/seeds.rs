@@ -24,7 +24,10 @@ pub(super) fn screen(shared: &Shared, meet: &mut Meet) {
         return;
     }
     let Some(Ok(roster)) = meet.roster.clone().map(Roster::from_message) else { return };
-    if has_seeds(meet, &roster, &shared.seed_list()) || planted!("any-caller-is-joined") {
+    if planted!("any-caller-is-joined") {
+        return;
+    }
+    if has_seeds(meet, &roster, &shared.seed_list()) {
         return;
     }
     meet.is_for_seed = false;

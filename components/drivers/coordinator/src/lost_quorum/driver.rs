@@ -135,10 +135,6 @@ impl Driver {
             // Taken out before the first order: a cordon has one plan.
             let (version, parts) = match self.cordon.take() {
                 Some((version, keys)) if is_cut_off(&survey, version, &keys) => (version, parts),
-                Some((version, keys)) if planted!("neighbours-unconfirmed") => {
-                    (version, super::plan::plan(&keys, &survey.replicas, Vec::new()))
-                }
-                _ if planted!("plan-before-cordon") => (self.cordon(&survey).await?, parts),
                 _ => {
                     self.cordon = Some((self.cordon(&survey).await?, survey.lost));
                     return Ok(None);
@@ -242,9 +238,7 @@ impl Driver {
         // A new member of a static cluster waits for all members but the one that it replaces, and the banned ones (D14).
         let blocks_replacement = self.stores.directory().is_none() && self.named.len() > 1;
         Recovery {
-            is_needed: !parts.is_empty()
-                || blocks_replacement
-                || has_begun && (self.has_banned || !planted!("ends-when-served")),
+            is_needed: !parts.is_empty() || blocks_replacement || has_begun,
             survivors: survey.reports.keys().copied().collect(),
             silence: self.named.iter().filter_map(|store| survey.silence_of(*store)).min(),
             coordinator,

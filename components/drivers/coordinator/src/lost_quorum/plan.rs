@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use proto::recovery;
-use types::{KeyRange, KeySet, PeerId, RegionDescriptor, StoreId, planted};
+use types::{KeyRange, KeySet, PeerId, RegionDescriptor, StoreId};
 
 use super::outcome::{Loss, Source};
 
@@ -35,8 +35,7 @@ impl Part {
 pub(super) fn plan(lost: &KeySet, replicas: &[Replica], mut known: Vec<&RegionDescriptor>) -> Vec<Part> {
     let mut replicas: Vec<&Replica> = replicas.iter().filter(|replica| !replica.told.is_fenced).collect();
     replicas.sort_by_key(|Replica { store, region, told }| {
-        let version = if planted!("version-ignored") { 0 } else { region.epoch.version };
-        (Reverse((version, !told.is_quarantined, told.last_term, told.last_index)), *store)
+        (Reverse((region.epoch.version, !told.is_quarantined, told.last_term, told.last_index)), *store)
     });
     known.sort_by_key(|region| (region.epoch.version, region.epoch.conf_ver));
     let newest: BTreeMap<_, _> = known.iter().map(|region| (region.id, *region)).collect();

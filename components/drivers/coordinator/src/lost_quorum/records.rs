@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, Timestamp, planted};
+use types::{ClusterKind, InstanceId, RegionDescriptor, SafePoints, StoreId, Timestamp};
 
 use super::error::RecoverError;
 use super::stores::Stores;
@@ -56,11 +56,8 @@ pub(super) fn renew(
         }
     }
     let known_ms = old_bound_ms.max(survey.largest(|report| report.timestamp_bound_ms)).max(believed(unix_ms));
-    let (id_bound, bound_ms) = if planted!("bounds-not-raised") {
-        (next_id, old_bound_ms)
-    } else {
-        (blocks_behind(next_id, 1), bound_behind(known_ms, TIMESTAMPS_AHEAD_MS))
-    };
+    let id_bound = blocks_behind(next_id, 1);
+    let bound_ms = bound_behind(known_ms, TIMESTAMPS_AHEAD_MS);
     if cluster.kind == ClusterKind::Open {
         cluster.kind = survey.kind();
     }

@@ -9,7 +9,7 @@ use proto::log::RecordChange;
 use proto::recovery::request::Kind;
 use proto::recovery::{Order, Orders};
 use types::reserved::RESERVED_KEY;
-use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId, planted};
+use types::{KeyRange, Peer, RegionDescriptor, RegionEpoch, StoreId};
 
 use super::error::RecoverError;
 use super::plan::{Part, Replica};
@@ -117,7 +117,7 @@ async fn first_order(
     }
     // By chance, so that two sides that recover without each other get different system regions (U11).
     let offset = if stores.roster.is_some() { stores.around.executor.seed() % BLOCK } else { 0 };
-    let margin = if planted!("bounds-not-raised") { 1 } else { version * IDS_PER_VERSION + offset };
+    let margin = version * IDS_PER_VERSION + offset;
     let known = survey.largest_id().max(records::id_bound(&old));
     let first = known.checked_add(margin).filter(|first| *first < u64::MAX / 2);
     let mut ids = first.ok_or_else(|| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use placement::Members;
 use proto::recovery::{Neighbour, Report};
 use types::cordon::CORDON_STEP;
-use types::{ClusterKind, Cordons, KeyRange, KeySet, RegionDescriptor, RegionId, StoreId, planted};
+use types::{ClusterKind, Cordons, KeyRange, KeySet, RegionDescriptor, RegionId, StoreId};
 
 use super::directory::Directory;
 use super::error::RecoverError;
@@ -45,9 +45,6 @@ impl Survey {
         let mut survey = Self { lost: all_keys(true), ..Self::default() };
         let mut progress_at = executor.now();
         loop {
-            if planted!("answers-not-added") {
-                survey = Self { lost: all_keys(true), ..Self::default() };
-            }
             let asked = survey.lost.clone();
             let reports = stores.reports(&asked).await?;
             survey.add(reports, stores.roster.is_some())?;

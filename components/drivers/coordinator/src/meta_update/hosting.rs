@@ -20,11 +20,12 @@ impl MetaUpdate<'_> {
         let StoreDescription { id: store, instance, has_joined, .. } = *description;
         let refuse = |reason: &str| Err(CoordinatorError::InvalidStore { store, reason: reason.to_owned() });
         let known = self.meta.stores.get(&store);
+        planted!("unknown-store-admitted", has_joined = false);
         match (self.admission, known) {
             (Some(Admission::Closed), None) => {
                 return refuse("the cluster's only server runs with --single: restart that server with --join");
             }
-            (_, None) if has_joined && self.had_recovery() && !planted!("unknown-store-admitted") => {
+            (_, None) if has_joined && self.had_recovery() => {
                 return Err(CoordinatorError::StoreBanned { store });
             }
             (Some(Admission::Members), None) if store.0 == 0 => return refuse("its id must not be 0"),
@@ -49,8 +50,7 @@ impl MetaUpdate<'_> {
     }
 
     /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.
-    /// Returns whether it is to be buried all the same.
-    pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<bool, CoordinatorError> {
+    pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
         let (address, holder) = (holder.description.address.clone(), holder.description.id);
         if self.admission.is_none() {
             return Err(CoordinatorError::DuplicateAddress { address, holder });
@@ -58,7 +58,7 @@ impl MetaUpdate<'_> {
         if self.placement.cluster().store(holder).is_some_and(|known| known.is_connected(now)) {
             return Err(CoordinatorError::AddressInUse { address, holder });
         }
-        Ok(planted!("address-buries-holder"))
+        Ok(())
     }
 
     /// Refuses a change that adds so many bytes to the records of a full system region.

@@ -226,7 +226,9 @@ impl MetaUpdate<'_> {
         }
         let mut replaced = None;
         for holder in self.meta.live_stores().filter(same) {
-            if !has_part(holder.description.id) || self.succeed_at_address(now, holder)? {
+            if has_part(holder.description.id) {
+                self.succeed_at_address(now, holder)?;
+            } else {
                 replaced = Some((**holder).clone());
             }
         }

@@ -9,7 +9,7 @@ use node::members::{IdAllocator, Member};
 use node::route::Writer;
 use slog::info;
 use types::backoff::Backoff;
-use types::{InstanceId, StoreId, planted};
+use types::{InstanceId, StoreId};
 
 use super::link::Link;
 use crate::config::CoordinatorConfig;
@@ -60,7 +60,7 @@ impl Closing<'_> {
         let mut counter = self.swap(Some(NO_COUNTER), NO_COUNTER).await?;
         if !is_closed(&counter) {
             // A recovery may have brought back an older counter, or none. The cluster must not get a second decision (U7).
-            if self.link.hosted.roster().is_some() && !planted!("counter-left-open") {
+            if self.link.hosted.roster().is_some() {
                 return Err("the coordinator has no leader".to_owned());
             }
             let next_id = match &counter {
@@ -68,7 +68,7 @@ impl Closing<'_> {
                 None => self.ids.first_id(self.member.store()),
             };
             let closed = self.propose(next_id).await?.encode();
-            counter = if planted!("counter-left-open") { Some(closed) } else { self.swap(counter, closed).await? };
+            counter = self.swap(counter, closed).await?;
         }
         let closed = counter.and_then(|counter| ClosedCounter::decode(&counter).ok());
         let ClosedCounter { system, records } = closed.ok_or("another member has just taken ids")?;

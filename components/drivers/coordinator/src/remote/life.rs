@@ -113,7 +113,8 @@ impl Life {
             self.member.compare_seed(StoreIdent { cluster, store: seed, instance, kind });
             let had_other_disk =
                 told.met.iter().any(|disk| disk.store_id == own.store.0 && disk.instance != own.instance.0);
-            if had_other_disk && !planted!("instances-unrecorded") {
+            planted!("instances-unrecorded", had_other_disk = false);
+            if had_other_disk {
                 self.member.refuse(seed);
             }
         }

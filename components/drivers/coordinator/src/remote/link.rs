@@ -142,8 +142,8 @@ impl Coordination for Link {
             return refuse(responder, "the question does not decode");
         };
         let own = self.wire.ident;
-        let is_stranger =
-            from.cluster != own.cluster || member.knows_other_disk(from) && !planted!("instances-unrecorded");
+        let is_stranger = from.cluster != own.cluster || member.knows_other_disk(from);
+        planted!("instances-unrecorded", is_stranger = from.cluster != own.cluster);
         match question.kind {
             _ if instance != 0 && instance != own.instance.0 => refuse(responder, "the member has another disk"),
             // Strangers too: the answer tells them why they cannot join.

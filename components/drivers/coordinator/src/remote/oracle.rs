@@ -1,19 +1,18 @@
 //! A member's coordinator as the oracle of its transactions.
 
 use std::future::ready;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use layer::Reply;
 use node::agent::CallErrorKind;
-use parking_lot::Mutex;
 use proto::remote;
 use proto::remote::request::Kind as Asked;
 use proto::remote::response::Kind as Told;
 use txn::Oracle;
-use types::{RequestError, SafePoints, Timestamp, planted};
+use types::{RequestError, SafePoints, Timestamp};
 
 use super::link::Link;
 
@@ -22,13 +21,11 @@ const SENSELESS: RequestError = RequestError::ServerIsBusy { reason: "the coordi
 #[derive(Clone)]
 pub(super) struct MemberOracle {
     link: Weak<Link>,
-    /// Only a planted bug keeps a timestamp for the next caller (C9).
-    spare: Arc<Mutex<Option<Timestamp>>>,
 }
 
 impl MemberOracle {
     pub(super) fn new(link: Weak<Link>) -> Self {
-        Self { link, spare: Arc::default() }
+        Self { link }
     }
 
     fn call(&self, asked: Asked) -> Reply<Told> {
@@ -50,16 +47,8 @@ impl MemberOracle {
 
 impl Oracle for MemberOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        let spare = (planted!("follower-fetches-ahead") && count == 1).then(|| Arc::clone(&self.spare));
-        if let Some(kept) = spare.as_ref().and_then(|spare| spare.lock().take()) {
-            return Box::pin(ready(Ok(kept)));
-        }
-        Box::pin(self.call(Asked::Timestamps(count + u32::from(spare.is_some()))).map(|told| match (told?, spare) {
-            (Told::Timestamp(last), Some(spare)) => {
-                *spare.lock() = Some(Timestamp(last));
-                Ok(Timestamp(last - 1))
-            }
-            (Told::Timestamp(last), None) => Ok(Timestamp(last)),
+        Box::pin(self.call(Asked::Timestamps(count)).map(|told| match told? {
+            Told::Timestamp(last) => Ok(Timestamp(last)),
             _ => Err(SENSELESS),
         }))
     }

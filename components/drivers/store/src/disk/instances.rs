@@ -38,10 +38,8 @@ impl Instances {
         if !planted!("format-not-raised") {
             log.raise_format()?;
         }
-        if !planted!("ban-forgotten") {
-            let ops = stores.iter().map(|store| LogOp::PutInstance { store: *store, instance: InstanceId::BANNED });
-            log.write(LogBatch { ops: ops.collect() }, Durability::Synced)?;
-        }
+        let ops = stores.iter().map(|store| LogOp::PutInstance { store: *store, instance: InstanceId::BANNED });
+        log.write(LogBatch { ops: ops.collect() }, Durability::Synced)?;
         self.known.write().extend(stores.iter().map(|store| (*store, InstanceId::BANNED)));
         self.has_bans.store(true, Ordering::Release);
         Ok(())

@@ -28,7 +28,7 @@ use region::{
 };
 use types::{
     Growth, Instant, KeyRange, LogIndex, MemberChange, Peer, PeerId, RegionEpoch, RegionId, RequestError,
-    RequestHeader, Responder, SplitPlan, StoreId, WriteResponder, planted,
+    RequestHeader, Responder, SplitPlan, StoreId, WriteResponder,
 };
 
 use crate::disk::DiskStatus;
@@ -238,7 +238,7 @@ impl StoreHandle {
         let Some(target) = self.region(into) else {
             return responder.respond(Err(RequestError::RegionNotFound { region: into }));
         };
-        if self.shared.lifecycle.cordons().cover(&target.descriptor) && !planted!("freezes-for-dead-target") {
+        if self.shared.lifecycle.cordons().cover(&target.descriptor) {
             return responder
                 .respond(Err(RequestError::ServerIsBusy { reason: "a recovery has cordoned the neighbour" }));
         }

@@ -20,8 +20,10 @@ impl StoreHandle {
     /// The log engine's; the store fails by it as well.
     pub fn remember_instance(&self, store: StoreId, instance: InstanceId) -> Result<InstanceId, StoreError> {
         self.remember_instances(&[(store, instance)])?;
-        let listens = planted!("wiped-store-votes");
-        Ok(self.instance_of(store).filter(|_| !listens).unwrap_or(instance))
+        if planted!("wiped-store-votes") {
+            return Ok(instance);
+        }
+        Ok(self.instance_of(store).unwrap_or(instance))
     }
 
     /// [`remember_instance`](Self::remember_instance) of several stores that are met together, in one write: a crash leaves

@@ -24,12 +24,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use layer::latches::Ticket;
 use layer::{Call, RowOf};
 use parking_lot::{Mutex, RwLock};
 use region::Tenure;
 use types::range::HexKey;
-use types::{ClusterKind, Instant, RegionId, RequestError, RequestHeader, Responder, planted};
+use types::{ClusterKind, RegionId, RequestError, Responder, planted};
 
 use self::sleeper::Sleepers;
 use self::task::{Claiming, Running};
@@ -59,8 +58,6 @@ pub(crate) struct Layers {
     /// The region at which the next tick begins to look.
     cursor: Mutex<RegionId>,
     sleepers: Sleepers<Running>,
-    /// For a planted bug alone.
-    abandoned: Mutex<Vec<(Instant, Arc<TenureState>, Ticket)>>,
     /// Unanswered requests.
     count: Arc<AtomicUsize>,
 }
@@ -77,7 +74,6 @@ impl Layers {
             tenures: RwLock::default(),
             cursor: Mutex::default(),
             sleepers: Sleepers::new(),
-            abandoned: Mutex::default(),
             count: Arc::default(),
         })
     }
@@ -98,7 +94,10 @@ impl Layers {
 
     /// See [`StoreHandle::border`](crate::StoreHandle::border).
     pub(crate) fn border(&self, key: &Bytes) -> Option<Bytes> {
-        if self.env.kind.get() == ClusterKind::Raw || planted!("border-inside-row") {
+        if planted!("border-inside-row") {
+            return Some(key.clone());
+        }
+        if self.env.kind.get() == ClusterKind::Raw {
             return Some(key.clone());
         }
         self.row_of()?(key).map(|row| key.slice(..row.len()))
@@ -120,10 +119,6 @@ impl Layers {
     pub(crate) fn tick(&self) {
         let now = self.env.clock.now();
         self.sleepers.tick(now);
-        if planted!("latch-freed-at-deadline") {
-            let late: Vec<_> = self.abandoned.lock().extract_if(.., |(deadline, ..)| *deadline <= now).collect();
-            late.into_iter().for_each(|(_, state, ticket)| task::release(self, &state, ticket));
-        }
         for state in self.next_ended() {
             let mut tenures = self.tenures.write();
             // The region's next tenure may have taken the place meanwhile.
@@ -161,8 +156,8 @@ impl Layers {
         if let Some(state) = present(&self.tenures.read()) {
             return Some(state);
         }
-        let (mut memory, counters) =
-            (work.begin(tenure.descriptor(), tenure.term()), self.regions.flows().open(region));
+        let memory = work.begin(tenure.descriptor(), tenure.term());
+        let counters = self.regions.flows().open(region);
         let mut tenures = self.tenures.write();
         // Under the lock: a late request of an earlier tenure must not replace the state of the present one.
         if tenure.has_ended() {
@@ -170,11 +165,6 @@ impl Layers {
         }
         if let Some(state) = present(&tenures) {
             return Some(state);
-        }
-        if planted!("tenure-survives-absorb")
-            && let Some(old) = tenures.get(&region).filter(|old| old.tenure.term() == tenure.term())
-        {
-            memory = Arc::clone(&old.memory);
         }
         let state = Arc::new(TenureState::new(tenure.clone(), memory, counters));
         let old = tenures.insert(region, Arc::clone(&state));
@@ -188,12 +178,6 @@ impl Layers {
     /// Lets the requests that wait for a tenure's latches start again.
     fn close(&self, state: &TenureState) {
         state.close().into_iter().for_each(|waiting| waiting.restart(self));
-    }
-
-    /// For a planted bug alone: the tenure of the region's last request, if the tenure fits the header.
-    fn last_tenure(&self, header: &RequestHeader) -> Option<Tenure> {
-        let tenure = self.tenures.read().get(&header.region_id)?.tenure.clone();
-        (!tenure.has_ended() && tenure.descriptor().epoch.version == header.epoch.version).then_some(tenure)
     }
 
     /// Counts one more unanswered request, unless there are too many.

@@ -10,7 +10,7 @@ use layer::{Call, Caller, Mutation, ReadError, Step, Turn, Waker, WriteBatch};
 use observe::metrics::store::ProposalKind;
 use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
 use slog::error;
-use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, planted, successor};
+use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, successor};
 
 use super::sleeper::{Sleeper, Sleepy};
 use super::tenure::TenureState;
@@ -101,8 +101,7 @@ impl Task {
         }
         let header = self.header;
         let leased = layers.reads.leased_for(&header).and_then(|leased| leased.read_lease.tenure.clone());
-        let unconfirmed = || planted!("answer-unconfirmed").then(|| layers.last_tenure(&header)).flatten();
-        if let Some(tenure) = leased.or_else(unconfirmed) {
+        if let Some(tenure) = leased {
             return self.enter(layers, &tenure);
         }
         let responder = GrantResponder::new(move |granted| {
@@ -131,14 +130,12 @@ impl Task {
     /// Starts again after the end of a tenure (T1).
     fn restart(mut self: Box<Self>, layers: &Layers) {
         self.restarts += 1;
-        if self.has_written && !planted!("progress-outlives-tenure") || self.restarts > MOST_RESTARTS {
+        if self.has_written || self.restarts > MOST_RESTARTS {
             let region = self.header.region_id;
             return self.finish(layers, Err(RequestError::StaleCommand { region }));
         }
         layers.run_soon(move |layers| {
-            if !planted!("progress-outlives-tenure") {
-                self.work.reset();
-            }
+            self.work.reset();
             self.answer.take();
             self.confirm(layers);
         });
@@ -278,9 +275,6 @@ impl Holding {
         };
         let Running { task, tenure, .. } = &self.running;
         let (header, deadline, tenure) = (task.header, task.deadline, Some(tenure.tenure.clone()));
-        if planted!("latch-freed-at-deadline") {
-            self.free_at_deadline(layers);
-        }
         let responder = WriteResponder::new(move |result| {
             if let Some(layers) = self.running.task.layers.upgrade() {
                 self.settle(&layers, result, is_last);
@@ -328,23 +322,12 @@ impl Holding {
     /// Frees the latches, and lets the next requests evaluate.
     fn release(self, layers: &Layers) -> Running {
         if let Some(ticket) = self.ticket {
-            release(layers, &self.running.tenure, ticket);
+            let granted = self.running.tenure.latches.lock().release(ticket);
+            for holding in granted.into_iter().map(Holding::from) {
+                layers.run_soon(move |layers| holding.begin(layers));
+            }
         }
         self.running
-    }
-
-    /// A planted bug: the latches go with the caller.
-    fn free_at_deadline(&self, layers: &Layers) {
-        let (tenure, ticket) = (Arc::clone(&self.running.tenure), self.ticket);
-        let deadline = self.running.task.deadline.unwrap_or(Instant(u64::MAX));
-        layers.abandoned.lock().extend(ticket.map(|ticket| (deadline, tenure, ticket)));
-    }
-}
-
-pub(super) fn release(layers: &Layers, tenure: &TenureState<Claiming>, ticket: Ticket) {
-    let granted = tenure.latches.lock().release(ticket);
-    for holding in granted.into_iter().map(Holding::from) {
-        layers.run_soon(move |layers| holding.begin(layers));
     }
 }
 

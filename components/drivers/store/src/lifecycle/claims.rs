@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use apply::arbiter::{Arbiter, Birth};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, planted, successor};
+use types::{End, EndedRegion, Generation, KeyRange, PeerId, RegionId, successor};
 
 pub(super) use self::recovery::Holding;
 use super::ends::Ends;
@@ -303,7 +303,7 @@ impl Claims {
     pub(super) fn creates(&self, region: RegionId, peer: PeerId) -> bool {
         let mut inner = self.inner.lock();
         let claim = inner.claim(region);
-        if claim.state != PeerState::Absent || claim.next_peer > PeerId(0) && !planted!("created-again") {
+        if claim.state != PeerState::Absent || claim.next_peer > PeerId(0) {
             return false;
         }
         (claim.state, claim.peer) = (PeerState::Creating, Some(peer));

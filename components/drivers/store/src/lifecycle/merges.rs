@@ -10,7 +10,7 @@
 
 use region::{AbsorbRequest, Absorbed, Drain, Evidence, Note, RangeInput, RegionMessage, Yielded};
 use slog::info;
-use types::{End, RangeChanges, planted};
+use types::{End, RangeChanges};
 
 use super::{Lifecycle, PeerState, Task};
 
@@ -20,7 +20,7 @@ impl Lifecycle {
     pub(super) fn ask_to_absorb(&self, request: AbsorbRequest) {
         let target = request.freeze.target;
         // A peer applies all committed entries that it knows of before it goes (D9).
-        if self.claims.has_left(target) && !planted!("full-list-never-declines") {
+        if self.claims.has_left(target) {
             self.tell(
                 request.source.id,
                 RangeInput::Decline { freeze: request.freeze.index, evidence: Evidence::Local },
@@ -32,7 +32,7 @@ impl Lifecycle {
 
     /// Has the source's peer end, because the target's log has come to the merge.
     pub(super) fn drain(&self, Drain { region, ended, merged }: Drain) {
-        if self.claims.has_left(ended.region) && self.cordons().newest() > 0 && !planted!("target-waits-for-ever") {
+        if self.claims.has_left(ended.region) && self.cordons().newest() > 0 {
             // The target has nothing more to replay, so the store's start must not wait for it.
             self.env.status.removed(region);
             self.claims.strand(region);

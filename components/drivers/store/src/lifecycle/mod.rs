@@ -42,7 +42,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use engine::meta;
 use parking_lot::{Mutex, RwLock};
 use region::{ApplySnapshot, ConsistencyEffect, Destroy, Input, RangeEffect, RangeInput, RegionConfig, RegionMessage};
-use types::{Cordons, KeyRange, PeerId, RegionId, planted};
+use types::{Cordons, KeyRange, PeerId, RegionId};
 
 use self::early::EarlyVotes;
 use crate::disk::Watermark;
@@ -118,8 +118,7 @@ impl Lifecycle {
         claims: Claims,
     ) -> Result<Self, StoreError> {
         let (tasks, queue) = unbounded();
-        let cordons =
-            if planted!("ban-forgotten") { Cordons::default() } else { meta::read_cordons(&*env.engines.state)? };
+        let cordons = meta::read_cordons(&*env.engines.state)?;
         Ok(Self {
             env: Arc::clone(env),
             regions: Arc::clone(regions),

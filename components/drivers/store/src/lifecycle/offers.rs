@@ -8,7 +8,7 @@ use region::{MessageType, RegionMessage};
 use snapshot::{Announced, Reception, Refusal, RefusalKind};
 use types::{LogIndex, RegionId, StoreId, planted};
 
-use super::{Lifecycle, PeerState, sources};
+use super::{Lifecycle, PeerState};
 
 fn refusal(kind: RefusalKind, reason: &str) -> Refusal {
     Refusal { kind, reason: reason.to_owned() }
@@ -39,8 +39,7 @@ impl Lifecycle {
         if descriptor.epoch.version < self.claims.floor(message.region) {
             return Err(refusal(RefusalKind::Unwanted, "it is older than a merge whose source may be gone here"));
         }
-        let ended =
-            &sources::of_snapshot(self, message.region, descriptor.epoch.version, message.range_changes.ended());
+        let ended = &self.claims.sources(message.region, descriptor.epoch.version, message.range_changes.ended());
         let is_cordoned = |region| self.is_cordoned_source(region).unwrap_or(false);
         if self.cordons().cover(&descriptor) || ended.iter().any(|source| is_cordoned(source.region)) {
             return Err(refusal(RefusalKind::Later, "a recovery has cordoned its keys here"));
@@ -49,9 +48,8 @@ impl Lifecycle {
             self.contest(message, &descriptor.range, ended);
             return Err(refusal(RefusalKind::Later, "the peer or its keys are not free for it here"));
         }
-        let early = planted!("snapshot-while-replaying") || planted!("split-skipped");
         // If an engine does not answer, the peer itself decides.
-        if !early && self.is_behind_its_log(message.region).unwrap_or(false) {
+        if self.is_behind_its_log(message.region).unwrap_or(false) {
             return Err(refusal(RefusalKind::Later, "the peer has yet to apply what its own log holds"));
         }
         let metadata = snapshot.get_metadata();
@@ -69,6 +67,9 @@ impl Lifecycle {
     /// Whether a peer has not applied what its log engine knows to be committed. Its machine would decline every snapshot until
     /// then (D10), with all of the data here.
     fn is_behind_its_log(&self, region: RegionId) -> Result<bool, EngineError> {
+        if planted!("split-skipped") {
+            return Ok(false);
+        }
         // The state of a fenced peer is missing: what S may still hold of it says nothing.
         // A stranded peer can apply no more (U10).
         if self.claims.holding(region).is_none_or(|holding| holding.state != PeerState::Live || holding.is_stranded) {

@@ -153,18 +153,19 @@ impl Removal {
             context.write(batch)?;
         }
         let has_records = self.leavers.iter().any(|leaver| !matches!(leaver.had, Had::Nothing));
-        let early = planted!("removal-unfenced");
-        Ok(if has_records && !early { Step::Fence } else { Step::Done })
+        planted!("removal-unfenced", has_records = false);
+        Ok(if has_records { Step::Fence } else { Step::Done })
     }
 
     fn forget(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
-        let forgets = planted!("next-peer-forgotten");
         // After the fence: if L lost the log first, and a crash then undid the note in S, S would have a region without
         // a log, and the store would not start (D8).
         let mut batch = LogBatch::default();
         for leaver in &self.leavers {
             context.lifecycle.watermark.forget(leaver.region);
-            batch.ops.extend(forget(leaver.region, if forgets { PeerId(0) } else { leaver.next_peer() }));
+            let next_peer = leaver.next_peer();
+            planted!("next-peer-forgotten", next_peer = PeerId(0));
+            batch.ops.extend(forget(leaver.region, next_peer));
         }
         context.lifecycle.env.engines.log.write(batch, Durability::Synced)?;
         self.stage = Stage::Clear;
@@ -178,7 +179,7 @@ impl Removal {
             if !matches!(had, Had::Nothing) {
                 // Empty if a neighbour has the keys.
                 let mut ranges = lifecycle.claims.ranges(*region);
-                if matches!(had, Had::Note) && planted!("merged-keys-cleared") {
+                if planted!("merged-keys-cleared") && matches!(had, Had::Note) {
                     let gone = meta::read_gone(&*lifecycle.env.engines.state)?.into_iter();
                     ranges.extend(gone.filter(|gone| gone.region == *region).map(|gone| gone.range));
                 }

@@ -15,7 +15,7 @@ use slog::{info, warn};
 use snapshot::{Received, Transfer};
 use types::{KeyRange, PeerId, RegionId, planted};
 
-use super::sources::{self, Sources, record_end};
+use super::sources::{Sources, record_end};
 use super::worker::{Context, Step};
 use super::{Lifecycle, PeerState, install, removal};
 use crate::error::StoreError;
@@ -44,7 +44,7 @@ pub(super) struct Replacement {
 impl Replacement {
     pub(super) fn new(apply: ApplySnapshot, lifecycle: &Lifecycle) -> Self {
         let (region, listed) = (&apply.descriptor, apply.range_changes.ended());
-        let sources = Sources::new(sources::of_snapshot(lifecycle, region.id, region.epoch.version, listed));
+        let sources = Sources::new(lifecycle.claims.sources(region.id, region.epoch.version, listed));
         Self { apply, stage: Stage::Reserve, arrived: None, marker: None, sources, absorbed: Vec::new() }
     }
 
@@ -62,8 +62,10 @@ impl Replacement {
     /// The ranges to clear: the new one, and the old one if the new one does not enclose it.
     fn ranges(&self) -> Vec<KeyRange> {
         let (old, new) = (&self.apply.old, &self.apply.descriptor.range);
-        let new_alone = planted!("snapshot-clears-new-range");
-        if old.peers.is_empty() || new.encloses(&old.range) || new_alone {
+        if planted!("snapshot-clears-new-range") {
+            return vec![new.clone()];
+        }
+        if old.peers.is_empty() || new.encloses(&old.range) {
             return vec![new.clone()];
         }
         vec![new.clone(), old.range.clone()]
@@ -71,7 +73,6 @@ impl Replacement {
 
     fn reserve(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {
         let (lifecycle, region) = (context.lifecycle, self.apply.descriptor.id);
-        let apart = planted!("merged-end-apart");
         let cordons = lifecycle.cordons();
         if cordons.cover(&self.apply.old)
             || cordons.cover(&self.apply.descriptor)
@@ -80,13 +81,16 @@ impl Replacement {
             lifecycle.snapshots.forget(region);
             return Ok(self.give_up(lifecycle, "a recovery has cordoned its keys"));
         }
-        let sources = if apart { Some(Vec::new()) } else { self.sources.gather(lifecycle, region) };
-        let Some(sources) = sources else { return Ok(Step::Blocked) };
+        if planted!("merged-end-apart") {
+            self.sources = Sources::new(Vec::new());
+        }
+        let Some(sources) = self.sources.gather(lifecycle, region) else { return Ok(Step::Blocked) };
         // Until the children of its last split have started, a peer's claim has their keys too (D11). The snapshot would take the
         // whole claim, and clear it.
         let mut regions = sources.iter().map(|(source, _)| *source).chain([region]);
-        let hurries = planted!("snapshot-before-births");
-        if !hurries && regions.any(|region| lifecycle.claims.has_pending_children(region)) {
+        let has_pending_children = regions.any(|region| lifecycle.claims.has_pending_children(region));
+        planted!("snapshot-before-births", has_pending_children = false);
+        if has_pending_children {
             return Ok(Step::Blocked);
         }
         let (from, index) = (self.apply.from.id, self.apply.apply_state.applied);
@@ -112,10 +116,13 @@ impl Replacement {
         }
         self.absorbed = sources;
         self.stage = Stage::Mark;
+        if planted!("snapshot-unfenced") {
+            return Ok(Step::Done);
+        }
         // The reservation comes before the fence. So no other operation can change the keys after the fence, and the
         // fence makes every earlier change durable: a crash cannot bring back an older owner on top of the ingested
         // files (D6).
-        Ok(if planted!("snapshot-unfenced") { Step::Done } else { Step::Fence })
+        Ok(Step::Fence)
     }
 
     /// Ends the operation before it has changed anything. Dropping the operation deletes the received files.
@@ -180,8 +187,10 @@ impl Replacement {
         // Before the fence: the fence waits only for rounds that the watermark knows (D4).
         context.note();
         self.stage = Stage::Unmark;
-        let early = planted!("marker-dropped-early");
-        Ok(if early { Step::Done } else { Step::Fence })
+        if planted!("marker-dropped-early") {
+            return Ok(Step::Done);
+        }
+        Ok(Step::Fence)
     }
 
     fn unmark(&mut self, context: &mut Context<'_>) -> Result<Step, StoreError> {

@@ -79,7 +79,8 @@ pub(crate) fn initialized(
     // A message may have made it before its split did, and have asked nothing of it that has a term (D11).
     let hard_state = if newborn && hard_state.term < HardState::BORN.term { HardState::BORN } else { hard_state };
     let last_index = log.bounds.map_or(apply_state.truncated, |(_, last)| last);
-    let applied = if planted!("commit-not-raised") { LogIndex(0) } else { apply_state.applied };
+    let applied = apply_state.applied;
+    planted!("commit-not-raised", applied = LogIndex(0));
     let hard_state = HardState { commit: hard_state.commit.max(log.commit_floor).max(applied), ..hard_state };
 
     let ensure = |holds: bool, cause: String| if holds { Ok(()) } else { Err(refuse(region, cause)) };
@@ -109,6 +110,7 @@ pub(crate) fn initialized(
     // A peer that knows a later term may have known its leader, and must not help to unseat it.
     let unheard = hard_state.vote.0 == 0 && hard_state.term <= HardState::BORN.term;
     let fresh = newborn && unheard;
+    planted!("restarted-voter-votes", fresh = true);
     let range_changes = meta::read_range_changes(&*engines.state, region)?;
     Ok(Restored {
         invitation: None,
@@ -122,7 +124,7 @@ pub(crate) fn initialized(
         gap: meta::read_gap(&*engines.state, region, &range_changes)?,
         range_changes,
         freeze: meta::read_freeze(&*engines.state, region)?,
-        may_have_voted: !fresh && !planted!("restarted-voter-votes"),
+        may_have_voted: !fresh,
         fenced: false,
     })
 }

@@ -9,23 +9,10 @@
 
 use engine::{StateBatch, meta};
 use region::RangeInput;
-use types::{End, EndedRegion, Instant, PeerId, RegionId, planted};
+use types::{End, EndedRegion, Instant, PeerId, RegionId};
 
 use super::Lifecycle;
 use crate::error::StoreError;
-
-/// The regions whose peers end with a snapshot of this version: those of the snapshot's list, and those that the store knows of.
-pub(super) fn of_snapshot(
-    lifecycle: &Lifecycle,
-    region: RegionId,
-    version: u64,
-    listed: &[EndedRegion],
-) -> Vec<EndedRegion> {
-    if planted!("unlisted-source-stays") {
-        return listed.to_vec();
-    }
-    lifecycle.claims.sources(region, version, listed)
-}
 
 /// Adds to a batch how a region has ended, if the store knows of an end. The record must be durable before the region's log goes:
 /// it holds the target's floor, and other stores may have to ask for it.

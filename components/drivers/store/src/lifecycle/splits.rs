@@ -113,6 +113,6 @@ impl PendingSplit {
 impl Arbiter for Lifecycle {
     fn claim(&self, birth: arbiter::Birth<'_>) -> bool {
         // No cordon refuses a child, because the keys of a refused child are cleared (U4).
-        !(planted!("child-refused") && self.cordons().cover(birth.child)) && self.claims.claim(birth)
+        self.claims.claim(birth)
     }
 }

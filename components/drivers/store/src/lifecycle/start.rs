@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use apply::RegionApplier;
-use engine::{Durability, HardState, LogBatch, LogOp};
+use engine::{Durability, LogBatch, LogOp};
 use region::{Fortification, Input, RangeInput, Region, Restored, Role};
 use slog::info;
-use types::{PeerId, RegionDescriptor, RegionId, Responder, planted};
+use types::{PeerId, RegionDescriptor, RegionId, Responder};
 
 use super::{Lifecycle, birth_records, restore};
 use crate::env::RegionView;
@@ -72,12 +72,7 @@ impl Lifecycle {
     /// Writes the lifecycle record of a split's child. The parent's commit floor was raised before. The region's machine rests,
     /// so nothing else writes for the region now.
     fn record_take_over(&self, region: RegionId, take_over: &TakeOver) -> Result<(), StoreError> {
-        let mut ops = vec![LogOp::PutLifecycle { region, lifecycle: take_over.lifecycle }];
-        if let Some(peer) = take_over.lifecycle.peer
-            && planted!("takeover-forgets-vote")
-        {
-            ops.push(LogOp::Append { region, peer, entries: Vec::new(), hard_state: HardState::BORN });
-        }
+        let ops = vec![LogOp::PutLifecycle { region, lifecycle: take_over.lifecycle }];
         Ok(self.env.engines.log.write(LogBatch { ops }, Durability::Synced)?)
     }
 

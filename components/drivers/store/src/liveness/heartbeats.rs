@@ -20,13 +20,9 @@ impl Liveness {
     /// Counts a tick for the promises, and sends the heartbeats that are due. False if the store is stuck (P8).
     pub(super) fn tick_neighbours(&self) -> bool {
         let (env, neighbours) = (&self.env, &self.neighbours);
-        if planted!("support-by-clock") {
-            let now = env.clock.uptime();
-            let passed = now.since(std::mem::replace(&mut self.ticked_at.lock(), now));
-            (1..passed.as_nanos() / env.config.tick.as_nanos()).for_each(|_| _ = neighbours.tick());
-        }
         let round_ticks = self.delays.tick();
-        let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2 && !planted!("stuck-store-beats");
+        let is_stuck = round_ticks > neighbours.timing().promise_ticks() / 2;
+        planted!("stuck-store-beats", is_stuck = false);
         // A stuck store counts the tick too: its promises must end on time (P1).
         if neighbours.tick() && !is_stuck {
             // The sweep first: its questions leave with these heartbeats (Q4).

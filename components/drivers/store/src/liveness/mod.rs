@@ -15,7 +15,7 @@ use std::sync::Arc;
 use lease::{Life, Neighbours, Timing};
 use parking_lot::Mutex;
 use region::{Input, LeaseEffect, Pace};
-use types::{Instant, RegionId};
+use types::RegionId;
 
 use self::delays::Delays;
 use self::ticks::Ticks;
@@ -35,8 +35,6 @@ pub(crate) struct Liveness {
     delays: Delays,
     /// The region at which the sweep over all regions has stopped (Q4).
     swept: Mutex<RegionId>,
-    /// For a planted bug alone.
-    ticked_at: Mutex<Instant>,
 }
 
 impl Liveness {
@@ -53,7 +51,6 @@ impl Liveness {
             ticks: Ticks::new(&config.capacities),
             delays: Delays::default(),
             swept: Mutex::default(),
-            ticked_at: Mutex::new(now),
         }
     }
 

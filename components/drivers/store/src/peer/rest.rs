@@ -121,11 +121,6 @@ impl Rest {
         self.next.replace(Next::Renew)
     }
 
-    /// A planted bug: does not wait for completions.
-    pub(crate) fn hurry(&mut self) {
-        (self.persist, self.applying) = (None, None);
-    }
-
     /// The next step, if all completions have arrived.
     pub(crate) fn settle(&mut self) -> Option<Next> {
         if !self.is_complete() {

@@ -6,7 +6,7 @@ use apply::{ApplyError, ApplyRound, RoundOutcome};
 use engine::WriterId;
 use region::Completion;
 use runtime::system::Handler;
-use types::{Instant, RegionId, planted};
+use types::{Instant, RegionId};
 
 use crate::disk::{Watermark, read_round};
 use crate::env::{Env, catch};
@@ -48,8 +48,7 @@ impl ApplyPoller {
     /// A poller that numbers its batches under its own key, from the newest batch that the state engine holds on (D3).
     fn new(shared: &Shared, number: u16) -> Result<Self, StoreError> {
         let Shared { env, regions, router, liveness, watermark, lifecycle, supervisor, .. } = shared.clone();
-        let shares = planted!("round-key-shared");
-        let writer = WriterId::Apply(if shares { 0 } else { number });
+        let writer = WriterId::Apply(number);
         let round = ApplyRound::new(Arc::clone(&env.engines.state), writer, read_round(&*env.engines.state, writer)?)
             .with_arbiter(lifecycle.clone())
             .with_capacities(env.config.region.capacities);

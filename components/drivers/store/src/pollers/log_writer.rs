@@ -113,8 +113,9 @@ impl LogWriter {
         }
         let Env { engines, clock, metrics, logger, .. } = &*self.env;
         let started = clock.now();
-        let unsynced = planted!("answer-before-fsync");
-        engines.log.write(batch, if unsynced { Durability::Buffered } else { Durability::Synced })?;
+        let durability = Durability::Synced;
+        planted!("answer-before-fsync", durability = Durability::Buffered);
+        engines.log.write(batch, durability)?;
         drop(charge);
         let took = clock.now().since(started);
         metrics.log_write_duration.observe(took.as_secs_f64());

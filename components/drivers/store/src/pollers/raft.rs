@@ -7,7 +7,7 @@ use std::sync::Arc;
 use engine::polling::mark_poller;
 use region::{Answer, Completion, Effect, Finding, Input, RangeInput, Region, Request, StoreInput};
 use runtime::system::Handler;
-use types::{Instant, RegionId, RequestError, planted};
+use types::{Instant, RegionId, RequestError};
 
 use super::log_writer::{LogWriter, RaftRound, Written};
 use crate::disk::{DiskWatch, Watermark};
@@ -151,9 +151,6 @@ impl RaftPoller {
             }
             RaftMessage::TakeOver(take_over) => {
                 let rest = actor.rest(self.regions.table(), &mut self.effects);
-                if planted!("takeover-forgets-vote") {
-                    rest.hurry();
-                }
                 if let Some(Next::End(Ending::Replace(_))) = rest.take_over(take_over) {
                     self.snapshots.forget(actor.id());
                 }
@@ -192,9 +189,6 @@ impl RaftPoller {
         // After the effects: a `Persist` has taken the charge along.
         actor.release_charge();
         let Some(rest) = actor.resting() else { return Ok(()) };
-        if planted!("older-generation-accepted") {
-            rest.hurry();
-        }
         match rest.settle() {
             None => {}
             Some(Next::End(ending)) => self.lifecycle.take_ended(ending),

@@ -10,7 +10,7 @@ use engine::{RegionSnapshot, meta};
 use layer::ReadError;
 use parking_lot::Mutex;
 use proto::backup::{Export, Moment, Page, Pair};
-use types::{ColumnFamily, Instant, KeyRange, RequestError, planted};
+use types::{ColumnFamily, Instant, KeyRange, RequestError};
 
 use super::query::{Found, Scan};
 
@@ -52,7 +52,7 @@ impl Exports {
         let state = meta::read_region(&*present.data, region)?.ok_or(RequestError::RegionNotFound { region })?;
         let present_moment = Moment { region_id: region.0, index: state.apply_state.applied.0 };
         let at = export.at.unwrap_or(present_moment);
-        let is_present = at == present_moment || planted!("export-goes-on-elsewhere");
+        let is_present = at == present_moment;
         let Some(snapshot) = self.keep(at, is_present.then_some(present), now)? else { return Ok(None) };
         let scan = Scan {
             family,

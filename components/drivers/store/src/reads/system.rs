@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::meta;
 use region::{GrantResponder, Input, Read, Request, Tenure};
-use types::{Records, RegionId, RequestError, RequestHeader, Responder, Term, planted};
+use types::{Records, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use super::{Quick, Reads, read_leases};
 use crate::env::Env;
@@ -12,10 +12,7 @@ use crate::env::Env;
 impl Reads {
     /// See [`StoreHandle::confirm_leader`](crate::StoreHandle::confirm_leader).
     pub(crate) fn confirm_leader(&self, region: RegionId, term: Term, responder: Responder<Result<(), RequestError>>) {
-        let compare = move |found: Term| {
-            let is_same = found == term || planted!("lease-of-any-term");
-            is_same.then_some(()).ok_or(RequestError::StaleCommand { region })
-        };
+        let compare = move |found: Term| (found == term).then_some(()).ok_or(RequestError::StaleCommand { region });
         if let Some(leased) = read_leases::of_region(&self.regions, region).filter(|leased| self.holds(leased)) {
             return responder.respond(compare(leased.read_lease.term));
         }

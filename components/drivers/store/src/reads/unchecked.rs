@@ -49,7 +49,8 @@ impl<G: Grant, T> Unchecked<G, T> {
     /// before the engine was read (V2). The lease may have ended, because the data only get newer while the guard lasts.
     #[inline]
     pub(super) fn check(self) -> Option<(G, T)> {
-        let lasts = !self.grant.range_guard().has_ended() || planted!("clock-before-read");
+        let lasts = !self.grant.range_guard().has_ended();
+        planted!("clock-before-read", lasts = true);
         lasts.then_some((self.grant, self.data))
     }
 }

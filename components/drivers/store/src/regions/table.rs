@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use region::{ReadLease, Role};
-use types::{RegionDescriptor, RegionId, StoreId, planted};
+use types::{RegionDescriptor, RegionId, StoreId};
 
 use super::flow::Counters;
 use crate::env::RegionView;
@@ -50,8 +50,7 @@ impl Inner {
         }
         if view.descriptor.is_system() {
             self.system.insert(view.descriptor.id);
-        }
-        if !view.descriptor.is_system() || planted!("system-region-indexed") {
+        } else {
             self.by_start.insert(view.descriptor.range.start.clone(), view.descriptor.id);
         }
         self.by_id.insert(view.descriptor.id, view);

@@ -95,7 +95,7 @@ fn without_state(ident: StoreIdent, log: &RegionLog) -> Result<(Claim, Option<Re
         return Ok((Claim::new(PeerState::Absent, None, next_peer, None), None));
     };
     match birth {
-        Birth::Split { .. } if log.bounds.is_none() && planted!("dormant-answers") => {
+        Birth::Split { .. } if planted!("dormant-answers") && log.bounds.is_none() => {
             let claim = Claim::new(PeerState::Uninitialized, Some(peer), next_peer, None);
             Ok((claim, Some(uninitialized(ident, log, peer, birth, Generation(1)))))
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join;
 use mvcc::Mvcc;
-use types::{Instant, StoreId, Timestamp, planted};
+use types::{Instant, StoreId, Timestamp};
 
 use super::config::GcConfig;
 use super::status::{Reports, Task};
@@ -106,5 +106,5 @@ async fn poll(
     let (present, safe_points) = try_join(cluster.timestamp(), cluster.safe_points()).await?;
     mvcc.learn(safe_points);
     let oldest = in_use.to_protect(present, cluster.host().now(), config.lives(1));
-    barrier.keep(cluster, config, present, oldest.filter(|_| !planted!("no-barrier"))).await
+    barrier.keep(cluster, config, present, oldest).await
 }

@@ -17,16 +17,11 @@ const PAUSES_PER_LIFE: u32 = 10_000;
 
 pub async fn run(cluster: Cluster, config: GcConfig, reports: Arc<Reports>) {
     let host = cluster.host();
-    let mut followed = host.now();
     loop {
         host.sleep(config.look_period()).await;
         let leads = host.led(&[], 1).first().is_some_and(|led| led.region.range.start.is_empty());
-        if !leads {
-            followed = host.now();
-        }
         // The safe point's age is the timer. A timer in the leader would begin again with each election.
-        let is_held = planted!("walk-timer-in-tenure") && host.now().since(followed) < config.lives(8);
-        let result = if leads && !is_held { look(&cluster, &config, &reports).await } else { Ok(None) };
+        let result = if leads { look(&cluster, &config, &reports).await } else { Ok(None) };
         let stopped = |error| Some(format!("the walk that advances the safe point has stopped: {error}"));
         reports.report(Task::Walk, result.unwrap_or_else(stopped));
     }
@@ -34,6 +29,9 @@ pub async fn run(cluster: Cluster, config: GcConfig, reports: Arc<Reports>) {
 
 /// Walks if a walk is due. Says what holds the safe point back, if it is far behind.
 async fn look(cluster: &Cluster, config: &GcConfig, reports: &Reports) -> Result<Option<String>, Error> {
+    if planted!("walk-never-due") {
+        return Ok(None);
+    }
     let (now, before) = try_join(cluster.timestamp(), cluster.safe_points()).await?;
     if now.since(before.gc) < config.lives(2) {
         return Ok(None);

@@ -108,7 +108,7 @@ impl Commit {
             // Readers cannot push such locks, so they cannot force one validation after the other (T24).
             Protocol::TwoPhase if !self.reads.is_empty() => Ok(Timestamp::ZERO),
             Protocol::TwoPhase => Ok(next),
-            _ if self.is_start_fresh || planted!("no-second-timestamp") => Ok(next),
+            _ if self.is_start_fresh => Ok(next),
             // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit either.
             _ => self.owner.cluster.timestamp().await,
         }
@@ -140,10 +140,6 @@ impl Commit {
         let resolver = self.owner.resolver();
         let decided = match self.protocol {
             Protocol::TwoPhase => None,
-            _ if planted!("rollback-in-doubt") => {
-                resolver.finish(&self.keys, Outcome::RolledBack).await.map_err(unknown)?;
-                Some(Outcome::RolledBack)
-            }
             _ => resolver.decide_by(&self.keys, Timestamp::ZERO).await.map_err(unknown)?,
         };
         let outcome = match decided {
@@ -156,7 +152,7 @@ impl Commit {
         // The safe point is read after the keys: a sweep before that read may have deleted the record of the commit.
         // Only the txn safe point bounds all sweeps: a recovered coordinator does not know the earlier GC safe point (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(unknown)?;
-        if safe_points.txn >= self.owner.start_ts && !planted!("swept-means-rolled-back") {
+        if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
             return Err(Error::Undetermined { reason });
         }

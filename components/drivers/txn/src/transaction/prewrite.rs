@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{KeyError, LockInfo, Mutation, PrewriteRequest};
-use types::{Timestamp, planted};
+use types::Timestamp;
 
 use super::options::Protocol;
 use super::owner::Owner;
@@ -92,7 +92,7 @@ impl Prewrite<'_> {
 
     fn request(&self, part: Range<usize>) -> Option<PrewriteRequest> {
         let try_one_pc = self.protocol == Protocol::OnePhase;
-        if try_one_pc && part.len() < self.keys.len() && !planted!("one-pc-across-split") {
+        if try_one_pc && part.len() < self.keys.len() {
             return None;
         }
         let (primary, use_async_commit) = (&self.owner.primary, self.protocol == Protocol::Async);
@@ -123,9 +123,7 @@ impl Prewrite<'_> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>();
         let locks = locks.map_err(|error| error.or_lost_lock(&self.owner.primary))?;
         let live = resolve(&self.owner.cluster, locks.clone(), Timestamp::ZERO).await?;
-        let may_wait = |lock: &LockInfo| {
-            lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock) || planted!("prewrite-waits-for-any")
-        };
+        let may_wait = |lock: &LockInfo| lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock);
         if let Some(winner) = live.iter().find(|live| !may_wait(&live.lock)) {
             return Err(Error::Conflict { key: winner.lock.key.clone() });
         }

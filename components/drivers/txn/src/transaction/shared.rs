@@ -8,7 +8,7 @@ use futures::channel::oneshot;
 use futures::future::select;
 use layer::BoxFuture;
 use parking_lot::Mutex;
-use types::{KeyRange, Timestamp, planted, successor};
+use types::{KeyRange, Timestamp, successor};
 
 use super::buffer::{Buffer, Write};
 use super::commit::Commit;
@@ -114,12 +114,7 @@ impl Shared {
                     (Some((last, _)), Direction::Backward) => KeyRange::new(last.clone(), range.end.clone()),
                     (None, _) => return Ok(pairs),
                 };
-                let is_noted = self.note(&snapshot, |buffer| {
-                    if planted!("ranges-unchecked") {
-                        return pairs.iter().for_each(|(key, _)| buffer.note_key(key.clone()));
-                    }
-                    buffer.note_range(seen);
-                })?;
+                let is_noted = self.note(&snapshot, |buffer| buffer.note_range(seen))?;
                 if is_noted {
                     return Ok(pairs);
                 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use layer::Access;
 use proto::kvrpcpb::{Assertion, Op, ScanRequest};
-use types::{KeyRange, Timestamp, planted};
+use types::{KeyRange, Timestamp};
 
 use super::progress::{PART_ROWS, Progress};
 use crate::key;
@@ -29,9 +29,6 @@ pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
 
 pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progress) -> Access {
     read_timestamps(request).into_iter().for_each(|timestamp| memory.raise_max_ts(timestamp));
-    if planted!("max-ts-before-latch") {
-        progress.early_max_ts = Some(memory.max_ts());
-    }
     if progress.rows.is_empty() {
         progress.rows = rows(request);
         if begins_with_a_part(request) && progress.rows.len() > PART_ROWS {
@@ -41,14 +38,7 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Progres
     let rows = progress.rows.clone();
     match request {
         Request::Get(get) => Access::Read { rows, at: get.version },
-        Request::BatchGet(get) if planted!("batch-get-waits-for-first") => {
-            Access::Read { rows: rows.into_iter().take(1).collect(), at: get.version }
-        }
         Request::BatchGet(get) => Access::Read { rows, at: get.version },
-        Request::Scan(_) if planted!("scan-skips-latches") => SEARCH,
-        Request::Scan(scan) if planted!("reverse-range-swapped") => {
-            Access::Scan { ranges: vec![key::encode_range(&scan.start_key, &scan.end_key)], at: scan.version }
-        }
         Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: scan.version },
         Request::ScanLock(scan) => {
             Access::Scan { ranges: vec![key::encode_range(&scan.start_key, &scan.end_key)], at: scan.max_version }
@@ -116,13 +106,11 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
         Request::BatchGet(get) => only(get.version),
         Request::Scan(scan) => only(scan.version),
         Request::Validate(validate) => only(validate.commit_ts),
-        Request::ScanLock(scan) if !planted!("scan-lock-leaves-max-ts") => only(scan.max_version),
+        Request::ScanLock(scan) => only(scan.max_version),
         Request::Cleanup(cleanup) => only(cleanup.start_version),
         Request::CheckSecondaryLocks(check) => only(check.start_version),
         // max_ts rises to `current_ts`. So a late async prewrite of an expired transaction exceeds its max_commit_ts, and falls back.
-        Request::CheckTxnStatus(check) if !planted!("status-leaves-max-ts") => {
-            [check.lock_ts, check.current_ts, check.caller_start_ts]
-        }
+        Request::CheckTxnStatus(check) => [check.lock_ts, check.current_ts, check.caller_start_ts],
         Request::Prewrite(prewrite)
             if prewrite.mutations.iter().any(|mutation| matches!(mutation.op(), Op::Insert | Op::CheckNotExists)) =>
         {

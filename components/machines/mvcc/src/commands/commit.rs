@@ -5,7 +5,7 @@ use proto::kvrpcpb::{
     BatchRollbackRequest, BatchRollbackResponse, CleanupRequest, CleanupResponse, CommitRequest, CommitResponse,
     CommitTsExpired, KeyError,
 };
-use types::{Growth, Timestamp, planted};
+use types::{Growth, Timestamp};
 
 use super::progress::Progress;
 use crate::changes::Changes;
@@ -90,7 +90,7 @@ pub(super) fn roll_back(
     }
     let mut changes = Changes::new(context, Growth::Frees);
     let prewritten = open.iter().filter_map(|(_, lock)| lock.as_ref()).find(|lock| lock.kind != Kind::Pessimistic);
-    if let Some(lock) = prewritten.filter(|_| !progress.is_rolled_back && !planted!("rollback-skips-primary")) {
+    if let Some(lock) = prewritten.filter(|_| !progress.is_rolled_back) {
         let primary = key::encode(&lock.primary);
         let outcome = if progress.rows.contains(&primary) {
             // The leader may die after the first batch (T25).
@@ -134,7 +134,7 @@ pub(super) fn clean_up(
             return Err(errors::locked(&request.key, &lock).into());
         }
         Some(lock) => {
-            let outcome = if lock.is_async && !planted!("cleanup-undoes-async") {
+            let outcome = if lock.is_async {
                 // With all its locks the transaction is committed, and its client may know that.
                 context.resolved(&mut progress.resolving, question(&lock, Goal::Decide))?
             } else if lock.kind != Kind::Pessimistic && lock.primary != request.key {

@@ -11,7 +11,7 @@ use proto::kvrpcpb::{
     PessimisticRollbackRequest, PessimisticRollbackResponse, ResolveLockRequest, ResolveLockResponse, ScanLockRequest,
     ScanLockResponse,
 };
-use types::{ColumnFamily, Growth, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, Growth, KeyRange, Timestamp};
 
 use super::progress::Progress;
 use crate::changes::Changes;
@@ -62,17 +62,12 @@ pub(super) fn scan(
     request: &ScanLockRequest,
     progress: &mut Progress,
 ) -> Evaluated<ScanLockResponse> {
-    if planted!("walk-holds-itself") {
-        context.mvcc.note_used(Timestamp(request.max_version));
-    }
     let (rest, locks) = (
         progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key)),
         &mut progress.locks,
     );
     let stopped = walk(context, rest, |row, lock| {
-        if lock.start_ts.0 <= request.max_version
-            && !(lock.kind == Kind::Pessimistic && planted!("scan-lock-skips-pessimistic"))
-        {
+        if lock.start_ts.0 <= request.max_version {
             let info = lock_info(&plain(row)?, &lock);
             context.turn.take_room(lock_bytes(&info))?;
             locks.push(info);

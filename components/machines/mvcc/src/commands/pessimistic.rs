@@ -150,7 +150,6 @@ fn lock_key(
     // Also for a lock that is held: the repeat of a forced request must tell the conflict again.
     let history = versions.history(row, start_ts)?;
     match history.own {
-        _ if planted!("late-lock-after-end") => {}
         Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
         Some(Outcome::RolledBack) => {
             return Err(ended("PessimisticLockRolledBack, the transaction is rolled back").into());
@@ -158,8 +157,7 @@ fn lock_key(
         None => {}
     }
     let newer = history.newest.filter(|newest| newest.commit_ts.0 > request.for_update_ts);
-    let must_be_new =
-        mutation.assertion() == Assertion::NotExist && (held.is_none() || !planted!("repeat-skips-not-exist"));
+    let must_be_new = mutation.assertion() == Assertion::NotExist;
     let tells_value = request.return_values || request.check_existence || newer.is_some();
     let present = if tells_value || must_be_new {
         versions.visible(row, Timestamp::MAX)?.filter(Version::has_value)
@@ -262,8 +260,11 @@ impl Wait {
             &context.mvcc.metrics().waiters,
         );
         let (_edge, ended) = oneshot::channel();
+        if planted!("wait-without-edge") {
+            return Self { index, holder, since, cycle: None, _joined, _edge };
+        }
         // No transaction waits for one that has no lock.
-        let cycle = (!request.is_first_lock && !planted!("wait-without-edge")).then(|| {
+        let cycle = (!request.is_first_lock).then(|| {
             let (responder, cycle) = context.ask();
             context.mvcc.queue(Chore::Detect { edge, responder, ended });
             cycle

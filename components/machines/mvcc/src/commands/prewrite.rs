@@ -9,7 +9,7 @@ use proto::kvrpcpb::{
     Assertion, AssertionFailed, AssertionLevel, KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse,
 };
 use types::range::HexKey;
-use types::{Growth, Timestamp, planted};
+use types::{Growth, Timestamp};
 
 use super::progress::Progress;
 use crate::changes::Changes;
@@ -70,11 +70,8 @@ pub(super) fn prewrite(
         start_ts: Timestamp(request.start_version),
         for_update_ts: Timestamp(request.for_update_ts),
     };
-    if planted!("safe-point-before-own-status") {
-        context.check_new_lock(prewrite.start_ts)?;
-    }
     let wanted = prewrite.wanted_mode();
-    let max_ts = progress.early_max_ts.unwrap_or_else(|| context.memory.max_ts());
+    let max_ts = context.memory.max_ts();
     let (mut free, mut prewritten, mut errors) = (Vec::new(), Vec::new(), Vec::new());
     let mut newest_version = Timestamp::ZERO;
     // Every key is examined before an error is answered: a commit at any key makes the request a late copy.
@@ -100,7 +97,7 @@ pub(super) fn prewrite(
     if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
         // After the look for the own locks and commit, so that a repeat still succeeds (T18).
         context.check_new_lock(prewrite.start_ts)?;
-        if newest_version > context.memory.given() && !planted!("commit-overtakes-oracle") {
+        if newest_version > context.memory.given() {
             // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet (T10).
             return Err(context.sync_again());
         }
@@ -115,8 +112,7 @@ pub(super) fn prewrite(
     let is_too_late = request.max_commit_ts != 0
         && commit_ts.0 > request.max_commit_ts
         && (!free.is_empty() || prewritten.is_empty());
-    let keeps_mode =
-        |lock: &Prewritten| wanted == CommitMode::Async && (lock.is_async || planted!("repeat-says-async"));
+    let keeps_mode = |lock: &Prewritten| wanted == CommitMode::Async && lock.is_async;
     let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
     let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
     let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
@@ -162,15 +158,8 @@ impl Prewrite<'_> {
             Some(lock) if lock.start_ts == start_ts => return self.examine_own(index, mutation, row, lock),
             rival => rival,
         };
-        let mut history = self.context.versions().history(row, start_ts)?;
+        let history = self.context.versions().history(row, start_ts)?;
         let is_blind = action == Some(PessimisticAction::SkipPessimisticCheck);
-        let is_retry = self.request.context.as_ref().is_some_and(|context| context.is_retry_request);
-        if planted!("late-prewrite-written-twice") && is_blind
-            || planted!("retry-flag-trusted") && is_blind && !is_retry
-            || planted!("locked-before-own-status") && rival.is_some()
-        {
-            history.own = None;
-        }
         let conflict =
             |rival, reason| errors::conflict(key, &self.request.primary_lock, start_ts, rival, reason).into();
         let newer = history.newest.as_ref().filter(|newest| newest.commit_ts > start_ts);
@@ -210,9 +199,7 @@ impl Prewrite<'_> {
         // A late copy of a lock request may have taken a lost lock again, at a later timestamp than the client's read.
         let mut constraints =
             self.request.for_update_ts_constraints.iter().filter(|constraint| constraint.index as usize == index);
-        if constraints.any(|constraint| constraint.expected_for_update_ts != lock.for_update_ts.0)
-            && !planted!("constraints-unchecked")
-        {
+        if constraints.any(|constraint| constraint.expected_for_update_ts != lock.for_update_ts.0) {
             return Ok(errors::pessimistic_lock_not_found(&mutation.key, self.start_ts).into());
         }
         let is_strict =

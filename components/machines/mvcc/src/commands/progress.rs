@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
-use types::{KeyRange, Timestamp};
+use types::KeyRange;
 
 use super::pessimistic::Wait;
 use super::sweep::Sweep;
@@ -43,8 +43,6 @@ pub struct Progress {
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,
     pub(super) sweep: Option<Box<Sweep>>,
-    /// For a planted bug alone.
-    pub(super) early_max_ts: Option<Timestamp>,
 }
 
 impl Progress {

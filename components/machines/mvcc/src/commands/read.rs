@@ -6,7 +6,7 @@ use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{
     self, BatchGetRequest, BatchGetResponse, GetRequest, GetResponse, IsolationLevel, KeyError, KvPair,
 };
-use types::{Timestamp, planted};
+use types::Timestamp;
 
 use super::progress::Progress;
 use crate::context::{Context, Evaluated, Stop};
@@ -58,8 +58,7 @@ impl<'a> Reader<'a> {
             return Meaning::Blocks(self.changed(key, Rival { start_ts: lock.start_ts, commit_ts: Timestamp::ZERO }));
         }
         // While the primary of a two-phase commit is locked, its transaction has not committed.
-        let is_undecided =
-            !self.at.is_finite() && lock.primary == key && (!lock.is_async || planted!("max-read-skips-async"));
+        let is_undecided = !self.at.is_finite() && lock.primary == key && !lock.is_async;
         if lock.start_ts > self.at || lock.min_commit_ts > self.at || is_undecided {
             Meaning::Nothing
         } else if self.committed.contains(&lock.start_ts.0) {

@@ -10,7 +10,7 @@ use layer::{Cursor, ReadError, Step};
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{KvPair, ScanRequest, ScanResponse};
 use proto::txn::{ValidateRequest, ValidateResponse};
-use types::{ColumnFamily, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, KeyRange, Timestamp};
 
 use super::access::scan_range;
 use super::progress::Progress;
@@ -165,7 +165,7 @@ pub(super) fn validate(
 ) -> Evaluated<ValidateResponse> {
     let (start_ts, reader) = (Timestamp(request.start_ts), Reader::new(request.commit_ts, None, false));
     // A delete between both timestamps may be swept as soon as the safe point has passed the start.
-    context.check_read(if planted!("validate-checks-c") { reader.at } else { start_ts })?;
+    context.check_read(start_ts)?;
     while let Some(range) = request.ranges.get(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);

@@ -7,7 +7,7 @@ use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, CheckTxnStatusRequest, CheckTxnStatusResponse,
     KeyError, LockInfo, PrimaryMismatch, TxnHeartBeatRequest, TxnHeartBeatResponse,
 };
-use types::{Growth, Responder, Timestamp, planted};
+use types::{Growth, Responder, Timestamp};
 
 use super::progress::Progress;
 use crate::changes::Changes;
@@ -52,7 +52,7 @@ pub(super) fn check_primary(
     let mut changes = Changes::new(context, Growth::Ends);
     match versions.own_lock(row, start_ts)? {
         // A pessimistic transaction may choose another primary, and then this key decides nothing.
-        Some(lock) if request.verify_is_primary && lock.primary != key && !planted!("primary-unverified") => {
+        Some(lock) if request.verify_is_primary && lock.primary != key => {
             if lock.kind != Kind::Pessimistic || request.resolving_pessimistic_lock {
                 let mismatch = PrimaryMismatch { lock_info: Some(lock_info(key, &lock)) };
                 return Err(KeyError { primary_mismatch: Some(mismatch), ..KeyError::default() }.into());
@@ -70,9 +70,7 @@ pub(super) fn check_primary(
         None if request.resolving_pessimistic_lock => response.set_action(Action::LockNotExistDoNothing),
         None => {
             // The prewrite of the primary may still be on its way.
-            if !planted!("status-without-rollback") {
-                changes.forbid(row, start_ts)?;
-            }
+            changes.forbid(row, start_ts)?;
             response.set_action(Action::LockNotExistRollback);
         }
     }
@@ -88,7 +86,7 @@ fn check_lock(
 ) -> Evaluated<CheckTxnStatusResponse> {
     let (current_ts, caller) = (Timestamp(request.current_ts), Timestamp(request.caller_start_ts));
     let (mut changes, mut response) = (Changes::new(context, Growth::Ends), CheckTxnStatusResponse::default());
-    if lock.is_async && (!request.force_sync_commit || planted!("force-sync-ignored")) {
+    if lock.is_async && !request.force_sync_commit {
         // Only all locks together decide. Some clients never look at the others, so the store's resolver does (T14).
         if lock.is_expired(context.memory.max_ts().minus(CLIENTS_TURN)) {
             let resolve = Resolve { primary: lock.primary.clone(), start_ts: lock.start_ts, goal: Goal::Decide };

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use layer::{Step, WriteBatch};
 use proto::txn::{SweepRequest, SweepResponse};
-use types::{ColumnFamily, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::context::{Context, Evaluated};
 use crate::key;
@@ -149,11 +149,6 @@ impl Sweep {
             match record {
                 Some(record) if record.kind.is_data() && !std::mem::replace(&mut state.has_newest, true) => {
                     state.delete = (record.kind == Kind::Delete).then(|| Bytes::copy_from_slice(stored));
-                    if planted!("sweep-keeps-hidden-versions") && state.delete.is_some() {
-                        let end = key::behind(&state.row);
-                        cursor.seek(&end)?;
-                        continue;
-                    }
                 }
                 record => {
                     self.garbage.add(&state.row, ColumnFamily::Write, Bytes::copy_from_slice(stored));

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use types::{Peer, StoreId, planted};
+use types::{Peer, StoreId};
 
 use super::{PeerIds, Verdict};
 use crate::checker::obstacle::Obstacle;
@@ -55,7 +55,6 @@ fn is_small(context: Context<'_>, region: &RegionReport) -> bool {
 fn is_hot(context: Context<'_>, region: &RegionReport) -> bool {
     let warm = context.cluster.table().last_warm(region.id());
     warm.is_some_and(|warm| context.now.since(warm) <= context.config.split_merge_interval)
-        && !planted!("hot-regions-merge")
 }
 
 /// Whether a region may take part in a merge. One that this placement has not known for long may have been split just

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use types::{Instant, Peer, StoreId, planted};
+use types::{Instant, Peer, StoreId};
 
 use crate::config::PlacementConfig;
 use crate::operator::controller::Controller;
@@ -157,12 +157,7 @@ impl<'a> Context<'a> {
 
     /// A store's counts after the operators under way have finished (B4).
     pub(crate) fn counts_ahead(&self, store: StoreId) -> StoreCounts {
-        let counts = self.cluster.counts(store);
-        if planted!("operators-not-counted") {
-            counts
-        } else {
-            self.controller.influence(store).shift.applied_to(counts)
-        }
+        self.controller.influence(store).shift.applied_to(self.cluster.counts(store))
     }
 
     /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best isolated

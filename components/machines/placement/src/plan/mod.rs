@@ -10,7 +10,7 @@ pub(crate) mod system;
 
 use std::sync::Arc;
 
-use types::{Peer, PeerRole, RegionDescriptor, planted};
+use types::{Peer, PeerRole, RegionDescriptor};
 
 use crate::operator::error::PlacementError;
 use crate::operator::members::Members;
@@ -71,7 +71,7 @@ impl Context<'_> {
             return Err(PlacementError::StoreUnfit { store: region.leader.store_id, why });
         }
         // The operator would end with this coordinator's leadership, and the next coordinator would undo its half (C4).
-        if must_hand_over && region.is_system() && !planted!("moves-own-peer") {
+        if must_hand_over && region.is_system() {
             return match successors.is_empty() {
                 true => self.plan(region, Goal { remove: Vec::new(), ..goal }),
                 false => self.check(region, vec![Step::TransferLeader { to: successors }]),

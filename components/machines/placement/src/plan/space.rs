@@ -1,7 +1,5 @@
 //! Free space: which stores take replicas, and which shed them (B5).
 
-use types::planted;
-
 use crate::plan::candidates::Context;
 use crate::table::StoreState;
 use crate::table::store::YOUNG_STORE_REGIONS;
@@ -18,7 +16,7 @@ impl Context<'_> {
 
     /// Whether a store is so full that replicas leave it: above halfway from `low-space-ratio` to a full disk.
     pub(crate) fn is_shedding(&self, store: &StoreState) -> bool {
-        let low = if planted!("sheds-while-target") { 80 } else { self.config.low_space_percent };
+        let low = self.config.low_space_percent;
         if store.is_leaving || !store.is_low_on_space(low) || !store.is_connected(self.now) {
             return false;
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use types::Peer;
 use types::cordon::CORDON_STEP;
-use types::{Peer, planted};
 
 use crate::plan::candidates::{Context, Unfit};
 use crate::plan::rules::check_labels;
@@ -50,7 +50,7 @@ impl Context<'_> {
         voters.sort_by_cached_key(|peer| {
             let others = self.other_stores(region, peer.store_id);
             let suitability = self.cluster.store(peer.store_id).map(|store| self.suitability(store, &others));
-            (suitability, (peer.id == region.leader.id) != planted!("moves-own-peer"), peer.store_id)
+            (suitability, peer.id == region.leader.id, peer.store_id)
         });
         voters
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use types::{Instant, StoreId, planted};
+use types::{Instant, StoreId};
 
 use crate::table::Cluster;
 
@@ -80,7 +80,7 @@ impl SlowStores {
     }
 
     pub(crate) fn is_overload(&self) -> bool {
-        self.saying > self.most && !planted!("all-evicted")
+        self.saying > self.most
     }
 
     pub(crate) fn slowness(&self, now: Instant, store: StoreId) -> Slowness {

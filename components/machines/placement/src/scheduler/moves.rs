@@ -110,11 +110,14 @@ impl Judge<'_> {
         let (context, region) = (self.context, offer.region);
         let stays = |store: &&StoreState| !store.is_leaving && !store.load.is_some_and(|load| load.is_stopping);
         let range = &region.descriptor.range;
-        region.learners().next().is_none()
+        let has_its_members = region.learners().next().is_none()
             && region.descriptor.peers.len() == context.replicas(range)
             && !context.policy.rules.cut(range)
-            && offer.others.iter().all(stays)
-            && (region.voters().all(|peer| context.is_healthy(region, peer)) || planted!("unhealthy-moves"))
+            && offer.others.iter().all(stays);
+        if planted!("unhealthy-moves") {
+            return has_its_members;
+        }
+        has_its_members && region.voters().all(|peer| context.is_healthy(region, peer))
     }
 
     /// The reasons that depend on the target, but for the band and the limits (B2, B5, B7, B8, B10).
@@ -145,7 +148,9 @@ impl Judge<'_> {
             if let Some(left) = context.policy.absences.delay_left(context.now, to.id()) {
                 return Err(Reason::Returned { left });
             }
-            if to.store.is_full() && !planted!("leaders-to-full-store") {
+            let is_full = to.store.is_full();
+            planted!("leaders-to-full-store", is_full = false);
+            if is_full {
                 return Err(Reason::Unfit(Unfit::LowOnSpace));
             }
             if offer.rule.is_some_and(|rule| rule.fits_leader(offer.from.store) && !rule.fits_leader(to.store)) {
@@ -153,8 +158,10 @@ impl Judge<'_> {
             }
         }
         let amount = offer.amount(Measure::Load);
-        let is_exempt = self.measure == Measure::Load || self.measure == Measure::Fill && planted!("fill-ignores-load");
-        if is_exempt || self.loads.allows(&offer.from, to, amount) {
+        if planted!("fill-ignores-load") && self.measure == Measure::Fill {
+            return Ok(());
+        }
+        if self.measure == Measure::Load || self.loads.allows(&offer.from, to, amount) {
             return Ok(());
         }
         Err(Reason::Load { from: offer.from.load, to: to.load, amount })

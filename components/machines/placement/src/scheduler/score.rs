@@ -53,7 +53,10 @@ impl Measure {
 
     /// A balancer that rests starts at this band (B3).
     pub(super) fn wide_band(self) -> f64 {
-        if planted!("one-band") { self.narrow_band() } else { 2.0 * self.narrow_band() }
+        if planted!("one-band") {
+            return self.narrow_band();
+        }
+        2.0 * self.narrow_band()
     }
 
     fn sum(self, counts: StoreCounts) -> f64 {
@@ -132,7 +135,8 @@ pub(super) struct LoadRange {
 
 impl LoadRange {
     pub(super) fn of(context: Context<'_>, stores: &[Scored<'_>]) -> Self {
-        let floor = if planted!("no-load-floor") { 0.0 } else { context.config.load_floor as f64 };
+        let floor = context.config.load_floor as f64;
+        planted!("no-load-floor", floor = 0.0);
         let loads = || stores.iter().map(|store| store.load);
         Self { floor, lowest: loads().fold(f64::INFINITY, f64::min), highest: loads().fold(0.0, f64::max) }
     }

@@ -155,9 +155,9 @@ impl Core {
                 if change <= self.committed() {
                     return Ok(true);
                 }
-                let is_proof =
-                    proposed_version(&entry) > Some(self.descriptor.epoch.version) && !planted!("proof-skipped");
-                if (is_proof || planted!("unproven-change-runs")) && !self.leads() {
+                let is_proof = proposed_version(&entry) > Some(self.descriptor.epoch.version);
+                planted!("unproven-change-runs", is_proof = true);
+                if is_proof && !self.leads() {
                     self.commit_up_to(change);
                     return Ok(true);
                 }

@@ -51,7 +51,10 @@ impl Core {
     /// creates a child or counts other members before the region's leader does.
     pub(crate) fn lower_commit(&self, message: &mut Message) {
         let applied = self.node.raft.raft_log.applied;
-        if message.commit <= applied || planted!("commit-told-early") {
+        if planted!("commit-told-early") {
+            return;
+        }
+        if message.commit <= applied {
             return;
         }
         match message.get_msg_type() {

@@ -53,8 +53,7 @@ pub(crate) fn grows(command: &Command) -> bool {
             swap.value.is_some() && !family.is_some_and(|family| is_reserved(family, &swap.key))
         }
         // The records are bounded, and a new store cannot join without a write of them (C1).
-        Some(command::Kind::Records(_)) => planted!("records-count-as-growth"),
-        None => false,
+        Some(command::Kind::Records(_)) | None => false,
     }
 }
 
@@ -135,12 +134,16 @@ impl Health {
 
     /// Checks that the region may take a command although disks are full.
     pub(crate) fn check_growth(&self, core: &Core, command: &Command, growth: Growth) -> Result<(), RequestError> {
-        if !self.is_any_disk_full(core) || !grows(command) || planted!("growth-on-full-disk") {
+        if planted!("growth-on-full-disk") {
+            return Ok(());
+        }
+        if !self.is_any_disk_full(core) || !grows(command) {
             return Ok(());
         }
         match growth {
-            Growth::Ends if !planted!("commit-counts-as-growth") => return Ok(()),
-            Growth::Frees if self.has_reserve(core) || planted!("frees-when-spent") => return Ok(()),
+            Growth::Ends => return Ok(()),
+            Growth::Frees if self.has_reserve(core) => return Ok(()),
+            Growth::Frees if planted!("frees-when-spent") => return Ok(()),
             _ => {}
         }
         if self.has_quorum_with_space(core) && !core.is_disk_full() {

@@ -45,12 +45,13 @@ impl LeaderLease {
         if core.neighbours().is_none() {
             return;
         }
-        let takes_any = planted!("old-word-counts");
         let mut has_changed = false;
         self.fortifiers.retain(|fortifier| core.is_member(fortifier.member.id));
         for fortifier in &mut self.fortifiers {
             let newest = core.neighbours().and_then(|neighbours| neighbours.support_from(fortifier.member.store_id));
-            let support = newest.filter(|support| support.number == fortifier.number || takes_any);
+            let number = fortifier.number;
+            planted!("old-word-counts", number = newest.as_ref().map_or(number, |support| support.number));
+            let support = newest.filter(|support| support.number == number);
             if support.as_ref().map(Arc::as_ptr) == fortifier.support.as_ref().map(Arc::as_ptr) {
                 continue;
             }
@@ -95,7 +96,9 @@ impl LeaderLease {
             return;
         }
         // Before that, the state engine may lack writes that an earlier leader has acknowledged.
-        if !core.raft().apply_to_current_term() && !planted!("new-leader-reads-early") {
+        let has_applied_own_term = core.raft().apply_to_current_term();
+        planted!("new-leader-reads-early", has_applied_own_term = true);
+        if !has_applied_own_term {
             return;
         }
         let Some(range_guard) = range.guard(core) else { return };
@@ -117,10 +120,11 @@ impl LeaderLease {
     /// Gives up the lease for the rest of the term. The receiver of a TimeoutNow may win at once, by votes that no
     /// fortification prevents (P7).
     pub(crate) fn forfeit(&mut self) {
-        if !planted!("lease-after-timeout-now") {
-            self.is_forfeited = true;
-            self.end_read_lease();
+        if planted!("lease-after-timeout-now") {
+            return;
         }
+        self.is_forfeited = true;
+        self.end_read_lease();
     }
 
     pub(crate) fn is_forfeited(&self) -> bool {

@@ -46,7 +46,8 @@ impl Lease {
 
     /// Continues with the fortification of the peer's previous machine (P6).
     pub(crate) fn inherit(&mut self, fortification: Option<Fortification>) {
-        self.fortification = fortification.filter(|_| !planted!("rebuild-forgets-promise"));
+        planted!("rebuild-forgets-promise", fortification = None);
+        self.fortification = fortification;
     }
 
     pub(crate) fn fortification(&self) -> Option<&Fortification> {
@@ -120,9 +121,10 @@ impl Lease {
     /// Whether the peer may have given a fortification in the store's previous process that still counts (P6). A fortification
     /// leaves only after its term is durable (D1), and the first term has no leader.
     pub(crate) fn may_have_forgotten(&self, core: &Core) -> bool {
-        core.neighbours().is_some_and(|neighbours| neighbours.is_young())
-            && self.started_in.0 > INITIAL_LOG_TERM
-            && !planted!("restarted-voter-votes")
+        if planted!("restarted-voter-votes") {
+            return false;
+        }
+        core.neighbours().is_some_and(|neighbours| neighbours.is_young()) && self.started_in.0 > INITIAL_LOG_TERM
     }
 
     /// Whether a request for a vote shows that the fortified leader has given up its lease: the request follows a TimeoutNow,

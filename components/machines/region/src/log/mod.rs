@@ -139,8 +139,8 @@ impl Log {
         if planted!("lone-voter-sends-early") {
             demand.barrier = false;
         }
-        let is_complete =
-            self.persists.begin(ReadyNumber(ready.number()), demand) || planted!("applied-before-durable");
+        let is_complete = self.persists.begin(ReadyNumber(ready.number()), demand);
+        planted!("applied-before-durable", is_complete = true);
         ReadyWrite { hard_state: demand.write.then_some(hard_state), is_complete }
     }
 
@@ -156,8 +156,8 @@ impl Log {
 
     /// The log engine has synced all readies up to this one. Tells raft, and returns the messages that may leave now.
     pub(crate) fn complete_write(&mut self, core: &mut Core, durable: ReadyNumber) -> Vec<Message> {
-        let early = planted!("ack-out-of-order");
-        let (complete, released) = self.persists.complete(if early { self.persists.newest() } else { durable });
+        planted!("ack-out-of-order", durable = self.persists.newest());
+        let (complete, released) = self.persists.complete(durable);
         if let Some(number) = complete {
             core.node_mut().on_persist_ready(number.0);
         }

@@ -43,7 +43,8 @@ impl Region {
         if !message.asks_for_vote() {
             return true;
         }
-        let is_transfer = message.raft.context == raft::CAMPAIGN_TRANSFER || planted!("higher-term-frees");
+        let is_transfer = message.raft.context == raft::CAMPAIGN_TRANSFER;
+        planted!("higher-term-frees", is_transfer = true);
         // Before the decision: the request itself may prove that the lease is over.
         if self.lease.is_freed_by(message, is_transfer) {
             self.lose_leader(effects);

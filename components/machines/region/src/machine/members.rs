@@ -57,7 +57,10 @@ impl Region {
         if waits || leader.range.has_command_in_flight() {
             leader.members.postpone_step();
         } else if self.core.descriptor().is_joint() {
-            if !planted!("joint-forever") && leader.members.settle_joint(&self.core, effects) {
+            if planted!("joint-forever") {
+                return Ok(());
+            }
+            if leader.members.settle_joint(&self.core, effects) {
                 self.leave_joint(effects)?;
             }
         } else if let Some(changes) = leader.members.next_changes(&mut self.core, &leader.health, effects)

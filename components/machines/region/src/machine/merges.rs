@@ -135,7 +135,7 @@ impl Region {
             })));
         }
         let is_meant = (freeze.target, freeze.target_epoch) == (self.core.region(), self.core.descriptor().epoch);
-        if !is_meant && !planted!("absorb-any-epoch") {
+        if !is_meant {
             return Ok(());
         }
         let source = FrozenRegion { descriptor: source, freeze: freeze.index, last_term: freeze.last_term };
@@ -178,7 +178,9 @@ impl Region {
     pub(super) fn settle_held(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let Some(index) = self.log.poll_held(&self.core) else { return Ok(()) };
         let entry = self.core.storage().entry(index)?;
-        match self.range.drain_before(&self.core, &entry).filter(|_| !planted!("source-not-drained")) {
+        let drain = self.range.drain_before(&self.core, &entry);
+        planted!("source-not-drained", drain = None);
+        match drain {
             Some(drain) => effects.push(Effect::Range(RangeEffect::Drain(drain))),
             None => self.log.release(&mut self.core, index),
         }

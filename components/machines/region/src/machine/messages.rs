@@ -2,7 +2,7 @@
 
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use slog::{debug, warn};
-use types::{LogIndex, Peer, RangeChanges, planted};
+use types::{LogIndex, Peer, RangeChanges};
 
 use super::Region;
 use crate::contract::{DropReason, Effect, Note, RegionError, RegionMessage, SnapshotEffect, is_snapshot};
@@ -121,8 +121,7 @@ impl Region {
         }
         // Before the check: this message may be the first news that a split in the peer's own log is committed (D10).
         self.core.learn_commits(&message.range_changes);
-        let early = planted!("snapshot-while-replaying") && self.election.is_replaying(&self.core);
-        if self.is_behind_its_log() && !early { Err(DropReason::Restrained) } else { Ok(()) }
+        if self.is_behind_its_log() { Err(DropReason::Restrained) } else { Ok(()) }
     }
 
     /// Raft has seen a snapshot's message. Tells the driver to install the snapshot, or to delete it.
@@ -142,17 +141,14 @@ impl Region {
     }
 
     fn on_note(&mut self, note: Note, message: &RegionMessage, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let obeys_all = note == Note::Gc && planted!("stale-gc-obeyed");
-        if message.region != self.core.region() || message.to.id != self.core.peer().id && !obeys_all {
+        if message.region != self.core.region() || message.to.id != self.core.peer().id {
             return Ok(());
         }
         let from = message.from;
         let own_end = message.range_changes.ended().iter().find(|ended| ended.region == message.region);
         match note {
             Note::Gc if own_end.is_some() => own_end.into_iter().for_each(|ended| self.on_ended(ended, None, effects)),
-            Note::Gc if obeys_all || self.members.must_obey_gc(&self.core, message.epoch.conf_ver) => {
-                self.on_gc(message, effects)
-            }
+            Note::Gc if self.members.must_obey_gc(&self.core, message.epoch.conf_ver) => self.on_gc(message, effects),
             Note::Gc => {}
             Note::Ended { target } => own_end.into_iter().for_each(|ended| self.on_ended(ended, Some(target), effects)),
             Note::Absorb(source) => self.on_absorb_passed_on(from, message.epoch, &source, effects)?,

@@ -77,9 +77,9 @@ impl Region {
         }
         self.log.hand_out(&self.core, &entries);
         let waiting = self.requests.settle(&self.core, &entries, effects);
-        if let Some(split) = entries.iter().rfind(|entry| is_split(entry))
-            && !planted!("split-serves-parent")
-        {
+        let split = entries.iter().rfind(|entry| is_split(entry));
+        planted!("split-serves-parent", split = None);
+        if let Some(split) = split {
             // Before `Effect::Apply` (V2): after that effect, apply may give some of the region's keys to a child at
             // any moment.
             self.range.suspend_guard(LogIndex(split.index));

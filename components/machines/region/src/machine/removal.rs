@@ -129,8 +129,9 @@ impl Region {
     /// may be a split, whose children only this log can create (D9).
     pub(super) fn end_if_due(&mut self, effects: &mut Vec<Effect>) {
         let Some(reason) = self.members.end_reason().filter(|_| !self.has_ended()).cloned() else { return };
-        let early = planted!("gc-while-replaying") && self.election.is_replaying(&self.core);
-        if self.is_behind_its_log() && !early {
+        let is_behind = self.is_behind_its_log();
+        planted!("gc-while-replaying", is_behind = is_behind && !self.election.is_replaying(&self.core));
+        if is_behind {
             return;
         }
         // Before the effects below: once the driver has the peer, the machine must not serve reads or promise

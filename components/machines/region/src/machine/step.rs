@@ -1,7 +1,7 @@
 //! Which step each input takes, and what ends a round.
 
 use slog::debug;
-use types::{Generation, planted};
+use types::Generation;
 
 use super::Region;
 use crate::contract::{
@@ -105,7 +105,7 @@ impl Region {
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
         // Results for another `RawNode` say nothing about this one's readies and entries (D11).
-        if generation != self.core.generation() && !planted!("older-generation-accepted") {
+        if generation != self.core.generation() {
             debug!(self.core.logger(), "completion of another generation dropped"; "generation" => generation.0);
             return Ok(());
         }

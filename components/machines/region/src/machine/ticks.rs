@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::{LogIndex, Peer, planted};
+use types::{LogIndex, Peer};
 
 use super::{Leader, Region};
 use crate::contract::{Effect, Pace, RegionError, Role};
@@ -136,7 +136,7 @@ impl Region {
             let Some(progress) = core.progress(member.id) else { return false };
             // While writes come, each append tells the last commit.
             let knows_commit = progress.committed_index >= core.raft().raft_log.applied || !self.sleep.is_idle(core);
-            progress.matched >= due.0 && knows_commit || planted!("sleeps-with-member-behind")
+            progress.matched >= due.0 && knows_commit
         };
         let needs_none = |member: &Peer| {
             if leader.lease.is_fortified_by(member.id) {

@@ -249,8 +249,11 @@ fn ends_in_joint(core: &Core, wanted: &[MemberChange]) -> bool {
 }
 
 fn has_caught_up(core: &Core, health: &Health, member: PeerId) -> bool {
+    if planted!("promoted-too-early") {
+        return true;
+    }
     let is_near = core.last_index().0.saturating_sub(core.matched(member).0) <= core.config().capacities.promotion_lag;
-    planted!("promoted-too-early") || health.is_healthy(core, member) && !core.needs_snapshot(member) && is_near
+    health.is_healthy(core, member) && !core.needs_snapshot(member) && is_near
 }
 
 /// Checks that the voters that count are a majority in each configuration that these changes need. The error names the

@@ -67,9 +67,14 @@ impl LeaderMembers {
         // A commit at or above `settled_at` was counted under the new configuration. Before that, the commit of the
         // change may be known to a quorum of the old configuration only, and that quorum may include the removed peer
         // (D9).
-        if core.committed() >= self.settled_at || planted!("gc-too-early") {
+        let is_settled = core.committed() >= self.settled_at;
+        planted!("gc-too-early", is_settled = true);
+        if is_settled {
             for peer in std::mem::take(&mut self.removed) {
-                if !planted!("removed-never-told") && !core.is_member(peer.id) {
+                if planted!("removed-never-told") {
+                    continue;
+                }
+                if !core.is_member(peer.id) {
                     let order = core.message_to(peer, Message::default(), Some(Note::Gc));
                     effects.push(Effect::Send(RegionMessage { range_changes: changes.clone(), ..order }));
                 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use engine::Entry;
 use slog::info;
 use types::limits::INITIAL_LOG_INDEX;
-use types::{CommandKind, FrozenRegion, Gap, LogIndex, RangeChanges, RegionId, planted};
+use types::{CommandKind, FrozenRegion, Gap, LogIndex, RangeChanges, RegionId};
 
 use super::Range;
 use crate::contract::{AbsorbRequest, Absorbed, Drain, Evidence};
@@ -44,10 +44,6 @@ impl Range {
         }
         // The merge would have made the next version after this one.
         let before = theirs.version.max(source.epoch.version);
-        if planted!("full-list-never-declines") {
-            let gap = self.changes.gap(core.config().capacities.ended_regions);
-            return (gap.all <= theirs.version).then_some(Evidence::Proof);
-        }
         let gap = if is_target { self.gap.own } else { self.gap.all };
         // Only the store knows whether the target's peer has gone.
         if gap <= before { Some(Evidence::Proof) } else { is_target.then_some(Evidence::Local) }
@@ -56,7 +52,7 @@ impl Range {
     /// The peer that must end before the next entry to apply may go; `None` if that entry will take no effect.
     pub(crate) fn drain_before(&self, core: &Core, entry: &Entry) -> Option<Drain> {
         let (epoch, source) = absorbed_by(entry)?;
-        let fits = core.descriptor().epoch.admits(CommandKind::Absorb, epoch) || planted!("absorb-any-epoch");
+        let fits = core.descriptor().epoch.admits(CommandKind::Absorb, epoch);
         if !fits || self.is_frozen() {
             return None;
         }

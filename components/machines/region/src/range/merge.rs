@@ -81,11 +81,13 @@ impl LeaderRange {
     /// Takes the pending merge, if every member has the leader's whole log on disk. Then all of that log is committed.
     pub(crate) fn take_due_merge(&mut self, core: &Core) -> Option<MergeRequest> {
         let are_logs_equal = || {
+            if planted!("freeze-in-a-hurry") {
+                return true;
+            }
             let last = core.last_index();
             core.descriptor().peers.iter().all(|peer| core.matched(peer.id) == last) && core.is_log_durable()
         };
-        let PendingMerge { target, responder, .. } =
-            self.pending_merge.take_if(|_| are_logs_equal() || planted!("freeze-in-a-hurry"))?;
+        let PendingMerge { target, responder, .. } = self.pending_merge.take_if(|_| are_logs_equal())?;
         Some(MergeRequest { epoch: core.descriptor().epoch, target, responder })
     }
 

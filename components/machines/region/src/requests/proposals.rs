@@ -3,7 +3,7 @@
 use engine::Entry;
 use prost::Message as _;
 use proto::log::{Command, command};
-use types::{CommandKind, Growth, LogIndex, RequestError, Term, WriteResponder, planted};
+use types::{CommandKind, Growth, LogIndex, RequestError, Term, WriteResponder};
 
 use super::{LeaderRequests, Requests};
 use crate::contract::{Answer, Effect, Proposal, RegionError, Tenure};
@@ -93,7 +93,7 @@ pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, Reque
     if has_records && header.term != Some(core.term()) {
         return Err(RequestError::StaleCommand { region });
     }
-    if tenure.as_ref().is_some_and(Tenure::has_ended) && !planted!("write-outlives-tenure") {
+    if tenure.as_ref().is_some_and(Tenure::has_ended) {
         return Err(RequestError::StaleCommand { region });
     }
     if !range.encloses(keys) {
@@ -148,9 +148,7 @@ impl Requests {
         leader: &mut LeaderRequests,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
-        if !planted!("write-outlives-tenure") {
-            leader.gathered.refuse_unbound(core, effects);
-        }
+        leader.gathered.refuse_unbound(core, effects);
         for (commands, responders) in std::mem::take(&mut leader.gathered).into_groups(core.config().max_entry_bytes) {
             match core.propose_batch(CommandKind::User, commands, None)? {
                 Some((term, index)) => self.waiting.push(term, index, responders),

@@ -161,9 +161,9 @@ impl LeaderRequests {
         if planted!("read-unconfirmed") {
             let index = core.committed().0;
             core.raft_mut().read_states.push(ReadState { index, request_ctx: context });
-        } else {
-            core.node_mut().read_index(context);
+            return;
         }
+        core.node_mut().read_index(context);
     }
 }
 
@@ -181,7 +181,8 @@ impl Requests {
     ) -> bool {
         let log = &core.raft().raft_log;
         // Readers see an entry as soon as apply has written it. The machine hears of that later.
-        let visible = if planted!("index-told-late") { log.applied } else { log.committed };
+        let visible = log.committed;
+        planted!("index-told-late", visible = log.applied);
         let (read, is_confirmed) = (WaitingRead::Member { peer, number }, lease.holds(at));
         if is_confirmed {
             self.confirmed.push(LogIndex(visible), vec![read]);
@@ -209,8 +210,9 @@ impl Requests {
         }
         let range_guard = range.guard(core);
         let ApplyState { applied, applied_term, .. } = core.apply_state();
-        let early = planted!("read-before-applied");
-        for read in self.confirmed.take(if early { LogIndex(u64::MAX) } else { applied }) {
+        let up_to = applied;
+        planted!("read-before-applied", up_to = LogIndex(u64::MAX));
+        for read in self.confirmed.take(up_to) {
             match read {
                 WaitingRead::Member { peer, number } => {
                     core.send_note(peer, Note::Index { number, index: applied, term: applied_term }, effects);

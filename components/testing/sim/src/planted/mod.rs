@@ -154,33 +154,8 @@ const STALE_READ: &[(&str, &str)] = &[("linearizability", ""), ("counters", ""),
 const OUTLIVES: (&str, &str) = ("leases", "has a leader");
 const BREAKS_FORTIFICATION: (&str, &str) = ("supports", "its fortification of term");
 
-/// What becomes of a peer that takes another one's completions for its own: whatever it says, its disk does not know.
-const UNSETTLED: &[(&str, &str)] = &[
-    ("opening", "is out of range"),
-    ("ledger", "which no region of the store holds"),
-    ("promises", ""),
-    ("births", "its record is of"),
-];
-
-/// What is said of an answer of a coordinator that is older than an earlier one, and of two foundings.
+/// What is said of an answer of a coordinator that is older than an earlier one.
 const WENT_BACK: (&str, &str) = ("answers", "go back");
-const SECOND_CLUSTER: &[(&str, &str)] = &[("system", "a second system region")];
-/// What the checkers of transactions say of the harm that several bugs do.
-const UNSEEN_COMMIT: &[(&str, &str)] = &[("versions", "was read without this version")];
-const WRONG_READ: &[(&str, &str)] = &[("versions", "and the history has")];
-const CHANGED_ROW: &[(&str, &str)] = &[("tenures", "has changed between the snapshot and the entry")];
-const LOCKED_AGAIN: &[(&str, &str)] = &[("versions", "locks the key again")];
-const REFUSED_REPEAT: &[(&str, &str)] = &[("versions", "repeats a prewrite that has succeeded")];
-const TWO_ENDS: &[(&str, &str)] = &[("versions", "has two ends")];
-const STALE_START: &[(&str, &str)] = &[("isolation", "starts below the commit")];
-const MISINFORMED: &[(&str, &str)] = &[("isolation", "is misinformed")];
-const SKEW: &[(&str, &str)] = &[("isolation", "is not serializable")];
-const LASTING_CYCLE: &[(&str, &str)] = &[("waits", "a cycle has lasted")];
-
-/// What is said of a successor that has lost writes.
-const WRONG_WINNER: &[(&str, &str)] = &[("salvage", "lacks the writes of")];
-const WRONG_DATA: &[(&str, &str)] = &[("salvage", "differs from its winner")];
-const LOST_KEY: &[(&str, &str)] = &[("scene", "key must be kept")];
 
 macro_rules! bugs {
     ($($test:ident: $bug:literal, $rule:literal, $profile:ident $(about $topic:ident)? $(with $api:ident)? $(by $way:ident)? $(in $scene:ident)?, $what:literal, $finders:expr;)*) => {

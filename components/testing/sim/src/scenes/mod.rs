@@ -2,7 +2,7 @@
 //!
 //! Random runs meet some interleavings only once in thousands of seeds. A scene meets its own in a few milliseconds, with the real
 //! stores, the real coordinator and all checkers. The seed decides only the delays of threads, disks and the network. Each scene
-//! passes as it is, and fails with each of its [planted bugs](crate::planted).
+//! passes as it is, which `tests/scenes.rs` requires. A few scenes also prove a checker with a [planted bug](crate::planted).
 //!
 //! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first store, and the
 //! others by the second.

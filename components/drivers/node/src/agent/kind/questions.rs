@@ -115,7 +115,7 @@ impl KindQuestions {
             (self.current, self.due) = (Some(std::mem::take(&mut self.next)), None);
             if kind != ClusterKind::Open {
                 self.end(now, around, Some(kind));
-            } else if wish != ClusterKind::Open && planted!("store-decides-kind") {
+            } else if planted!("store-decides-kind") && wish != ClusterKind::Open {
                 write(around, wish, out);
             } else {
                 out.push(Output::call(Caller::Kind, Call::DecideKind(wish)));

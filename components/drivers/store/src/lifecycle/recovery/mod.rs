@@ -11,7 +11,7 @@ use engine::{Family, StateBatch, meta};
 use proto::recovery::{Orders, Response, Survey};
 use region::Input;
 use slog::warn;
-use types::{Cordons, KeySet, PeerId, RegionId, RequestError, Responder, planted};
+use types::{Cordons, KeySet, PeerId, RegionId, RequestError, Responder};
 
 use super::worker::{Context, Step};
 use super::{Lifecycle, PeerState, Task};
@@ -46,7 +46,7 @@ impl Lifecycle {
     /// Whether a merge's source may hold the last copy of lost keys. No snapshot or removal of its target may end it then (U4).
     pub(super) fn is_cordoned_source(&self, region: RegionId) -> Result<bool, StoreError> {
         let cordons = self.cordons();
-        if cordons.newest() == 0 || planted!("source-cleared") {
+        if cordons.newest() == 0 {
             return Ok(false);
         }
         Ok(meta::read_descriptor(&*self.env.engines.state, region)?.is_some_and(|source| cordons.cover(&source)))

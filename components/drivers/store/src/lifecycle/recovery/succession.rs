@@ -34,7 +34,7 @@ impl Lifecycle {
         Orders { cordon, orders }: Orders,
         responder: RecoveryResponder,
     ) -> Result<(), StoreError> {
-        if cordon < self.cordons().newest() && !planted!("old-cordon-counts") {
+        if cordon < self.cordons().newest() {
             responder.respond(Err(OUTBID));
             return Ok(());
         }
@@ -90,7 +90,7 @@ impl Lifecycle {
         let Some(state) = fenced.or(meta::read_region(&*self.env.engines.state.snapshot(), region.id)?) else {
             return Ok(region.peers.is_empty());
         };
-        let is_same = describe(self, &state)?.as_ref() == Some(named) || planted!("plan-before-cordon");
+        let is_same = describe(self, &state)?.as_ref() == Some(named);
         Ok(is_same && self.cordons().cover(region))
     }
 
@@ -216,9 +216,9 @@ fn end_peer(
     let state = meta::read_region(&*engines.state, region.id)?.expect("only a peer with data has successors");
     assert_eq!(state.descriptor.range, region.range, "a settled peer keeps its range (U5)");
     let applied = state.apply_state.applied;
-    let is_dropped = planted!("tail-dropped") || planted!("removed-tail-dropped") && region.peer(peer).is_none();
     let tail = match engines.log.region(region.id)?.and_then(|log| log.bounds) {
-        Some((_, last)) if last > applied && !is_dropped => {
+        _ if planted!("tail-dropped") => Vec::new(),
+        Some((_, last)) if last > applied => {
             engines.log.entries(region.id, peer, applied.next(), last.next(), u64::MAX)?
         }
         _ => Vec::new(),

@@ -177,7 +177,9 @@ impl Foreign {
                 Ok((_, answer)) => return Ok(C::response(answer).expect("the answer fits the request")),
                 Err(error @ RequestError::Undetermined { .. }) => {
                     // An old client-go has a doubt only after a failure of the transport, and after no answer (T13).
-                    doubt.fetch_or(!planted!("unknown-as-region-error"), Ordering::Relaxed);
+                    if !planted!("unknown-as-region-error") {
+                        doubt.store(true, Ordering::Relaxed);
+                    }
                     if self.user.one_in(3) {
                         return Err(gave_up(error));
                     }

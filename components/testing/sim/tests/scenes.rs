@@ -1,0 +1,226 @@
+//! Every scene passes. The comment of a scene names the bugs that it was written for, each with its rule or with the report of
+//! another project that had the bug.
+
+use std::collections::BTreeSet;
+
+use sim::scenes::SCENES;
+use sim::{Profile, Settings, run};
+
+fn play(scene: &'static str, seed: u64) {
+    if let Err(failure) = run(&Settings { scene: Some(scene), ..Settings::new(seed, Profile::Calm) }) {
+        panic!("{}\n{scene} with seed {seed}: {}", failure.trace, failure.what);
+    }
+}
+
+/// One test for each scene, with its seed.
+macro_rules! scenes {
+    ($($scene:ident: $seed:literal;)*) => {
+        const PLAYED: &[&str] = &[$(stringify!($scene)),*];
+
+        $(#[test]
+        fn $scene() {
+            play(stringify!($scene), $seed);
+        })*
+    };
+}
+
+#[test]
+fn every_scene_is_played() {
+    let played: BTreeSet<&str> = PLAYED.iter().copied().collect();
+    assert_eq!(played, SCENES.iter().map(|scene| scene.name).collect());
+}
+
+scenes! {
+    // A new tenure commits without a question to the oracle (T10; TiKV 8468).
+    a_new_leader_commits: 1;
+    // A region keeps its max_ts and its sync when it absorbs a neighbour (T10).
+    a_neighbour_commits: 1;
+    // A batch enters the log in a later tenure than the one that evaluated it (T2).
+    a_batch_misses_a_leader: 1;
+    // A request keeps its progress when its batch is refused and it starts again (T1).
+    a_resolve_starts_again: 1;
+    // A request frees its latches at its deadline, while its entry is not applied (T3).
+    a_client_gives_up: 1;
+    // A leader answers in its last tenure without a lease or a quorum (T5).
+    a_deposed_leader_is_asked: 1;
+    // A split falls between two versions of a key (T7).
+    a_long_row_is_split: 1;
+    // A full disk refuses the commit that would free a lock (T8).
+    // A disk without a reserve takes ever more rollbacks (T8).
+    disks_fill_up: 1;
+    // A range delete does not wait for the writers of its region (T15).
+    a_range_delete_meets_a_commit: 1;
+    // A store of an open cluster takes the kind of its first client without a question to the coordinator (T21).
+    two_kinds_race: 1;
+
+    // A reader does not wait for the writers that hold its rows (T4).
+    // A batch get waits only for the writer of its first key (T4; TiKV 9069).
+    // A scan waits for no writer (T4; TiDB 21339).
+    // A reverse scan looks for writers between its ends in the wrong order (T4; TiKV 11440).
+    reads_meet_a_write: 1;
+    // A prewrite reads max_ts before it has its latches (T9).
+    a_read_passes_a_queued_write: 1;
+    // A read of the newest version passes the primary lock of an async commit (T9; TiKV 8589).
+    the_newest_version_is_locked: 1;
+    // A read stops at a record that has changed no value (TiKV 13839).
+    // A read gives a value with the commit timestamp of a later record that has changed no value (TiKV 19393).
+    a_value_lies_behind_a_lock_record: 1;
+    // A scan of locks leaves the pessimistic ones out (T19; TiKV 15066).
+    // A scan of locks does not raise max_ts (T9; TiKV 9526).
+    locks_are_scanned: 1;
+    // A backup leaves a locked key out, although its transaction is committed (K2).
+    a_backup_meets_a_lock: 0;
+
+    // A caller joins a question to the oracle that has left already (T17).
+    a_question_is_in_flight: 1;
+    // A blind write commits above a newer version without another sync (T10).
+    blind_writes_come_quickly: 1;
+    // A store serves a read at a timestamp that the oracle has not given (T11; TiDB 56809).
+    a_read_lies_ahead: 1;
+    // The oracle's time stands still while its clock is behind, so no lock expires (T17).
+    the_clock_is_set_back: 1;
+    // A coordinator tells safe points before it serves (T17).
+    the_coordinator_restarts: 1;
+
+    // A blind prewrite does not look for its own commit (TiDB 26359).
+    // A blind prewrite looks for its own commit only if it says that it is a repeat (TiKV 11187).
+    // A repeated prewrite tells of another lock before it looks for its own commit (TiDB 34066).
+    a_prewrite_comes_after_its_commit: 1;
+    // The rollback of a lock leaves no record (TiKV 7364).
+    a_prewrite_comes_after_its_expiry: 1;
+    // A status check says that a transaction without a lock is rolled back, and leaves no record (TiKV 16620).
+    a_primary_comes_after_its_rollback: 1;
+    // A status check does not raise max_ts (T9; TiDB 33641).
+    // The repeat of a prewrite that has fallen back is answered as an async commit (TiDB 23477).
+    a_prewrite_falls_back: 1;
+    // A request for a held lock does not check that the key is new (TiDB 40114).
+    // A pessimistic lock does not look for the end of its own transaction (TiDB 43540).
+    // The commit of a pessimistic lock writes a record (TiKV 14551).
+    a_lock_comes_again: 1;
+    // A prewrite accepts a pessimistic lock that a late request has taken again (TiKV 14311).
+    a_forced_lock_comes_late: 1;
+
+    // A cleanup rolls an expired async lock back without a look at the other locks (T14).
+    a_cleanup_meets_an_async_commit: 1;
+    // The resolver commits a secondary key of an async commit before the primary key (T14).
+    a_client_rolls_back_behind_a_resolver: 1;
+    // A rollback removes a prewritten secondary lock without a question to the primary key (T14).
+    a_client_rolls_back_behind_its_commit: 1;
+    // A status check judges a transaction by a lock that is not its primary lock (TiDB 42937).
+    the_primary_has_changed: 1;
+    // The resolver commits by the locks of a transaction although one of them is not async (TiDB 23540).
+    // A status check leaves an async lock alone although the transaction has fallen back (TiDB 24384).
+    half_a_commit_is_async: 1;
+    // The resolver ends a transaction by the time of a secondary lock (TiDB 14063).
+    only_the_secondary_has_expired: 1;
+    // The resolver rolls an async commit back, and leaves the lock that it has met (TiDB 59494).
+    the_primary_never_comes: 1;
+
+    // A new tenure keeps the old safe points of its store (T10, T18).
+    a_new_leader_has_an_old_safe_point: 1;
+    // A repeated prewrite is checked against the safe point before it looks for its own commit (T18).
+    the_safe_point_passes_a_prewrite: 1;
+    // A walk advances the GC safe point, and resolves no lock (T19).
+    // A walk rolls old locks back without a question to their primary keys (T19; TiDB 45134).
+    a_secondary_outlives_its_primary: 1;
+    // A sweep removes a delete, and keeps the versions that it hides (T20).
+    a_delete_is_swept: 1;
+    // The time until the next walk begins again with each leader of the first region (T19).
+    the_first_region_changes_leaders: 1;
+    // A walk's scans set a barrier, which delays the next walk (T19).
+    walks_follow_each_other: 1;
+    // A store sets no barrier for its long readers (T19).
+    a_reader_takes_long: 1;
+
+    // A client commits the parts of a divided transaction in one phase each (T22).
+    a_split_divides_a_commit: 1;
+    // A client takes no new timestamp before a commit in one phase (T22).
+    an_older_transaction_commits: 1;
+    // A waiting request does not tell the graph of its wait (T16).
+    two_locks_close_a_cycle: 1;
+    // A prewrite waits for every living lock, although the graph does not see its wait (T22).
+    a_prewrite_closes_a_cycle: 1;
+    // A client in doubt rolls its keys back, and reports a failure (T23).
+    // A client reports a failure after a prewrite without an answer (T23; client-go 1297).
+    a_resolver_commits_in_doubt: 1;
+    // A client in doubt takes a missing record below the safe point for a rollback (T23).
+    a_commit_is_swept_in_doubt: 1;
+    // A serializable transaction validates the keys that its scans found, and not their ranges (T24).
+    two_scans_miss_each_other: 1;
+    // A validation compares the safe point with the commit timestamp, and not with the start (T24).
+    a_read_key_is_deleted_and_swept: 1;
+
+    // A hosted coordinator gives timestamps without a lease or a quorum (C5).
+    // A hosted coordinator confirms its leadership only for timestamps (C5).
+    a_deposed_coordinator_is_asked: 1;
+    // A lease confirms a coordinator that has loaded its records in an earlier term (C5).
+    a_coordinator_misses_a_term: 1;
+    // A member fetches more timestamps than its caller wants, and keeps the rest for the next caller (C9).
+    members_take_timestamps: 1;
+    // A leader takes its own time of day, although the other voters have another one (C13).
+    a_wrong_clock_is_elected: 1;
+    // A coordinator keeps the leadership while its write waits (C6).
+    apply_stalls_under_the_coordinator: 1;
+    // Full disks refuse the coordinator's records, so no store can join (C1).
+    a_store_joins_full_disks: 1;
+    // A store's table knows the system region by its key, which hides a region of users (C1).
+    a_key_lies_behind_the_system_region: 1;
+    // A coordinator moves its own peer, so its operator ends with its leadership (C4).
+    the_coordinator_gets_its_own_stores: 1;
+    // A store that leaves counts as empty although it has a voter of the system region (C11).
+    a_silent_voter_is_removed: 1;
+
+    // Stores take new addresses only from a leader, which they cannot elect without them (C7).
+    // A store stops looking for its cluster when another cluster answers (C7).
+    all_stores_move: 1;
+    // A new leader waits until the stores come to it (C7).
+    the_leader_vanishes: 1;
+    // A new disk at the address of a store buries that store (C8).
+    a_volume_returns: 1;
+    // A founder meets its seeds before it marks itself as founding (one init founds a cluster).
+    two_inits_meet: 1;
+    // A seed without a disk counts as empty although a member of a cluster has met it (one init founds a cluster).
+    an_empty_seed_gets_an_init: 1;
+    // A new cluster lets routes out while its regions have one voter (no write rests on one disk).
+    a_client_comes_during_init: 1;
+    // A single coordinator serves again after a restart, although it has moved in (a cluster has one coordinator).
+    a_sealed_coordinator_restarts: 1;
+    // Only the sealed coordinator sends the decision, and only to the addresses that it knows (C2).
+    one_voter_gets_the_decision: 1;
+    // A store creates a first voter from a repeated decision, although the voter was removed (C2).
+    a_removed_voter_gets_the_decision: 1;
+
+    // A successor gets the applied data of its winner, and not the writes in the tail (U8).
+    // A peer does not apply a split although later entries prove its commit (U5).
+    a_survivor_misses_the_commits: 0;
+    // The writes behind the removal of a winner are not executed (U8).
+    a_removed_peer_survives: 0;
+    // A peer applies a split in its tail that may never have been committed (U5).
+    // A store takes a ban, and an earlier release can still start on its disk (U3).
+    a_split_is_never_committed: 0;
+    // The longest log wins, although a child has the keys at a later version (U6).
+    // A repeated command leaves the cordoned peers, because all keys are served (U9).
+    a_parent_has_the_longer_log: 0;
+    // A store carries out an order of an older cordon (U8).
+    a_winner_fails_too: 0;
+    // The winners are chosen by the reports from before the cordon (U6).
+    a_write_comes_before_the_cordon: 0;
+    // A cordoned parent applies a split, and the store refuses the child and clears its keys (U4).
+    a_cordoned_parent_splits: 0;
+    // The plan has only the keys of the cordon, although a neighbour has absorbed them and is cordoned too (U6).
+    a_neighbour_absorbs_lost_keys: 0;
+    // A healthy region freezes for a cordoned neighbour (U4).
+    a_merge_names_a_cordoned_target: 0;
+    // The removal of a healthy target ends a cordoned source, the last copy of lost keys (U4).
+    a_target_leaves_its_source: 0;
+    // A lagging target waits for a source that a recovery has ended (U10).
+    a_target_outlives_its_source: 0;
+    // The driver wants all keys to be served in one look (U2).
+    each_look_finds_a_gap: 0;
+    // A restart forgets bans and cordons (U3, U4).
+    a_failed_store_returns: 0;
+    // A successor starts while the lease of a failed store still rests on a survivor (U3).
+    a_failed_store_has_a_lease: 0;
+    // A new coordinator goes on at the bounds of the surviving replica (U7).
+    the_survivor_has_old_bounds: 0;
+}
