@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use net::{CertificateFiles, Security};
-use overview::Ailment;
+use overview::RegionCondition;
 
 use super::backup::BulkCommand;
 use super::data::DataCommand;
@@ -298,8 +298,8 @@ pub struct RegionArgs {
     #[arg(long, value_name = "KEY", conflicts_with = "region")]
     pub from: Option<String>,
     /// List only the regions that are unhealthy for this reason.
-    #[arg(long, value_name = "REASON", value_parser = ailment(), conflicts_with = "region")]
-    pub only: Option<Ailment>,
+    #[arg(long, value_name = "REASON", value_parser = condition(), conflicts_with = "region")]
+    pub only: Option<RegionCondition>,
     /// The maximum number of regions.
     #[arg(long, value_name = "N", default_value_t = LIST_LIMIT, value_parser = one_or_more, conflicts_with = "region")]
     pub limit: usize,
@@ -331,9 +331,11 @@ pub enum RegionBy {
     },
 }
 
-fn ailment() -> impl TypedValueParser<Value = Ailment> {
-    let named = |name: String| Ailment::ALL.into_iter().find(|ailment| ailment.name() == name).ok_or("no such reason");
-    PossibleValuesParser::new(Ailment::ALL.map(Ailment::name)).try_map(named)
+fn condition() -> impl TypedValueParser<Value = RegionCondition> {
+    let named = |name: String| {
+        RegionCondition::ALL.into_iter().find(|condition| condition.name() == name).ok_or("no such reason")
+    };
+    PossibleValuesParser::new(RegionCondition::ALL.map(RegionCondition::name)).try_map(named)
 }
 
 fn one_or_more(text: &str) -> Result<usize, &'static str> {

@@ -1,7 +1,7 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
 use client::admin::Watch;
-use overview::{Ailment, Overview, Problem};
+use overview::{Overview, Problem, RegionCondition};
 use serde_json::json;
 
 use super::error::CtlError;
@@ -23,13 +23,13 @@ pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
 /// A line for each problem, then a line for each count of unhealthy regions, then the notices.
 pub fn told(overview: &Overview) -> String {
     let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
-    let count = |ailment: Ailment| {
-        let (count, all, name) = (overview.unhealthy_regions.of(ailment), overview.region_count, ailment.name());
+    let count = |condition: RegionCondition| {
+        let (count, all, name) = (overview.unhealthy_regions.of(condition), overview.region_count, condition.name());
         (count > 0)
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };
     let mut lines: Vec<String> =
-        overview.problems.iter().map(line).chain(Ailment::ALL.into_iter().filter_map(count)).collect();
+        overview.problems.iter().map(line).chain(RegionCondition::ALL.into_iter().filter_map(count)).collect();
     if lines.is_empty() {
         lines.push("the cluster is healthy".to_owned());
     }

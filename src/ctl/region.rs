@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::admin::{AskError, Watch, annotate, mark_regions};
-use overview::Ailment;
+use overview::RegionCondition;
 use serde_json::{Value, json};
 use types::{RegionId, StoreId};
 
@@ -39,8 +39,8 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         }
         (None, None) => {
             let from = output.keys.parse(args.from.as_deref().unwrap_or_default())?;
-            if let Some(ailment) = args.only {
-                return unhealthy(cluster, output, from, ailment, args.limit).await;
+            if let Some(condition) = args.only {
+                return unhealthy(cluster, output, from, condition, args.limit).await;
             }
             // One more than is shown tells whether there are more.
             let mut regions = cluster.regions_json(&output.borders.stored(from), args.limit.saturating_add(1)).await?;
@@ -55,11 +55,11 @@ async fn unhealthy(
     cluster: &Cluster,
     output: Output,
     from: Bytes,
-    ailment: Ailment,
+    condition: RegionCondition,
     limit: usize,
 ) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let ids: BTreeSet<u64> = overview.regions_from(&from, Some(ailment)).map(|region| region.id).collect();
+    let ids: BTreeSet<u64> = overview.regions_from(&from, Some(condition)).map(|region| region.id).collect();
     let mut regions = cluster.regions_json(&output.borders.stored(from), usize::MAX).await?;
     regions.retain(|region| region["id"].as_u64().is_some_and(|id| ids.contains(&id)));
     if regions.is_empty() {
@@ -216,13 +216,13 @@ fn health(region: &Region) -> String {
     } else if region.leader_store().is_none() {
         wrong.push("no leader is known".to_owned());
     }
-    for (ailment, words) in [
-        (Ailment::Frozen, "frozen"),
-        (Ailment::Stalled, "takes no write"),
-        (Ailment::LacksReplica, "lacks a replica"),
-        (Ailment::NotIsolated, "not isolated"),
+    for (condition, words) in [
+        (RegionCondition::Frozen, "frozen"),
+        (RegionCondition::Stalled, "takes no write"),
+        (RegionCondition::LacksReplica, "lacks a replica"),
+        (RegionCondition::NotIsolated, "not isolated"),
     ] {
-        wrong.extend(region.ailments.contains(&ailment).then(|| words.to_owned()));
+        wrong.extend(region.conditions.contains(&condition).then(|| words.to_owned()));
     }
     let is_down = |store: u64| region.down_peers.iter().any(|down| down.peer.store_id == store);
     for store in region.missing_stores.iter().filter(|store| !is_down(**store)) {
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_dead_store_neither_leads_nor_catches_up() {
-        let short = Region { ailments: vec![Ailment::LacksReplica], missing_stores: vec![1], ..region() };
+        let short = Region { conditions: vec![RegionCondition::LacksReplica], missing_stores: vec![1], ..region() };
         let short = Region { pending_peers: short.peers[..1].to_vec(), ..short };
         assert_eq!(
             (leader(&short).as_str(), health(&short).as_str()),

@@ -135,19 +135,19 @@ fn fewer_copies_are_asked_for_on_a_terminal(cluster: &Cluster) {
     assert_eq!(answer(&["operator", "add", "remove-peer", "1", "1"], "n\n"), Some(4));
 }
 
-/// Waits until `ctl health`, the list, both pages and the metrics count so many regions with an ailment.
-async fn all_count(cluster: &Cluster, ailment: &str, count: u64) {
-    until(&format!("all count {count} regions as {ailment}"), async || {
+/// Waits until `ctl health`, the list, both pages and the metrics count so many regions in a condition.
+async fn all_count(cluster: &Cluster, condition: &str, count: u64) {
+    until(&format!("all count {count} regions as {condition}"), async || {
         let (_, metrics) =
             http::get(&cluster.coordinator.status_address, "/metrics").await.map_err(|error| error.to_string())?;
-        let gauge = format!("raftyard_health_unwell_regions{{ailment=\"{ailment}\"}} ");
-        let page = http::json(&cluster.stores[0].status_address, &format!("/overview?only={ailment}")).await?;
+        let gauge = format!("raftyard_health_unwell_regions{{ailment=\"{condition}\"}} ");
+        let page = http::json(&cluster.stores[0].status_address, &format!("/overview?only={condition}")).await?;
         let counts = [
             metrics.lines().find_map(|line| line.strip_prefix(&gauge)?.parse().ok()),
-            page["unwell_regions"][ailment].as_u64(),
+            page["unwell_regions"][condition].as_u64(),
             page["regions"].as_array().map(|regions| regions.len() as u64),
-            ctl_json(cluster, &["health"])["unwell_regions"][ailment].as_u64(),
-            ctl_json(cluster, &["region", "--only", ailment])["count"].as_u64(),
+            ctl_json(cluster, &["health"])["unwell_regions"][condition].as_u64(),
+            ctl_json(cluster, &["region", "--only", condition])["count"].as_u64(),
         ];
         if counts == [Some(count); 5] { Ok(()) } else { Err(format!("{counts:?}")) }
     })

@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::range::HexKey;
 use types::{RegionId, StoreId, hex};
 
-use crate::ailment::Ailment;
 use crate::collection::Collection;
+use crate::condition::RegionCondition;
 
 /// Stores.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -243,7 +243,8 @@ pub struct Region {
     /// Whether it can have a leader, as far as the stores were asked.
     pub has_quorum: Option<bool>,
     /// What is wrong with it, as far as the stores were asked.
-    pub ailments: Vec<Ailment>,
+    #[serde(rename = "ailments")]
+    pub conditions: Vec<RegionCondition>,
     /// The stores of the members that the region has to do without.
     pub missing_stores: Vec<u64>,
 }

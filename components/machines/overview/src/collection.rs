@@ -21,9 +21,11 @@ pub struct Collection {
     /// Whether the store advances the safe points while it leads the first region.
     pub walks: bool,
     /// Why old versions stay, if the store sees a reason.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub last_error: Option<String>,
     /// Which sweeps fail again and again, and why.
-    pub sweep_trouble: Option<String>,
+    #[serde(rename = "sweep_trouble")]
+    pub last_sweep_error: Option<String>,
     pub stale_locks: StaleLocks,
 }
 

@@ -1,6 +1,6 @@
 //! The health of a running cluster, as a pure function of the answers of the coordinator and the stores.
 //!
-//! A [`Poll`] holds one answer of each process. [`Doubts`] compares successive polls, because some findings are normal for a moment
+//! A [`Poll`] holds one answer of each process. [`PendingFindings`] compares successive polls, because some findings are normal for a moment
 //! and wrong when they last. An [`Overview`] has the verdict. `raftyard ctl`, the status page and the coordinator's metrics all show
 //! that overview, and the simulator checks it. `client::admin` collects the answers over HTTP.
 //!
@@ -9,16 +9,15 @@
 //!   replicas, a new client is served, and repairs can proceed. A question without an answer is a problem too.
 //! - The crate uses no network, clock or thread.
 //!
-//! Reading order: [`ailment`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`], [`poll`], `owners`,
-//! [`doubts`], `isolation`, `census`, [`problem`], [`overview`].
+//! Reading order: [`condition`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`], [`poll`], `owners`,
+//! [`findings`], `isolation`, `summary`, [`problem`], [`overview`].
 //! [`heat`] and [`selection`] are for the status page.
 
-pub mod ailment;
 pub mod answers;
 pub mod balance;
-mod census;
 pub mod collection;
-pub mod doubts;
+pub mod condition;
+pub mod findings;
 pub mod heat;
 pub mod hosting;
 mod isolation;
@@ -28,10 +27,11 @@ pub mod poll;
 pub mod problem;
 pub mod quorum;
 pub mod selection;
+mod summary;
 pub mod trial;
 
-pub use ailment::{Ailment, Counts};
-pub use doubts::Doubts;
+pub use condition::{Counts, RegionCondition};
+pub use findings::PendingFindings;
 pub use overview::{Overview, RegionRow, StoreRow};
 pub use poll::Poll;
 pub use problem::Problem;

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::ailment::{Ailment, Counts};
 use crate::answers::{Draining, HexBytes, Label, Operator, Region, Store};
 use crate::balance::SchedulerNow;
-use crate::census::{Census, is_missing};
 use crate::collection::SafePointsRow;
+use crate::condition::{Counts, RegionCondition};
 use crate::poll::Poll;
 use crate::problem::{Outage, Problem, find, notices};
+use crate::summary::{RegionSummary, is_missing};
 
 /// Most operators that are shown.
 const MAX_OPERATORS: usize = 100;
@@ -85,7 +85,8 @@ pub struct RegionRow {
     pub start_key: HexBytes,
     pub end_key: HexBytes,
     pub has_quorum: bool,
-    pub ailments: Vec<Ailment>,
+    #[serde(rename = "ailments")]
+    pub conditions: Vec<RegionCondition>,
     /// The store that leads it.
     pub leader: Option<u64>,
     pub members: Vec<Member>,
@@ -128,8 +129,8 @@ pub struct OperatorRow {
 impl Overview {
     /// Makes an overview of the answers that came at a time of day.
     pub fn new(poll: &Poll, unix_ms: u64) -> Self {
-        let census = Census::take(poll);
-        let regions: Vec<RegionRow> = poll.regions.iter().map(|region| region_row(poll, &census, region)).collect();
+        let summary = RegionSummary::of(poll);
+        let regions: Vec<RegionRow> = poll.regions.iter().map(|region| region_row(poll, &summary, region)).collect();
         let mut flows: BTreeMap<u64, (u64, u64, u64)> = BTreeMap::new();
         for region in &regions {
             let (written, read, requests) = flows.entry(region.leader.unwrap_or(0)).or_default();
@@ -142,7 +143,7 @@ impl Overview {
                 flows.get(&store.store.id).copied().unwrap_or_default();
             StoreRow { written_bytes, read_bytes, requests_per_second, ..store_row(poll, store) }
         };
-        let (problems, region_count) = (find(poll, &census, unix_ms), poll.region_count.max(regions.len()));
+        let (problems, region_count) = (find(poll, &summary, unix_ms), poll.region_count.max(regions.len()));
         Self {
             unix_ms,
             placement_driver: poll.pd_error.is_none(),
@@ -150,13 +151,13 @@ impl Overview {
             coordinator_voters: poll.hosting.voters.clone(),
             kind: poll.kind.to_string(),
             safe_points: poll.safe_points(),
-            outage: Outage::find(&problems, census.counts(), region_count),
+            outage: Outage::find(&problems, summary.counts(), region_count),
             problems,
             notices: notices(poll),
             stores: poll.stores.iter().map(store).collect(),
             region_count,
             regions_checked: regions.len(),
-            unhealthy_regions: census.counts(),
+            unhealthy_regions: summary.counts(),
             regions,
             operators: poll.operators.iter().take(MAX_OPERATORS).map(operator_row).collect(),
             operator_count: poll.operators.len(),
@@ -164,10 +165,10 @@ impl Overview {
         }
     }
 
-    /// The regions by key, from the one that holds a key on; with an ailment, only those that have it.
-    pub fn regions_from(&self, key: &[u8], only: Option<Ailment>) -> impl Iterator<Item = &RegionRow> {
+    /// The regions by key, from the one that holds a key on; with a condition, only those that have it.
+    pub fn regions_from(&self, key: &[u8], only: Option<RegionCondition>) -> impl Iterator<Item = &RegionRow> {
         let first = self.regions.partition_point(|region| !region.end_key.0.is_empty() && region.end_key.0[..] <= *key);
-        self.regions[first..].iter().filter(move |region| only.is_none_or(|only| region.ailments.contains(&only)))
+        self.regions[first..].iter().filter(move |region| only.is_none_or(|only| region.conditions.contains(&only)))
     }
 
     /// The busiest regions, by bytes written and read since their last reports.
@@ -211,8 +212,8 @@ fn store_row(poll: &Poll, store: &Store) -> StoreRow {
     }
 }
 
-fn region_row(poll: &Poll, census: &Census, region: &Region) -> RegionRow {
-    let (probes, has_quorum) = (&poll.probes, !census.lost.contains_key(&region.id));
+fn region_row(poll: &Poll, summary: &RegionSummary, region: &Region) -> RegionRow {
+    let (probes, has_quorum) = (&poll.probes, !summary.lost.contains_key(&region.id));
     // The last report of a silent store would stay for ever.
     let is_current = has_quorum && !region.leader_store().is_some_and(|store| probes.silent.contains(&store));
     let member = |peer: &crate::answers::Peer| {
@@ -235,7 +236,7 @@ fn region_row(poll: &Poll, census: &Census, region: &Region) -> RegionRow {
         start_key: region.start_key.clone(),
         end_key: region.end_key.clone(),
         has_quorum,
-        ailments: census.ailments(region.id),
+        conditions: summary.conditions(region.id),
         leader: probes.leader(region).filter(|_| has_quorum).map(|store| store.0),
         members,
         approximate_size: region.approximate_size,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{KeyRange, StoreId};
 
 use crate::answers::Region;
-use crate::poll::{Doubt, HANGS_MS, Poll};
+use crate::poll::{HANGS_MS, PendingFinding, Poll};
 
 /// A store, and a region that it leads.
 pub(crate) type Claim = (StoreId, u64);
@@ -40,7 +40,7 @@ pub(crate) fn overlapping(poll: &Poll) -> BTreeSet<Claim> {
     let mut led: Vec<(Claim, KeyRange, u64)> =
         poll.led.iter().map(|(store, region)| ((*store, region.id), range(region), region.epoch.version)).collect();
     led.sort_by(|(_, one, _), (_, other, _)| one.start.cmp(&other.start));
-    let has_lasted = |(store, region): Claim| poll.lasting.contains(&Doubt::Claim(store, region));
+    let has_lasted = |(store, region): Claim| poll.lasting.contains(&PendingFinding::Claim(store, region));
     let known: BTreeMap<u64, &Region> = poll.regions.iter().map(|region| (region.id, region)).collect();
     // A store with a voter of the newer region has only not applied the split or the merge yet.
     let lags = |(store, region): Claim, version: u64, (_, other): Claim| {

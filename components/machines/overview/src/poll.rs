@@ -48,14 +48,14 @@ pub struct Poll {
     pub trial: Trial,
     /// The regions that each store leads, by its own list. Only a poll that [needs them](Self::needs_led) has them.
     pub led: Vec<(StoreId, Region)>,
-    /// The doubts that have lasted: see [`Doubts`](crate::Doubts).
-    pub lasting: BTreeSet<Doubt>,
+    /// The findings that have lasted: see [`PendingFindings`](crate::PendingFindings).
+    pub lasting: BTreeSet<PendingFinding>,
 }
 
 impl Poll {
     /// Whether two stores may lead the same keys. Only [`led`](Self::led) can show that.
     pub fn needs_led(&self) -> bool {
-        self.lasting.iter().any(|doubt| matches!(doubt, Doubt::Claim(..)))
+        self.lasting.iter().any(|finding| matches!(finding, PendingFinding::Claim(..)))
     }
 
     /// The stores of the coordinator's records that a server's roster lacks, or has at another address. A silent store may have
@@ -117,9 +117,9 @@ impl Poll {
     }
 }
 
-/// Something that is not proven to be healthy.
+/// Something that is not proven to be healthy. It becomes a problem when it lasts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Doubt {
+pub enum PendingFinding {
     /// No store serves the hosted coordinator.
     Coordinator,
     /// No store shows a leader of this region that serves.
@@ -127,7 +127,7 @@ pub enum Doubt {
     /// The coordinator knows no region for the keys from this one on.
     Gap(Bytes),
     /// A region's voter on a store is not up to date.
-    Pending(u64, StoreId),
+    PendingPeer(u64, StoreId),
     /// Two stores answer and do not hear each other. The smaller id comes first.
     Cut(StoreId, StoreId),
     /// A round of this store does not end.
@@ -136,7 +136,7 @@ pub enum Doubt {
     Drain(StoreId),
     /// The operator of this region stands still.
     Operator(u64),
-    /// An evicted store leads so many regions. With another number it is another doubt: the eviction goes on.
+    /// An evicted store leads so many regions. With another number it is another finding: the eviction goes on.
     Eviction(StoreId, u64),
     /// A store leads a region, and the coordinator's regions do not explain that.
     Claim(StoreId, u64),
@@ -148,8 +148,8 @@ pub enum Doubt {
     Roster(StoreId, StoreId),
 }
 
-impl Doubt {
-    /// The doubt about the link between two stores.
+impl PendingFinding {
+    /// The finding about the link between two stores.
     pub(crate) fn cut(one: StoreId, other: StoreId) -> Self {
         Self::Cut(one.min(other), one.max(other))
     }

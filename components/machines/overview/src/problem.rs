@@ -22,8 +22,8 @@ use types::StoreId;
 
 pub use outage::Outage;
 
-use crate::census::Census;
 use crate::poll::Poll;
+use crate::summary::RegionSummary;
 
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
@@ -183,15 +183,15 @@ impl Problem {
 }
 
 /// Everything that is wrong at a time of day, the most severe first.
-pub(crate) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
-    let mut problems = regions::find(poll, census);
+pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
+    let mut problems = regions::find(poll, summary);
     problems.extend(stores::find(poll, unix_ms));
     problems.extend(repairs::find(poll));
     problems.extend(balance::find(poll));
-    problems.extend(collection::find(poll, census, unix_ms));
+    problems.extend(collection::find(poll, summary, unix_ms));
     problems.extend(coordinator::find(poll));
     problems.extend(clients::find(poll));
-    problems.extend(isolation::find(poll, census));
+    problems.extend(isolation::find(poll, summary));
     problems.extend(timestamps::find(poll));
     for (what, cause) in &poll.unanswered {
         problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));

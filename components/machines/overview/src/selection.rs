@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::ailment::Ailment;
+use crate::condition::RegionCondition;
 use crate::heat::Measure;
 use crate::overview::{Overview, RegionRow};
 
@@ -13,9 +13,9 @@ pub struct Selection {
     pub from: Vec<u8>,
     /// It has a key before this one; empty for no end.
     pub to: Vec<u8>,
-    /// It has this ailment.
-    pub only: Option<Ailment>,
-    /// It has some ailment.
+    /// It has this condition.
+    pub only: Option<RegionCondition>,
+    /// It has some condition.
     pub is_unhealthy: bool,
     /// It has a member on this store.
     pub store: Option<u64>,
@@ -29,7 +29,7 @@ impl Selection {
         let mut regions: Vec<&RegionRow> = overview
             .regions_from(&self.from, self.only)
             .take_while(|region| self.to.is_empty() || region.start_key.0 < self.to)
-            .filter(|region| !self.is_unhealthy || !region.ailments.is_empty())
+            .filter(|region| !self.is_unhealthy || !region.conditions.is_empty())
             .filter(|region| self.store.is_none_or(|store| region.members.iter().any(|member| member.store == store)))
             .collect();
         if let Some(measure) = self.sort {

@@ -15,7 +15,7 @@ fn a_store_whose_log_engine_fails_while_it_meets_another() {
     passes(Settings::new(36, Profile::Everything));
 }
 
-/// Keys that were not served passed from a region to a gap, and health took them for a new doubt; `overview/src/problem/tests.rs`.
+/// Keys that were not served passed from a region to a gap, and health took them for a new finding; `overview/src/problem/tests.rs`.
 #[test]
 fn a_coordinator_that_learns_of_splits_while_health_looks() {
     passes(Settings { regions: 6, steps: 60_000, ..Settings::new(39, Profile::Everything) });

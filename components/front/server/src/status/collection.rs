@@ -72,8 +72,8 @@ impl CollectionStatus {
             serving_seconds: seen.since.map_or(0, |since| self.store.now().since(since).as_secs()),
             life_time_seconds: config.life_time.as_secs(),
             walks: config.walks,
-            trouble: status.trouble,
-            sweep_trouble: self.transactions.tasks()?.sweep_trouble(),
+            last_error: status.trouble,
+            last_sweep_error: self.transactions.tasks()?.sweep_trouble(),
             stale_locks: seen.stale_locks.clone(),
         })
     }

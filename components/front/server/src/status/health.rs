@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use client::admin::Watch;
 use observe::Registry;
 use overview::problem::Kind;
-use overview::{Ailment, Overview};
+use overview::{Overview, RegionCondition};
 use prometheus::{IntGauge, IntGaugeVec};
 use tokio::sync::Mutex;
 
@@ -48,10 +48,10 @@ impl HealthMetrics {
             gauges.problems.with_label_values(&[kind.name()]).set(count as i64);
         }
         let unhealthy = overview.unhealthy_regions;
-        for ailment in Ailment::ALL {
-            gauges.regions.with_label_values(&[ailment.name()]).set(unhealthy.of(ailment) as i64);
+        for condition in RegionCondition::ALL {
+            gauges.regions.with_label_values(&[condition.name()]).set(unhealthy.of(condition) as i64);
         }
-        self.with_leader.set(overview.region_count.saturating_sub(unhealthy.of(Ailment::NoQuorum)) as i64);
+        self.with_leader.set(overview.region_count.saturating_sub(unhealthy.of(RegionCondition::NoQuorum)) as i64);
     }
 }
 

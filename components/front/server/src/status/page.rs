@@ -20,7 +20,7 @@ use axum::{Json, Router};
 use client::admin::{Cluster, Watch};
 use observe::ServerMetrics;
 use overview::heat::Measure;
-use overview::{Ailment, Selection};
+use overview::{RegionCondition, Selection};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde::Deserialize;
 use serde_json::json;
@@ -80,7 +80,7 @@ async fn page() -> Response {
 struct Wanted {
     from: String,
     to: String,
-    only: Option<Ailment>,
+    only: Option<RegionCondition>,
     unwell: bool,
     store: Option<u64>,
     sort: Option<Measure>,

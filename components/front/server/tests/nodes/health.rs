@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::admin::{self, Watch};
 use client::{PdClient, PdConfig};
 use observe::Registry;
-use overview::Ailment;
+use overview::RegionCondition;
 use overview::problem::Kind;
 use proto::pdpb::StoreStats;
 use server::node::StoreNode;
@@ -43,7 +43,7 @@ fn stores_of_one_zone_break_the_isolation_level() {
     let answer = http_post(&cluster.coordinator_address, "/pd/api/v1/config", settings);
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     let watch = watch(&cluster);
-    let counts = async || watch.overview().await.unhealthy_regions.of(Ailment::NotIsolated) == 3;
+    let counts = async || watch.overview().await.unhealthy_regions.of(RegionCondition::NotIsolated) == 3;
     cluster.runtime.block_on(eventually_within(TIMEOUT, "health counts all regions", counts));
     let gauge = r#"raftyard_health_unwell_regions{ailment="not-isolated"} 3"#;
     until("the metric agrees", || http_get(&cluster.coordinator_address, "/metrics").contains(gauge));

@@ -70,7 +70,7 @@ pub fn annotate(answers: &mut [Value], overview: &Overview) {
         let Some(row) = answer["id"].as_u64().and_then(|id| rows.get(&id)) else { continue };
         let missing = row.members.iter().filter(|member| member.is_missing());
         answer["has_quorum"] = row.has_quorum.into();
-        answer["ailments"] = json!(row.ailments);
+        answer["ailments"] = json!(row.conditions);
         answer["missing_stores"] = missing.map(|member| member.store).collect();
     }
 }

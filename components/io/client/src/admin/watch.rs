@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use overview::Doubts;
 use overview::Overview;
+use overview::PendingFindings;
 use overview::Poll;
 use overview::answers::{Operator, Region, Store, StoreRegion};
 use overview::collection::GcState;
@@ -26,7 +26,7 @@ use crate::http::Method;
 /// Most regions in which problems are looked for. A cluster with more is not proven to be healthy.
 const MAX_REGIONS: usize = 250_000;
 
-/// The pause before the next poll while a doubt is open, at the least and for each region.
+/// The pause before the next poll while a finding is open, at the least and for each region.
 const AGAIN: Duration = Duration::from_millis(300);
 const AGAIN_BY_REGION: Duration = Duration::from_micros(200);
 
@@ -51,7 +51,7 @@ pub struct Watch {
 #[derive(Default)]
 struct Last {
     stores: Vec<Store>,
-    doubts: Doubts,
+    findings: PendingFindings,
     overview: Option<(Arc<Overview>, Instant)>,
 }
 
@@ -62,8 +62,8 @@ impl Watch {
         Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
     }
 
-    /// How the cluster is now, or was a moment ago. A new doubt delays the answer until the doubt has ended, at most for about
-    /// [`GRACE`](overview::doubts::GRACE).
+    /// How the cluster is now, or was a moment ago. A new finding delays the answer until the finding has ended, at most for about
+    /// [`GRACE`](overview::findings::GRACE).
     pub async fn overview(&self) -> Arc<Overview> {
         // Callers that come meanwhile wait here and get the same overview.
         let last = &mut *self.last.lock().await;
@@ -78,8 +78,8 @@ impl Watch {
             let mut poll = self.poll(&mut last.stores).await;
             poll.trial = trial::run(&self.cluster, &poll).await;
             let now = self.clock.now();
-            last.doubts.weigh(&mut poll, now);
-            if !last.doubts.is_open(*first.get_or_insert(now)) {
+            last.findings.track(&mut poll, now);
+            if !last.findings.is_open(*first.get_or_insert(now)) {
                 if poll.needs_led() {
                     poll.led = self.led_regions(&poll).await;
                 }

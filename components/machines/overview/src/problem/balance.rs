@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Kind, Problem, agree, capital, count, name};
 use crate::balance::{Balance, SchedulerNow, StoreBalance};
-use crate::poll::{Doubt, Poll};
+use crate::poll::{PendingFinding, Poll};
 
 /// All regions report once a minute, so schedulers that wait longer miss some region.
 const WAITING_SECONDS: u64 = 120;
@@ -31,8 +31,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         );
         problems.push(Problem::new(Kind::RuleUnmet, text));
     }
-    for doubt in &poll.lasting {
-        if let Doubt::Eviction(store, leaders) = *doubt {
+    for finding in &poll.lasting {
+        if let PendingFinding::Eviction(store, leaders) = *finding {
             let (leaders, why) = (count(leaders, "region"), balance.eviction_obstacle());
             let text = format!("Store {store} is evicted, and still leads {leaders}: {why}.");
             problems.push(Problem::of_store(Kind::EvictionStalled, store, text));

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 
 use super::{Kind, Problem, agree, name};
-use crate::poll::{Doubt, Poll};
+use crate::poll::{PendingFinding, Poll};
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let (trial, mut problems) = (&poll.trial, Vec::new());
-    let refusals = || trial.refusals.iter().filter(|(store, _)| poll.lasting.contains(&Doubt::Members(**store)));
+    let refusals =
+        || trial.refusals.iter().filter(|(store, _)| poll.lasting.contains(&PendingFinding::Members(**store)));
     if let Some((first, cause)) = refusals().next() {
         let stores: BTreeSet<u64> = refusals().map(|(store, _)| store.0).collect();
         let text =
             format!("A new client cannot connect at {}. GetMembers at store {first}: {cause}.", name("store", &stores));
         problems.push(Problem::new(Kind::ClientsRefused, text).of_stores(&stores));
     }
-    if let Some(cause) = trial.failure.as_ref().filter(|_| poll.lasting.contains(&Doubt::Client)) {
+    if let Some(cause) = trial.failure.as_ref().filter(|_| poll.lasting.contains(&PendingFinding::Client)) {
         problems
             .push(Problem::new(Kind::ClientsRefused, format!("The coordinator does not serve a new client: {cause}.")));
     }
@@ -23,8 +24,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 }
 
 fn rosters(poll: &Poll) -> Option<Problem> {
-    let pair = |doubt: &Doubt| match doubt {
-        Doubt::Roster(server, store) => Some((server.0, store.0)),
+    let pair = |finding: &PendingFinding| match finding {
+        PendingFinding::Roster(server, store) => Some((server.0, store.0)),
         _ => None,
     };
     let (servers, stores): (BTreeSet<u64>, BTreeSet<u64>) = poll.lasting.iter().filter_map(pair).unzip();

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use types::StoreId;
 
 use super::{Kind, Problem, agree, capital, count, name};
-use crate::census::Census;
 use crate::collection::{Barrier, SafePointsRow};
 use crate::poll::Poll;
+use crate::summary::RegionSummary;
 
 /// A walk begins when the GC safe point is two life times old (T19). It gets one more life time, and these seconds, to end.
 const LIFE_TIMES: u64 = 3;
@@ -16,8 +16,8 @@ const SLACK_SECONDS: u64 = 5;
 /// The barriers of stores have this name, with the store's id behind it, and then a number for the store's start.
 const STORE_BARRIER: &str = "raftyard-store-";
 
-pub(super) fn find(poll: &Poll, census: &Census, unix_ms: u64) -> Vec<Problem> {
-    standstill(poll, census, unix_ms).into_iter().chain(failing_sweeps(poll)).chain(stale_locks(poll)).collect()
+pub(super) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
+    standstill(poll, summary, unix_ms).into_iter().chain(failing_sweeps(poll)).chain(stale_locks(poll)).collect()
 }
 
 /// A sentence for a cluster whose stores leave the safe points to others.
@@ -30,7 +30,7 @@ pub(super) fn notice(poll: &Poll) -> Option<String> {
     Some(format!("gc.walks is off, so old versions stay until an application collects them: {state}."))
 }
 
-fn standstill(poll: &Poll, census: &Census, unix_ms: u64) -> Option<Problem> {
+fn standstill(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Option<Problem> {
     let points = poll.safe_points()?;
     let walkers = || poll.collections().map(|(_, collection)| collection).filter(|collection| collection.walks);
     let life_time = walkers().map(|collection| collection.life_time_seconds).max()?;
@@ -40,7 +40,8 @@ fn standstill(poll: &Poll, census: &Census, unix_ms: u64) -> Option<Problem> {
     if age <= life_time.saturating_mul(LIFE_TIMES).saturating_add(SLACK_SECONDS) {
         return None;
     }
-    let unavailable: BTreeSet<u64> = census.lost.keys().chain(&census.frozen).chain(&census.stalled).copied().collect();
+    let unavailable: BTreeSet<u64> =
+        summary.lost.keys().chain(&summary.frozen).chain(&summary.stalled).copied().collect();
     let causes = causes(poll, points, &unavailable, unix_ms).join(" ");
     let behind = time(points.age_seconds.unwrap_or(serving));
     let text = format!("The GC safe point stands still: old versions of the last {behind} are kept. {causes}");
@@ -60,9 +61,9 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
         causes.push(format!("{regions} {is} unavailable, and the collection needs all regions."));
     }
     if causes.is_empty() {
-        let mut troubles =
-            poll.collections().filter_map(|(store, collection)| Some((store, collection.trouble.as_ref()?)));
-        causes.extend(troubles.next().map(|(store, trouble)| format!("Store {store} says: {trouble}.")));
+        let mut errors =
+            poll.collections().filter_map(|(store, collection)| Some((store, collection.last_error.as_ref()?)));
+        causes.extend(errors.next().map(|(store, error)| format!("Store {store} says: {error}.")));
     }
     let idle: BTreeSet<u64> =
         poll.collections().filter(|(_, collection)| !collection.walks).map(|(store, _)| store).collect();
@@ -91,7 +92,7 @@ fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
 
 fn failing_sweeps(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
-        let text = format!("Store {store} cannot delete old versions: {}.", collection.sweep_trouble.as_ref()?);
+        let text = format!("Store {store} cannot delete old versions: {}.", collection.last_sweep_error.as_ref()?);
         Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
     })
 }

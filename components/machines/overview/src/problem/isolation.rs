@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use super::{Kind, Problem, agree, capital, count, name};
 use crate::answers::Region;
-use crate::census::Census;
 use crate::isolation::Locations;
 use crate::poll::Poll;
+use crate::summary::RegionSummary;
 
-pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
+pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     let Some(zone) = poll.settings.location_labels.first() else { return Vec::new() };
     let (locations, mut problems) = (Locations::of(poll), Vec::new());
     let regions = |has_it: &dyn Fn(&Region) -> bool| -> BTreeSet<u64> {
-        let found = poll.regions.iter().filter(|region| census.not_isolated.contains(&region.id) && has_it(region));
+        let found = poll.regions.iter().filter(|region| summary.not_isolated.contains(&region.id) && has_it(region));
         found.map(|region| region.id).collect()
     };
     let remedy = "Replicas move apart only as far as stores with other labels can take them: `raftyard ctl store ID` shows the labels.";

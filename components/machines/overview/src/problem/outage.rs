@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{Kind, Problem, agree, capital, count, name};
-use crate::ailment::{Ailment, Counts};
+use crate::condition::{Counts, RegionCondition};
 
 /// The failures of stores, with their verbs for one store and for many.
 const CAUSES: [(Kind, &str, &str); 4] = [
@@ -65,16 +65,16 @@ impl Outage {
 }
 
 fn effect(problems: &[Problem], unhealthy: Counts, regions: usize) -> String {
-    let part = |ailment: Ailment, one: &str, many: &str| {
-        let (number, all) = (unhealthy.of(ailment), count(regions as u64, "region"));
+    let part = |condition: RegionCondition, one: &str, many: &str| {
+        let (number, all) = (unhealthy.of(condition), count(regions as u64, "region"));
         (number > 0).then(|| format!("{number} of {all} {}.", if number == 1 { one } else { many }))
     };
     let with = |kind: Kind, text: &str| problems.iter().any(|problem| problem.kind == kind).then(|| text.to_owned());
     let sentences = [
-        part(Ailment::NoQuorum, "has no quorum, and does not serve", "have no quorum, and do not serve"),
-        part(Ailment::Stalled, "takes no write", "take no write"),
+        part(RegionCondition::NoQuorum, "has no quorum, and does not serve", "have no quorum, and do not serve"),
+        part(RegionCondition::Stalled, "takes no write", "take no write"),
         with(Kind::NoRegion, "Clients find no region for some keys."),
-        part(Ailment::LacksReplica, "lacks a replica", "lack a replica"),
+        part(RegionCondition::LacksReplica, "lacks a replica", "lack a replica"),
         with(Kind::CoordinatorLeaderless, "The coordinator has no leader."),
         with(Kind::ClientsRefused, "Calls of new clients fail."),
         with(Kind::CoordinatorVotersMissing, "The coordinator lacks a voter."),

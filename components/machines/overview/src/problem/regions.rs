@@ -6,16 +6,16 @@ use types::StoreId;
 use types::range::HexKey;
 
 use super::{Kind, Problem, agree, capital, last_resort, name};
-use crate::ailment::Ailment;
 use crate::answers::Region;
-use crate::census::{Census, is_missing};
+use crate::condition::RegionCondition;
 use crate::owners::{self, Claim};
-use crate::poll::{Doubt, Poll};
+use crate::poll::{PendingFinding, Poll};
 use crate::quorum::Loss;
+use crate::summary::{RegionSummary, is_missing};
 
-pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
-    let mut problems = without_quorum(poll, census);
-    let (frozen, stalled) = (&census.frozen, &census.stalled);
+pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
+    let mut problems = without_quorum(poll, summary);
+    let (frozen, stalled) = (&summary.frozen, &summary.stalled);
     problems.extend(of_regions(Kind::RegionsFrozen, frozen, || {
         let is = agree(frozen, "is", "are");
         format!("{is} frozen for a merge that does not end. The keys can be neither read nor written.")
@@ -25,8 +25,8 @@ pub(super) fn find(poll: &Poll, census: &Census) -> Vec<Problem> {
     }));
     problems.extend(with_two_owners(poll));
     problems.extend(without_region(poll));
-    problems.extend(short_of_replicas(poll, census));
-    problems.extend(members(poll, census));
+    problems.extend(short_of_replicas(poll, summary));
+    problems.extend(members(poll, summary));
     problems
 }
 
@@ -37,9 +37,9 @@ fn of_regions(kind: Kind, regions: &BTreeSet<u64>, rest: impl FnOnce() -> String
 }
 
 /// One problem for all regions that lack a quorum for the same reason.
-fn without_quorum(poll: &Poll, census: &Census) -> Vec<Problem> {
+fn without_quorum(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     let mut lost: BTreeMap<&Loss, BTreeSet<u64>> = BTreeMap::new();
-    for (region, loss) in &census.lost {
+    for (region, loss) in &summary.lost {
         lost.entry(loss).or_default().insert(*region);
     }
     let problem = |(loss, regions): (&Loss, BTreeSet<u64>)| {
@@ -82,7 +82,7 @@ fn with_two_owners(poll: &Poll) -> Option<Problem> {
 
 fn without_region(poll: &Poll) -> Option<Problem> {
     let mut gaps = poll.gaps();
-    gaps.retain(|gap| poll.lasting.contains(&Doubt::Gap(gap.start.clone())));
+    gaps.retain(|gap| poll.lasting.contains(&PendingFinding::Gap(gap.start.clone())));
     let first = gaps.first()?;
     let key = |key: &[u8], end: &str| {
         if key.is_empty() { format!("the {end} key") } else { format!("{} (hex)", HexKey(key)) }
@@ -95,8 +95,8 @@ fn without_region(poll: &Poll) -> Option<Problem> {
     Some(Problem::new(Kind::NoRegion, text))
 }
 
-fn short_of_replicas(poll: &Poll, census: &Census) -> Option<Problem> {
-    let short = poll.regions.iter().filter(|region| census.short.contains(&region.id));
+fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
+    let short = poll.regions.iter().filter(|region| summary.short.contains(&region.id));
     let has_rule = |region: &Region| poll.rule_of(region).is_some();
     let asks = match (short.clone().any(has_rule), short.clone().all(has_rule)) {
         (false, _) => "replication.max-replicas",
@@ -114,22 +114,24 @@ fn short_of_replicas(poll: &Poll, census: &Census) -> Option<Problem> {
     } else {
         format!("the members on {} are out of reach", name("store", &stores))
     };
-    let rest = || format!("{} a replica: {why}.", agree(&census.short, "lacks", "lack"));
-    Some(of_regions(Kind::ReplicasMissing, &census.short, rest)?.of_stores(&stores))
+    let rest = || format!("{} a replica: {why}.", agree(&summary.short, "lacks", "lack"));
+    Some(of_regions(Kind::ReplicasMissing, &summary.short, rest)?.of_stores(&stores))
 }
 
 /// One problem for all members on a store that have the same problem.
-fn members(poll: &Poll, census: &Census) -> Vec<Problem> {
+fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     let mut found: BTreeMap<(Kind, StoreId), BTreeSet<u64>> = BTreeMap::new();
     let mut lagging = BTreeSet::new();
     for region in &poll.regions {
         // Every member of a region that does not serve waits, and the region's problem says why.
-        let is_explained = census.ailments(region.id).iter().any(|ailment| *ailment != Ailment::NotIsolated);
+        let is_explained =
+            summary.conditions(region.id).iter().any(|condition| *condition != RegionCondition::NotIsolated);
         let mut is_named = false;
         for peer in &region.peers {
             let store = StoreId(peer.store_id);
             let is_behind = poll.probes.vitals(store).is_some_and(|vitals| vitals.behind.contains(&region.id));
-            let is_pending = poll.lasting.contains(&Doubt::Pending(region.id, store)) || is_behind && !is_explained;
+            let is_pending =
+                poll.lasting.contains(&PendingFinding::PendingPeer(region.id, store)) || is_behind && !is_explained;
             let kind = if region.down_peers.iter().any(|down| down.peer.store_id == store.0) {
                 Kind::MembersDown
             } else if is_pending && !is_missing(poll, region, peer) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Kind, Problem, agree, capital, name};
-use crate::doubts::obstacle;
-use crate::poll::{Doubt, Poll};
+use crate::findings::obstacle;
+use crate::poll::{PendingFinding, Poll};
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -12,14 +12,15 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         let text = format!("Repairs are switched off by the setting {setting}: a lost replica is not replaced.");
         problems.push(Problem::new(Kind::RepairsStalled, text));
     }
-    for store in poll.stores.iter().filter(|store| poll.lasting.contains(&Doubt::Drain(store.id()))) {
+    for store in poll.stores.iter().filter(|store| poll.lasting.contains(&PendingFinding::Drain(store.id()))) {
         let (id, because) = (store.id(), obstacle(store).unwrap_or_default());
         let what = if store.draining.is_some() { "drain" } else { "replacement" };
         let text = format!("The {what} of store {id} stands still: {because}.");
         problems.push(Problem::of_store(Kind::RepairsStalled, id, text));
     }
     let still = poll.operators.iter().map(|operator| operator.region_id);
-    let still: BTreeSet<u64> = still.filter(|region| poll.lasting.contains(&Doubt::Operator(*region))).collect();
+    let still: BTreeSet<u64> =
+        still.filter(|region| poll.lasting.contains(&PendingFinding::Operator(*region))).collect();
     if let Some(first) = still.first() {
         let (operators, stand) = (agree(&still, "operator", "operators"), agree(&still, "stands", "stand"));
         let text = format!(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Kind, NAMED, Problem, count, name, recover};
 use crate::answers::Store;
-use crate::poll::{Doubt, Poll};
+use crate::poll::{PendingFinding, Poll};
 
 /// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not count as free.
 const NEARLY_FULL: f64 = 0.05;
@@ -67,7 +67,7 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     }
     let Some(now) = now else { return problems };
     match &now.vitals {
-        Some(vitals) if poll.lasting.contains(&Doubt::Hang(id)) => {
+        Some(vitals) if poll.lasting.contains(&PendingFinding::Hang(id)) => {
             let seconds = vitals.hangs_ms / 1000;
             add(
                 Kind::StoreHangs,
@@ -120,8 +120,8 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
 
 /// One problem for all pairs of stores that do not hear each other.
 fn cuts(poll: &Poll) -> Option<Problem> {
-    let pair = |doubt: &Doubt| match doubt {
-        Doubt::Cut(one, other) => Some([one.0, other.0]),
+    let pair = |finding: &PendingFinding| match finding {
+        PendingFinding::Cut(one, other) => Some([one.0, other.0]),
         _ => None,
     };
     let pairs: Vec<[u64; 2]> = poll.lasting.iter().filter_map(pair).collect();

@@ -4,20 +4,20 @@ use serde_json::{Value, json};
 use super::*;
 use crate::answers::{Label, Region, Store, StoreNow, Vitals};
 use crate::collection::{Barrier, Collection, GcState, StaleLocks};
-use crate::doubts::GRACE;
+use crate::findings::GRACE;
 use crate::heat::Measure;
 use crate::hosting::{Address, Clock, Hosting, Mode, Serving};
-use crate::{Ailment, Doubts, Overview, Selection};
+use crate::{Overview, PendingFindings, RegionCondition, Selection};
 use types::{ClusterKind, Instant};
 
 const NOW_SECONDS: u64 = 1_800_000_000;
 
 /// The overview when the same answers have come for long.
 fn lasting(poll: &Poll) -> Overview {
-    let (mut poll, mut doubts) = (poll.clone(), Doubts::default());
-    doubts.weigh(&mut poll, Instant::ORIGIN);
-    doubts.weigh(&mut poll, Instant::ORIGIN + GRACE);
-    assert!(!doubts.is_open(Instant::ORIGIN));
+    let (mut poll, mut findings) = (poll.clone(), PendingFindings::default());
+    findings.track(&mut poll, Instant::ORIGIN);
+    findings.track(&mut poll, Instant::ORIGIN + GRACE);
+    assert!(!findings.is_open(Instant::ORIGIN));
     Overview::new(&poll, NOW_SECONDS * 1000)
 }
 
@@ -30,8 +30,9 @@ fn kinds(poll: &Poll) -> Vec<Kind> {
 }
 
 fn counts(poll: &Poll) -> [usize; 4] {
-    let ailments = [Ailment::NoQuorum, Ailment::Frozen, Ailment::Stalled, Ailment::LacksReplica];
-    ailments.map(|ailment| lasting(poll).unhealthy_regions.of(ailment))
+    let conditions =
+        [RegionCondition::NoQuorum, RegionCondition::Frozen, RegionCondition::Stalled, RegionCondition::LacksReplica];
+    conditions.map(|condition| lasting(poll).unhealthy_regions.of(condition))
 }
 
 /// Regions 7 and 9, led by store 2, on stores that give their evidence.
@@ -153,7 +154,7 @@ fn disks_are_judged_by_what_is_free() {
 }
 
 #[test]
-fn members_and_replicas_in_trouble_are_named() {
+fn unhealthy_members_and_replicas_are_named() {
     let mut poll = poll(regions([7, 9]));
     for region in &mut poll.regions {
         region.down_peers = serde_json::from_value(json!([{ "peer": { "store_id": 3 } }])).unwrap();
@@ -206,16 +207,16 @@ fn a_region_without_proof_is_a_problem_though_no_store_complains() {
 
 #[test]
 fn elections_splits_and_merges_that_end_are_no_problem() {
-    let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
-    // Each look meets another region in a change, for much longer than a doubt may last.
+    let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+    // Each look meets another region in a change, for much longer than a finding may last.
     for look in 0..10 {
         let (mut poll, at) = (proven(), look as usize % 2);
         let region = poll.regions[at].id;
         vitals(&mut poll, 2).unproven = [region].into();
         poll.regions[at].pending_peers = poll.regions[at].peers[..1].to_vec();
         poll.regions[at].end_key.0 = ["g", "z"][at].into();
-        doubts.weigh(&mut poll, first + GRACE / 2 * look);
-        assert_eq!(doubts.is_open(first), look == 0, "only the first look's doubts delay the verdict");
+        findings.track(&mut poll, first + GRACE / 2 * look);
+        assert_eq!(findings.is_open(first), look == 0, "only the first look's findings delay the verdict");
         assert_eq!(Overview::new(&poll, 0).problems, []);
     }
 }
@@ -232,40 +233,40 @@ fn an_outage_is_not_forgotten_when_its_cause_goes() {
     unknown.probes.answers.remove(&StoreId(3));
     unknown.probes.unanswered.insert(StoreId(3), "refused".to_owned());
     for mut poll in [without_quorum, unknown] {
-        let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
-        doubts.weigh(&mut poll, first);
-        assert!(!doubts.is_open(first), "this look has a verdict");
+        let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+        findings.track(&mut poll, first);
+        assert!(!findings.is_open(first), "this look has a verdict");
         let mut poll = unled();
-        doubts.weigh(&mut poll, first + GRACE / 2);
-        assert!(doubts.is_open(first), "region 7 has not served yet");
-        doubts.weigh(&mut poll, first + GRACE);
+        findings.track(&mut poll, first + GRACE / 2);
+        assert!(findings.is_open(first), "region 7 has not served yet");
+        findings.track(&mut poll, first + GRACE);
         assert_eq!(Overview::new(&poll, 0).problems[0].kind, Kind::NoQuorum);
     }
 }
 
 #[test]
 fn what_a_silent_placement_driver_has_hidden_delays_the_verdict() {
-    let (mut doubts, first) = (Doubts::default(), Instant::ORIGIN);
-    doubts.weigh(&mut Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() }, first);
+    let (mut findings, first) = (PendingFindings::default(), Instant::ORIGIN);
+    findings.track(&mut Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() }, first);
     let mut poll = proven();
     poll.regions[0].end_key.0 = "g".into();
     for (look, is_open) in [(2, true), (3, true), (4, false)] {
-        doubts.weigh(&mut poll, first + GRACE / 2 * look);
-        assert_eq!(doubts.is_open(first), is_open);
+        findings.track(&mut poll, first + GRACE / 2 * look);
+        assert_eq!(findings.is_open(first), is_open);
         assert_eq!(Overview::new(&poll, 0).problems.is_empty(), is_open);
     }
 }
 
 #[test]
-fn a_doubt_follows_its_keys_from_a_region_to_a_gap_that_shrinks() {
-    let (mut doubts, first, mut poll) = (Doubts::default(), Instant::ORIGIN, proven());
+fn a_finding_follows_its_keys_from_a_region_to_a_gap_that_shrinks() {
+    let (mut findings, first, mut poll) = (PendingFindings::default(), Instant::ORIGIN, proven());
     vitals(&mut poll, 2).led = [9].into();
-    doubts.weigh(&mut poll, first);
+    findings.track(&mut poll, first);
     for (look, end, kinds) in [(1, "c", &[][..]), (2, "g", &[Kind::NoRegion])] {
         let mut poll = proven();
         poll.regions[0].end_key.0 = end.into();
-        doubts.weigh(&mut poll, first + GRACE / 2 * look);
-        assert_eq!(doubts.is_open(first), kinds.is_empty());
+        findings.track(&mut poll, first + GRACE / 2 * look);
+        assert_eq!(findings.is_open(first), kinds.is_empty());
         assert_eq!(Overview::new(&poll, 0).problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(), kinds);
     }
 }
@@ -305,7 +306,7 @@ fn a_dead_store_leads_nothing_does_not_catch_up_and_has_no_busy_regions() {
     assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::StoreSilent, Kind::ReplicasMissing], [0, 0, 0, 2]));
     let overview = lasting(&poll);
     assert_eq!((overview.stores[1].leaders, overview.regions[0].leader, overview.busiest(10).len()), (0, Some(1), 0));
-    let listed = overview.regions_from(b"n", Some(Ailment::LacksReplica));
+    let listed = overview.regions_from(b"n", Some(RegionCondition::LacksReplica));
     assert_eq!(listed.map(|region| region.id).collect::<Vec<_>>(), [9]);
 }
 
@@ -480,10 +481,10 @@ fn an_eviction_is_a_problem_only_while_it_stands_still() {
         }))
     };
     assert_eq!(texts(&evicted(2)), ["Store 2 is evicted, and still leads 2 regions: no peer has caught up."]);
-    let (mut doubts, mut later) = (Doubts::default(), evicted(1));
-    doubts.weigh(&mut evicted(2), Instant::ORIGIN);
-    doubts.weigh(&mut later, Instant::ORIGIN + GRACE);
-    assert!(!doubts.is_open(Instant::ORIGIN) && later.lasting.is_empty());
+    let (mut findings, mut later) = (PendingFindings::default(), evicted(1));
+    findings.track(&mut evicted(2), Instant::ORIGIN);
+    findings.track(&mut later, Instant::ORIGIN + GRACE);
+    assert!(!findings.is_open(Instant::ORIGIN) && later.lasting.is_empty());
 
     let mut poll = evicted(2);
     (poll.balance.schedulers[0].state, poll.balance.schedulers[0].refusal) = ("paused".to_owned(), None);
@@ -532,7 +533,7 @@ fn a_safe_point_stands_still_only_after_stores_had_time_to_move_it() {
 
 #[test]
 fn sweeps_that_fail_are_a_problem_while_the_safe_point_moves() {
-    let found = find(&collecting(|store, now| now.sweep_trouble = (store == 2).then(|| "damage".to_owned())));
+    let found = find(&collecting(|store, now| now.last_sweep_error = (store == 2).then(|| "damage".to_owned())));
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
     assert_eq!(found, [(Kind::SweepsFail, "Store 2 cannot delete old versions: damage.")]);
 }
@@ -542,7 +543,7 @@ fn a_safe_point_that_stands_still_names_the_cause() {
     let text = |poll: &Poll| find(poll).into_iter().find(|problem| problem.kind == Kind::SafePointStill).unwrap().text;
     let still = collecting(|store, now| {
         now.age_seconds = Some(3600);
-        now.trouble = (store == 2).then(|| "no answer".to_owned());
+        now.last_error = (store == 2).then(|| "no answer".to_owned());
     });
     let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
     let harmless = vec![barrier("later", 52, i64::MAX), barrier("expired", 50, 1)];
@@ -627,9 +628,9 @@ fn an_election_of_the_coordinator_is_waited_for_and_no_region_is_blamed() {
         now.regions_without_leader.push(SYSTEM);
     }
     vitals(&mut poll, 2).stalled.insert(SYSTEM);
-    let mut doubts = Doubts::default();
-    doubts.weigh(&mut poll.clone(), Instant::ORIGIN);
-    assert!(doubts.is_open(Instant::ORIGIN));
+    let mut findings = PendingFindings::default();
+    findings.track(&mut poll.clone(), Instant::ORIGIN);
+    assert!(findings.is_open(Instant::ORIGIN));
     vitals(&mut poll, 2).unproven.insert(SYSTEM);
     assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::CoordinatorLeaderless], [0; 4]));
     silence(&mut poll, &[1, 3]);
@@ -789,7 +790,7 @@ fn replicas_that_fail_together_are_counted() {
         let says =
             |words: &str| texts(&poll).iter().any(|text| text.starts_with("Regions 7 and 9") && text.contains(words));
         assert_eq!(["isolation-level", "most voters"].map(says), expected, "{level:?} {locations:?}");
-        let count = lasting(&poll).unhealthy_regions.of(Ailment::NotIsolated);
+        let count = lasting(&poll).unhealthy_regions.of(RegionCondition::NotIsolated);
         assert_eq!(count, if expected.contains(&true) { 2 } else { 0 }, "{level:?} {locations:?}");
     }
     let rule = json!({ "replicas": 3, "label_constraints": [{ "key": "zone", "op": "in", "values": ["a", "b"] }] });

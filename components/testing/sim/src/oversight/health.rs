@@ -11,7 +11,7 @@ use std::time::Duration;
 use coordinator::{RegionInfo, StoreHealth, StoreView, View};
 use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
 use overview::problem::Kind;
-use overview::{Doubts, Overview, Poll};
+use overview::{Overview, PendingFindings, Poll};
 
 use region::Role;
 use store::{StoreHandle, StoreState, Trouble};
@@ -33,7 +33,7 @@ pub(crate) struct HealthCheck {
     /// The regions that did not serve at the last look.
     outages: BTreeMap<RegionId, Outage>,
     /// A run of `raftyard ctl health` that has no verdict yet, and when it began.
-    inquiry: Option<(Doubts, Instant)>,
+    inquiry: Option<(PendingFindings, Instant)>,
     /// How many verdicts were checked.
     verdicts: u64,
     /// Whether the stores hide their vitals. For the test that the checker can fail.
@@ -68,10 +68,11 @@ impl Simulation {
         if now.since(since) < OUTAGE {
             return Ok(());
         }
-        let ((mut doubts, first), mut poll) = (inquiry.unwrap_or_else(|| (Doubts::default(), now)), self.poll());
-        doubts.weigh(&mut poll, now);
-        if doubts.is_open(first) {
-            self.health.inquiry = Some((doubts, first));
+        let ((mut findings, first), mut poll) =
+            (inquiry.unwrap_or_else(|| (PendingFindings::default(), now)), self.poll());
+        findings.track(&mut poll, now);
+        if findings.is_open(first) {
+            self.health.inquiry = Some((findings, first));
             return Ok(());
         }
         self.health.verdicts += 1;
@@ -213,9 +214,12 @@ mod tests {
         simulation.health.hides_vitals = hides_vitals;
         simulation.found()?;
         pass(&mut simulation, Duration::from_secs(8))?;
-        let (mut poll, mut doubts) = (simulation.poll(), Doubts::default());
-        doubts.weigh(&mut poll, simulation.now);
-        assert!(!doubts.is_open(simulation.now) && Overview::new(&poll, 0).problems.is_empty(), "{doubts:?}\n{poll:?}");
+        let (mut poll, mut findings) = (simulation.poll(), PendingFindings::default());
+        findings.track(&mut poll, simulation.now);
+        assert!(
+            !findings.is_open(simulation.now) && Overview::new(&poll, 0).problems.is_empty(),
+            "{findings:?}\n{poll:?}"
+        );
         assert!(simulation.health.outages.is_empty(), "an idle region serves");
         fault(&mut simulation);
         for at in 0..3 {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// What can be wrong with a region. A region has at most one of the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Ailment {
+pub enum RegionCondition {
     /// Most of its voters are silent, or they elect no leader.
     NoQuorum,
     /// It has waited for a merge for long.
@@ -18,7 +18,7 @@ pub enum Ailment {
     NotIsolated,
 }
 
-impl Ailment {
+impl RegionCondition {
     /// All of them.
     pub const ALL: [Self; 5] = [Self::NoQuorum, Self::Frozen, Self::Stalled, Self::LacksReplica, Self::NotIsolated];
 
@@ -34,19 +34,19 @@ impl Ailment {
     }
 }
 
-/// How many regions have each ailment.
+/// How many regions have each condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts(pub(crate) [usize; Ailment::ALL.len()]);
+pub struct Counts(pub(crate) [usize; RegionCondition::ALL.len()]);
 
 impl Counts {
-    /// The regions with an ailment.
-    pub const fn of(self, ailment: Ailment) -> usize {
-        self.0[ailment as usize]
+    /// The regions with a condition.
+    pub const fn of(self, condition: RegionCondition) -> usize {
+        self.0[condition as usize]
     }
 }
 
 impl Serialize for Counts {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(Ailment::ALL.map(|ailment| (ailment, self.of(ailment))))
+        serializer.collect_map(RegionCondition::ALL.map(|condition| (condition, self.of(condition))))
     }
 }

@@ -1,7 +1,8 @@
 //! Findings that are normal for a moment, and problems when they last.
 //!
 //! The answers of one poll are not of one moment, and a healthy cluster elects, splits and merges all the time. So a single poll
-//! cannot tell an election from an outage. The caller polls again until each doubt of the first poll has ended or has lasted.
+//! cannot tell an election from an outage. The caller polls again until each finding of the first poll has ended or has lasted.
+//! Until then a finding is *pending*, as an alert is in Prometheus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,9 +13,9 @@ use types::{Instant, KeyRange, StoreId};
 use crate::answers::{Draining, Operator, Region, Store, StoreNow};
 use crate::hosting::Mode;
 use crate::owners;
-use crate::poll::{Doubt, HANGS_MS, Poll};
+use crate::poll::{HANGS_MS, PendingFinding, Poll};
 
-/// A doubt is a problem after this time. It is longer than the time after which a store says why a region stands still.
+/// A pending finding is a problem after this time. It is longer than the time after which a store says why a region stands still.
 pub const GRACE: Duration = Duration::from_secs(6);
 
 /// An operator stands still when it has finished no step for so long, unless it copies data.
@@ -23,74 +24,74 @@ const STANDSTILL_SECONDS: f64 = 30.0;
 /// An operator that copies data stands still after so long.
 const COPY_SECONDS: f64 = 600.0;
 
-/// The doubts of the last poll, with their ages.
+/// The findings of the last poll, with their ages.
 #[derive(Debug, Default)]
-pub struct Doubts {
-    last: BTreeMap<Doubt, Tracked>,
+pub struct PendingFindings {
+    last: BTreeMap<PendingFinding, Tracked>,
     /// Whether the coordinator did not answer in the last poll.
     lacked_pd: bool,
     now: Instant,
 }
 
-/// What one poll shows about a doubt.
+/// What one poll shows about a finding.
 #[derive(Debug, Default)]
-struct Finding {
+struct Details {
     /// The keys that are not served, if the poll shows them.
     keys: Option<KeyRange>,
-    /// Whether another problem of the poll explains the doubt. The doubt is then not reported, but it grows older: that problem can
+    /// Whether another problem of the poll explains the finding. The finding is then not reported, but it grows older: that problem can
     /// end before the region serves.
     is_explained: bool,
 }
 
 #[derive(Debug)]
 struct Tracked {
-    finding: Finding,
-    /// Every poll since this time had the doubt, or a doubt about the same keys.
+    details: Details,
+    /// Every poll since this time had the finding, or a finding about the same keys.
     since: Instant,
-    /// Whether the doubt appeared when the coordinator answered again. It may then be older than every poll.
+    /// Whether the finding appeared when the coordinator answered again. It may then be older than every poll.
     is_undated: bool,
 }
 
-impl Doubts {
-    /// Takes a poll, and notes in the poll which doubts have lasted.
-    pub fn weigh(&mut self, poll: &mut Poll, now: Instant) {
+impl PendingFindings {
+    /// Takes a poll, and notes in the poll which findings have lasted.
+    pub fn track(&mut self, poll: &mut Poll, now: Instant) {
         let has_returned = self.lacked_pd && poll.pd_error.is_none();
         let unserved = UnservedKeys::of(self.last.values());
-        let track = |(doubt, finding): (Doubt, Finding)| {
-            let earlier = self.last.get(&doubt);
+        let track = |(finding, details): (PendingFinding, Details)| {
+            let earlier = self.last.get(&finding);
             let own = earlier.map_or(now, |earlier| earlier.since);
-            let since = finding.keys.iter().flat_map(|keys| unserved.times(keys)).fold(own, Instant::min);
+            let since = details.keys.iter().flat_map(|keys| unserved.times(keys)).fold(own, Instant::min);
             let is_undated = earlier.map_or(has_returned, |earlier| earlier.is_undated);
-            (doubt, Tracked { finding, since, is_undated })
+            (finding, Tracked { details, since, is_undated })
         };
         let last = find(poll).into_iter().map(track).collect();
         *self = Self { last, lacked_pd: poll.pd_error.is_some(), now };
         let lasting = self.unexplained().filter(|(_, tracked)| now.since(tracked.since) >= GRACE);
-        poll.lasting = lasting.map(|(doubt, _)| doubt.clone()).collect();
+        poll.lasting = lasting.map(|(finding, _)| finding.clone()).collect();
     }
 
-    /// Whether a doubt of the poll at `first` has neither ended nor lasted. Then there is no verdict yet.
+    /// Whether a finding of the poll at `first` has neither ended nor lasted. Then there is no verdict yet.
     pub fn is_open(&self, first: Instant) -> bool {
         self.unexplained()
             .any(|(_, tracked)| (tracked.since <= first || tracked.is_undated) && self.now.since(tracked.since) < GRACE)
     }
 
-    fn unexplained(&self) -> impl Iterator<Item = (&Doubt, &Tracked)> {
-        self.last.iter().filter(|(_, tracked)| !tracked.finding.is_explained)
+    fn unexplained(&self) -> impl Iterator<Item = (&PendingFinding, &Tracked)> {
+        self.last.iter().filter(|(_, tracked)| !tracked.details.is_explained)
     }
 }
 
-/// The keys of a poll's doubts, by first key. A doubt inherits the age of earlier doubts about its keys: while the coordinator learns
+/// The keys of a poll's findings, by first key. A finding inherits the age of earlier findings about its keys: while the coordinator learns
 /// of splits, keys that are not served pass from a region to a gap, and from one gap to another.
 struct UnservedKeys<'a>(BTreeMap<&'a Bytes, (&'a KeyRange, Instant)>);
 
 impl<'a> UnservedKeys<'a> {
-    fn of(doubts: impl Iterator<Item = &'a Tracked>) -> Self {
-        let ranges = doubts.filter_map(|tracked| Some((tracked.finding.keys.as_ref()?, tracked.since)));
+    fn of(findings: impl Iterator<Item = &'a Tracked>) -> Self {
+        let ranges = findings.filter_map(|tracked| Some((tracked.details.keys.as_ref()?, tracked.since)));
         Self(ranges.map(|(keys, since)| (&keys.start, (keys, since))).collect())
     }
 
-    /// Since when each range that overlaps these keys was in doubt.
+    /// Since when each range that overlaps these keys had a finding.
     fn times(&self, keys: &KeyRange) -> Vec<Instant> {
         let overlaps = |(_, (other, _)): &(_, &(&KeyRange, Instant))| other.overlaps(keys);
         let before = self.0.range::<&Bytes, _>(..&keys.start).next_back().filter(overlaps);
@@ -99,26 +100,30 @@ impl<'a> UnservedKeys<'a> {
     }
 }
 
-/// All doubts of a poll.
-fn find(poll: &Poll) -> BTreeMap<Doubt, Finding> {
+/// All findings of a poll.
+fn find(poll: &Poll) -> BTreeMap<PendingFinding, Details> {
     let unproven: BTreeSet<u64> = poll.probes.all_vitals().flat_map(|(_, vitals)| &vitals.unproven).copied().collect();
     // Stores also name regions that the coordinator does not know yet. These have no keys here.
-    let keyless = unproven.iter().copied().map(Doubt::Unserved).chain(about_members(poll)).chain(about_repairs(poll));
-    let claims = owners::unexplained(poll).into_iter().map(|(store, region)| Doubt::Claim(store, region));
+    let keyless =
+        unproven.iter().copied().map(PendingFinding::Unserved).chain(about_members(poll)).chain(about_repairs(poll));
+    let claims = owners::unexplained(poll).into_iter().map(|(store, region)| PendingFinding::Claim(store, region));
     let keyless = keyless.chain(claims).chain(about_clients(poll));
-    let mut found: BTreeMap<Doubt, Finding> = keyless.map(|doubt| (doubt, Finding::default())).collect();
+    let mut found: BTreeMap<PendingFinding, Details> = keyless.map(|finding| (finding, Details::default())).collect();
     for region in &poll.regions {
         let service = if unproven.contains(&region.id) { Service::Missing } else { service(poll, region) };
         if service != Service::Shown {
             let keys = Some(KeyRange::new(region.start_key.0.clone(), region.end_key.0.clone()));
-            found.insert(Doubt::Unserved(region.id), Finding { keys, is_explained: service == Service::Explained });
+            found.insert(
+                PendingFinding::Unserved(region.id),
+                Details { keys, is_explained: service == Service::Explained },
+            );
         }
     }
     if poll.hosting.mode == Mode::Hosted && (poll.pd_error.is_some() || poll.hosting.serving.is_none()) {
-        found.insert(Doubt::Coordinator, Finding::default());
+        found.insert(PendingFinding::Coordinator, Details::default());
     }
     for gap in poll.gaps() {
-        found.insert(Doubt::Gap(gap.start.clone()), Finding { keys: Some(gap), is_explained: false });
+        found.insert(PendingFinding::Gap(gap.start.clone()), Details { keys: Some(gap), is_explained: false });
     }
     found
 }
@@ -156,13 +161,15 @@ fn service(poll: &Poll, region: &Region) -> Service {
 }
 
 /// Voters that lag, stores that hang, and stores that do not hear each other.
-fn about_members(poll: &Poll) -> Vec<Doubt> {
-    let (probes, mut doubts) = (&poll.probes, Vec::new());
+fn about_members(poll: &Poll) -> Vec<PendingFinding> {
+    let (probes, mut findings) = (&poll.probes, Vec::new());
     for region in &poll.regions {
         // A learner is on its way: regions that are being moved are no problem. A silent store does not catch up.
         let pending = region.pending_peers.iter().filter(|peer| !peer.is("learner")).map(|peer| StoreId(peer.store_id));
-        doubts.extend(
-            pending.filter(|store| !probes.silent.contains(store)).map(|store| Doubt::Pending(region.id, store)),
+        findings.extend(
+            pending
+                .filter(|store| !probes.silent.contains(store))
+                .map(|store| PendingFinding::PendingPeer(region.id, store)),
         );
     }
     // A store that starts, stops or hangs sends no liveness heartbeats, and has a problem of its own.
@@ -172,40 +179,44 @@ fn about_members(poll: &Poll) -> Vec<Doubt> {
         probes.answers.get(&store).is_some_and(is_sound)
     };
     for (store, vitals) in probes.all_vitals() {
-        doubts.extend((vitals.hangs_ms >= HANGS_MS).then_some(Doubt::Hang(store)));
+        findings.extend((vitals.hangs_ms >= HANGS_MS).then_some(PendingFinding::Hang(store)));
         let missed = vitals.silence_ms.iter().filter(|(_, silence)| **silence > 0).map(|(other, _)| StoreId(*other));
-        doubts.extend(missed.filter(|other| runs(store) && runs(*other)).map(|other| Doubt::cut(store, other)));
+        findings
+            .extend(missed.filter(|other| runs(store) && runs(*other)).map(|other| PendingFinding::cut(store, other)));
     }
-    doubts
+    findings
 }
 
 /// Calls of a new client that fail, and rosters that differ from the coordinator's records.
-fn about_clients(poll: &Poll) -> Vec<Doubt> {
+fn about_clients(poll: &Poll) -> Vec<PendingFinding> {
     let trial = &poll.trial;
-    let mut doubts: Vec<Doubt> = trial.refusals.keys().copied().map(Doubt::Members).collect();
-    doubts.extend(trial.failure.is_some().then_some(Doubt::Client));
+    let mut findings: Vec<PendingFinding> = trial.refusals.keys().copied().map(PendingFinding::Members).collect();
+    findings.extend(trial.failure.is_some().then_some(PendingFinding::Client));
     for &server in trial.rosters.keys() {
-        doubts.extend(poll.missing_in_roster(server).into_iter().map(|store| Doubt::Roster(server, StoreId(store))));
+        findings.extend(
+            poll.missing_in_roster(server).into_iter().map(|store| PendingFinding::Roster(server, StoreId(store))),
+        );
     }
-    doubts
+    findings
 }
 
 /// Drains, evictions and operators that stand still.
-fn about_repairs(poll: &Poll) -> Vec<Doubt> {
+fn about_repairs(poll: &Poll) -> Vec<PendingFinding> {
     if poll.pd_error.is_some() {
         return Vec::new();
     }
-    let drains = poll.stores.iter().filter(|store| obstacle(store).is_some()).map(|store| Doubt::Drain(store.id()));
+    let drains =
+        poll.stores.iter().filter(|store| obstacle(store).is_some()).map(|store| PendingFinding::Drain(store.id()));
     let still = poll.operators.iter().filter(|operator| stands_still(poll, operator));
-    drains.chain(evictions(poll)).chain(still.map(|operator| Doubt::Operator(operator.region_id))).collect()
+    drains.chain(evictions(poll)).chain(still.map(|operator| PendingFinding::Operator(operator.region_id))).collect()
 }
 
 /// Evicted stores that lead regions. A silent store leads none, though the coordinator may remember some.
-fn evictions(poll: &Poll) -> impl Iterator<Item = Doubt> {
+fn evictions(poll: &Poll) -> impl Iterator<Item = PendingFinding> {
     poll.balance.stores.iter().filter(|store| store.is_evicted).filter_map(|store| {
         let id = StoreId(store.id);
         let leaders = poll.probes.answers.get(&id).and_then(|now| now.leaders).unwrap_or(store.leaders);
-        (leaders > 0 && !poll.probes.silent.contains(&id)).then_some(Doubt::Eviction(id, leaders))
+        (leaders > 0 && !poll.probes.silent.contains(&id)).then_some(PendingFinding::Eviction(id, leaders))
     })
 }
 
