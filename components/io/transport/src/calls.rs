@@ -14,10 +14,10 @@ use tokio::task::JoinHandle;
 use types::StoreId;
 
 use crate::collaborators::StoreIdentity;
+use crate::context::TransportContext;
 use crate::dial::{Dial, DialError};
 use crate::frames::{Frames, Purpose, Turn};
 use crate::handshake::refusing_cluster;
-use crate::shared::Shared;
 
 /// Most calls to one store that wait for a connection, and most that a store answers for another at a time.
 const MAX_CALLS: usize = 4096;
@@ -50,9 +50,9 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Runs on the current runtime.
-    pub(crate) fn start(store: StoreId, shared: Arc<Shared>) -> Self {
+    pub(crate) fn start(store: StoreId, context: Arc<TransportContext>) -> Self {
         let (asked, waiting) = mpsc::channel(MAX_CALLS);
-        let task = tokio::spawn(Calls { store, shared, waiting, last: 0, answers: BTreeMap::new() }.run());
+        let task = tokio::spawn(Calls { store, context, waiting, last: 0, answers: BTreeMap::new() }.run());
         Self { asked, task }
     }
 
@@ -73,7 +73,7 @@ impl Drop for Caller {
 /// The calls to one store. When they are dropped, the end of those that are under way is not known.
 struct Calls {
     store: StoreId,
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     waiting: mpsc::Receiver<UnsentCall>,
     last: u64,
     /// Those that were sent on the current connection.
@@ -82,21 +82,21 @@ struct Calls {
 
 impl Calls {
     async fn run(mut self) {
-        let mut backoff = self.shared.backoff(self.store);
+        let mut backoff = self.context.backoff(self.store);
         // Connects only while there is something to ask.
         while let Some(first) = self.waiting.recv().await {
-            let dial = Dial { shared: &Arc::clone(&self.shared), store: self.store };
+            let dial = Dial { context: &Arc::clone(&self.context), store: self.store };
             match dial.frames(Purpose::Calls).await {
                 Ok(frames) => {
                     backoff.reset();
                     self.serve(frames, first).await;
                 }
                 Err(error) => {
-                    slog::debug!(self.shared.logger, "store cannot be asked"; "to_store" => self.store.0, "cause" => %error);
+                    slog::debug!(self.context.logger, "store cannot be asked"; "to_store" => self.store.0, "cause" => %error);
                     if let DialError::Ended(status) = &error
                         && let Some(cluster) = refusing_cluster(status)
                     {
-                        self.shared.collaborators.receiver.other_cluster(self.store, cluster);
+                        self.context.collaborators.receiver.other_cluster(self.store, cluster);
                     }
                     first.1(Err(CallError::NotSent));
                     while let Ok((_, answered)) = self.waiting.try_recv() {
@@ -167,7 +167,7 @@ impl Answer {
 }
 
 /// Answers the calls of a store on one connection, to its end.
-pub(crate) async fn answer(shared: &Shared, mut frames: Frames, from: StoreIdentity) {
+pub(crate) async fn answer(context: &TransportContext, mut frames: Frames, from: StoreIdentity) {
     // As many as there are questions, which are bounded.
     let (answers, mut given) = mpsc::unbounded_channel();
     let (mut open, mut waiting) = (0, VecDeque::new());
@@ -178,7 +178,7 @@ pub(crate) async fn answer(shared: &Shared, mut frames: Frames, from: StoreIdent
         {
             open += 1;
             let answer = Answer { number, answers: answers.clone() };
-            shared.collaborators.receiver.call(from, body, answer);
+            context.collaborators.receiver.call(from, body, answer);
         }
         tokio::select! {
             Some(answer) = given.recv() => {

@@ -10,8 +10,8 @@ use tonic::transport::Channel;
 use types::StoreId;
 
 use crate::collaborators::{InstanceError, ResolveError};
+use crate::context::{OtherKind, TransportContext};
 use crate::frames::{Frames, Purpose};
-use crate::shared::{OtherKind, Shared};
 use crate::wire;
 
 /// Why a stream to a store could not be opened, or ended.
@@ -37,19 +37,19 @@ pub(crate) enum DialError {
 
 /// The two ends of a stream.
 pub(crate) struct Dial<'a> {
-    pub(crate) shared: &'a Shared,
+    pub(crate) context: &'a TransportContext,
     pub(crate) store: StoreId,
 }
 
 impl Dial<'_> {
     async fn address(&self) -> Result<String, DialError> {
-        let resolving = self.shared.collaborators.resolver.resolve(self.store);
-        Ok(within(self.shared.config.connect_timeout, "looking up the address", resolving).await??)
+        let resolving = self.context.collaborators.resolver.resolve(self.store);
+        Ok(within(self.context.config.connect_timeout, "looking up the address", resolving).await??)
     }
 
     /// A connection of its own for gRPC.
     pub(crate) async fn grpc(&self) -> Result<Channel, DialError> {
-        let config = &self.shared.config;
+        let config = &self.context.config;
         Ok(grpc::connect(&self.address().await?, config.connect_timeout, &config.security).await?)
     }
 
@@ -57,14 +57,14 @@ impl Dial<'_> {
     pub(crate) async fn frames(&self, purpose: Purpose) -> Result<Frames, DialError> {
         let begun = self.begin_frames(purpose).await;
         if begun.is_err() {
-            self.shared.doubt_frames(self.store);
+            self.context.forget_frames(self.store);
         }
         begun
     }
 
     /// The same, for a purpose whose failure says nothing about the store's release.
     pub(crate) async fn begin_frames(&self, purpose: Purpose) -> Result<Frames, DialError> {
-        let config = &self.shared.config;
+        let config = &self.context.config;
         let limit = config.connect_timeout;
         let connection = net::connect(&self.address().await?, Protocol::Frames, limit, &config.security).await?;
         let mut frames = Frames::open(connection, purpose, config.max_frame_bytes);
@@ -81,15 +81,15 @@ impl Dial<'_> {
 
     /// What a stream begins with.
     pub(crate) fn hello(&self) -> Hello {
-        let identity = &self.shared.identity;
+        let identity = &self.context.identity;
         Hello {
             cluster_id: identity.cluster.0,
             from_store: identity.store.0,
             from_instance: identity.instance.0,
             to_store: self.store.0,
             version: wire::VERSION,
-            features: self.shared.own_features(),
-            kind: self.shared.own_kind(),
+            features: self.context.own_features(),
+            kind: self.context.own_kind(),
         }
     }
 
@@ -101,9 +101,9 @@ impl Dial<'_> {
     /// Whether the right store answered the Hello, with the right kind and disk.
     pub(crate) async fn check(&self, welcome: Welcome) -> Result<(), DialError> {
         let found = self.check_store(&welcome)?;
-        self.shared.check_kind(found, &welcome.kind)?;
-        self.shared.check_instance(found, welcome.instance.into()).await?;
-        self.shared.learn_features(found, welcome.features);
+        self.context.check_kind(found, &welcome.kind)?;
+        self.context.check_instance(found, welcome.instance.into()).await?;
+        self.context.learn_features(found, welcome.features);
         Ok(())
     }
 }

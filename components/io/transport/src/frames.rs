@@ -27,7 +27,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::{Code, Status};
 
-use crate::progress::Progress;
+use crate::stall::StallDetector;
 
 /// How a connection of ours begins.
 pub(crate) const PREFACE: [u8; 8] = *b"RAFTYARD";
@@ -128,7 +128,7 @@ pub(crate) struct Frames {
     /// `None` where the other side probes.
     probes: Option<Probes>,
     /// Told of every read, also in the middle of a large frame.
-    progress: Option<Arc<Progress>>,
+    stall_detector: Option<Arc<StallDetector>>,
 }
 
 /// When the other side was heard last, and when it is to be probed.
@@ -178,7 +178,7 @@ impl Frames {
             max_frame_bytes: MAX_FIRST_BYTES,
             over: None,
             probes,
-            progress: None,
+            stall_detector: None,
         }
     }
 
@@ -187,9 +187,9 @@ impl Frames {
         self.max_frame_bytes = max_frame_bytes;
     }
 
-    /// Tells `progress` from now on whenever bytes arrive.
-    pub(crate) fn report_to(&mut self, progress: Arc<Progress>) {
-        self.progress = Some(progress);
+    /// Tells `stall_detector` from now on whenever bytes arrive.
+    pub(crate) fn report_to(&mut self, stall_detector: Arc<StallDetector>) {
+        self.stall_detector = Some(stall_detector);
     }
 
     /// Has a message sent with the next [`flush`](Self::flush) or [`next`](Self::next).
@@ -332,14 +332,14 @@ impl Frames {
         self.inbox.reserve(READ_BYTES.max(self.inbox.len()).min(self.max_frame_bytes));
         let has_capacity = self.inbox.len() <= self.max_frame_bytes + HEAD_BYTES;
         let is_sending = self.is_sending();
-        let Self { reader, inbox, outlet, probes, progress, .. } = self;
+        let Self { reader, inbox, outlet, probes, stall_detector, .. } = self;
         tokio::select! {
             read = reader.read_buf(inbox), if has_capacity => {
                 if read.map_err(broken)? == 0 {
                     return Err(Status::unavailable("the other side closed the connection"));
                 }
-                if let Some(progress) = progress {
-                    progress.note_bytes();
+                if let Some(stall_detector) = stall_detector {
+                    stall_detector.note_bytes();
                 }
                 if let Some(probes) = probes {
                     probes.heard = Instant::now();

@@ -9,7 +9,7 @@ use tonic::Status;
 use types::{ClusterId, StoreId};
 
 use crate::collaborators::{InstanceError, StoreIdentity};
-use crate::shared::{OtherKind, Shared};
+use crate::context::{OtherKind, TransportContext};
 use crate::wire;
 
 /// Most streams whose Hello is being waited for or checked at a time: strangers cannot make this store keep more.
@@ -18,13 +18,13 @@ const MAX_HANDSHAKES: usize = 64;
 /// Checks how streams begin, those of messages and those of snapshots. Clones share one bound.
 #[derive(Clone)]
 pub(crate) struct Handshakes {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     permits: Arc<Semaphore>,
 }
 
 impl Handshakes {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, permits: Arc::new(Semaphore::new(MAX_HANDSHAKES)) }
+    pub(crate) fn new(context: Arc<TransportContext>) -> Self {
+        Self { context, permits: Arc::new(Semaphore::new(MAX_HANDSHAKES)) }
     }
 
     /// Waits for a stream's first frame, which is a Hello or `None`, and checks it. Gives the store that said it.
@@ -36,8 +36,8 @@ impl Handshakes {
         let greeted = async {
             let hello = self.shake_hands(first).await?;
             let from = StoreId(hello.from_store);
-            self.shared.check_instance(from, hello.from_instance.into()).await?;
-            self.shared.learn_features(from, hello.features);
+            self.context.check_instance(from, hello.from_instance.into()).await?;
+            self.context.learn_features(from, hello.features);
             Ok(from)
         };
         greeted.await.map_err(|refused| self.refuse(remote, refused))
@@ -56,7 +56,7 @@ impl Handshakes {
 
     async fn shake_hands(&self, first: impl Future<Output = Result<Option<Hello>, Status>>) -> Result<Hello, Refused> {
         let _permit = self.permits.try_acquire().map_err(|_| Refused::Crowded)?;
-        let first = timeout(self.shared.config.connect_timeout, first).await;
+        let first = timeout(self.context.config.connect_timeout, first).await;
         let hello = first.map_err(|_| Refused::Silent)?.map_err(Refused::Stream)?.ok_or(Refused::NoHello)?;
         self.check(&hello)?;
         Ok(hello)
@@ -64,30 +64,30 @@ impl Handshakes {
 
     /// The answer to a good Hello.
     pub(crate) fn welcome(&self) -> Welcome {
-        let own = &self.shared.identity;
+        let own = &self.context.identity;
         Welcome {
             store_id: own.store.0,
             instance: own.instance.0,
-            features: self.shared.own_features(),
-            kind: self.shared.own_kind(),
+            features: self.context.own_features(),
+            kind: self.context.own_kind(),
         }
     }
 
     /// Counts and logs a refusal, and gives it the form in which it is told.
     pub(crate) fn refuse(&self, remote: &str, refused: Refused) -> Status {
-        self.shared.metrics.count_refused(refused.label());
-        slog::warn!(self.shared.logger, "stream refused"; "remote" => remote, "cause" => %refused);
+        self.context.metrics.count_refused(refused.label());
+        slog::warn!(self.context.logger, "stream refused"; "remote" => remote, "cause" => %refused);
         Status::from(refused)
     }
 
     fn check(&self, hello: &Hello) -> Result<(), Refused> {
-        let own = &self.shared.identity;
+        let own = &self.context.identity;
         if hello.version != wire::VERSION {
             return Err(Refused::Version(hello.version));
         }
         if hello.cluster_id != own.cluster.0 {
             if hello.to_store == own.store.0 {
-                self.shared.collaborators.receiver.other_cluster(hello.from_store.into(), hello.cluster_id.into());
+                self.context.collaborators.receiver.other_cluster(hello.from_store.into(), hello.cluster_id.into());
             }
             return Err(Refused::Cluster { came: hello.cluster_id, own: own.cluster.0 });
         }
@@ -97,7 +97,7 @@ impl Handshakes {
         if hello.from_store == own.store.0 || hello.from_store == 0 {
             return Err(Refused::Sender(hello.from_store));
         }
-        Ok(self.shared.check_kind(hello.from_store.into(), &hello.kind)?)
+        Ok(self.context.check_kind(hello.from_store.into(), &hello.kind)?)
     }
 }
 

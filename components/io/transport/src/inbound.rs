@@ -13,18 +13,18 @@ use tonic::{Request, Response, Status, Streaming};
 use types::StoreId;
 
 use crate::collaborators::InstanceError;
+use crate::context::TransportContext;
 use crate::frames::{Content, Frames};
 use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
 use crate::session::{Session, Sessions};
-use crate::shared::Shared;
 use crate::wire::MessageError;
 use crate::{packed, signals, wire};
 
 /// Takes the streams of other stores; cheap to clone.
 #[derive(Clone)]
 pub struct Inbound {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     sessions: Arc<Sessions>,
     /// Those of urgent connections.
     urgent: Arc<Sessions>,
@@ -32,14 +32,14 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    pub(crate) fn new(shared: Arc<Shared>, handshakes: Handshakes) -> Self {
-        Self { shared, sessions: Arc::default(), urgent: Arc::default(), handshakes }
+    pub(crate) fn new(context: Arc<TransportContext>, handshakes: Handshakes) -> Self {
+        Self { context, sessions: Arc::default(), urgent: Arc::default(), handshakes }
     }
 
     /// The session of a store whose Hello was good.
     fn begin(&self, from: StoreId, remote: &str) -> Result<Session, Status> {
         let session = self.sessions.begin(from).ok_or_else(|| self.handshakes.refuse(remote, Refused::Crowded))?;
-        slog::info!(self.shared.logger, "store connected"; "from_store" => from.0, "remote" => remote);
+        slog::info!(self.context.logger, "store connected"; "from_store" => from.0, "remote" => remote);
         Ok(session)
     }
 
@@ -47,8 +47,8 @@ impl Inbound {
     pub(crate) async fn serve(&self, mut frames: Frames, from: StoreId, remote: &str) {
         let end = match self.begin(from, remote) {
             Ok(session) => {
-                frames.report_to(Arc::clone(&session.progress));
-                take_stream(&self.shared, from, &mut frames, session).await.err()
+                frames.report_to(Arc::clone(&session.stall_detector));
+                take_stream(&self.context, from, &mut frames, session).await.err()
             }
             Err(refused) => Some(refused),
         };
@@ -61,9 +61,9 @@ impl Inbound {
     pub(crate) async fn serve_urgent(&self, mut frames: Frames, from: StoreId, remote: &str) {
         let take = |batch: Incoming| {
             if self.stream_delivers(from, &batch) {
-                return take_batch(&self.shared, from, batch);
+                return take_batch(&self.context, from, batch);
             }
-            self.shared.metrics.count_refused("stream_stalled");
+            self.context.metrics.count_refused("stream_stalled");
             Ok(())
         };
         let end = match self.urgent.begin(from) {
@@ -77,12 +77,12 @@ impl Inbound {
 
     /// Whether a store's stream works, so that an urgent batch may show the store as alive (P9).
     fn stream_delivers(&self, from: StoreId, urgent: &Incoming) -> bool {
-        let Some(progress) = self.sessions.progress(from) else { return false };
-        if matches!(urgent, Incoming::Batch(Batch { beat: Some(_), .. })) && progress.note_heartbeat() {
-            slog::warn!(self.shared.logger, "a store's liveness heartbeats arrive, but its stream does not: check firewalls and the MTU";
+        let Some(stall_detector) = self.sessions.stall_detector(from) else { return false };
+        if matches!(urgent, Incoming::Batch(Batch { beat: Some(_), .. })) && stall_detector.note_heartbeat() {
+            slog::warn!(self.context.logger, "a store's liveness heartbeats arrive, but its stream does not: check firewalls and the MTU";
                 "from_store" => from.0);
         }
-        !progress.is_stalled()
+        !stall_detector.is_stalled()
     }
 }
 
@@ -99,9 +99,9 @@ impl StoreTransport for Inbound {
         };
         let from = self.handshakes.begin(&remote, first).await?;
         let welcome = self.handshakes.welcome();
-        let (session, shared) = (self.begin(from, &remote)?, Arc::clone(&self.shared));
+        let (session, context) = (self.begin(from, &remote)?, Arc::clone(&self.context));
         // Runs inside the stream of answers: when the connection goes, so does this.
-        let rest = async move { take_stream(&shared, from, &mut incoming, session).await };
+        let rest = async move { take_stream(&context, from, &mut incoming, session).await };
         let answers =
             stream::iter([Ok(welcome)]).chain(stream::once(rest).filter_map(|end| async { end.err().map(Err) }));
         Ok(Response::new(Box::pin(answers)))
@@ -148,17 +148,17 @@ impl Batches for Streaming<Frame> {
 
 /// Hands on what comes in until the stream ends.
 async fn take_stream(
-    shared: &Shared,
+    context: &TransportContext,
     from: StoreId,
     incoming: &mut impl Batches,
     session: Session,
 ) -> Result<(), Status> {
-    let _open = Open::count(&shared.metrics.incoming_streams);
-    match take_batches(incoming, session, |batch| take_batch(shared, from, batch)).await {
+    let _open = Open::count(&context.metrics.incoming_streams);
+    match take_batches(incoming, session, |batch| take_batch(context, from, batch)).await {
         Ok(()) => Ok(()),
         Err(End::Broken(status)) => {
-            shared.metrics.count_refused("stream_error");
-            slog::warn!(shared.logger, "stream broke"; "from_store" => from.0, "cause" => %status);
+            context.metrics.count_refused("stream_error");
+            slog::warn!(context.logger, "stream broke"; "from_store" => from.0, "cause" => %status);
             Err(status)
         }
         Err(replaced) => Err(replaced.into()),
@@ -195,21 +195,21 @@ async fn take_batches(
     }
 }
 
-fn take_batch(shared: &Shared, from: StoreId, batch: Incoming) -> Result<(), Status> {
-    if shared.collaborators.receiver.is_banned(from) {
+fn take_batch(context: &TransportContext, from: StoreId, batch: Incoming) -> Result<(), Status> {
+    if context.collaborators.receiver.is_banned(from) {
         return Err(Refused::from(InstanceError::Banned(from)).into());
     }
-    if shared.is_blocked(from) {
-        shared.metrics.count_refused("blocked");
+    if context.is_blocked(from) {
+        context.metrics.count_refused("blocked");
         return Ok(());
     }
-    let (to, take) = (shared.identity.store, |message| take_message(shared, from, message));
+    let (to, take) = (context.identity.store, |message| take_message(context, from, message));
     match batch {
         Incoming::Batch(mut batch) => {
             for signal in signals::take(&mut batch) {
                 match signal {
-                    Some(kind) => shared.collaborators.receiver.signal(Signal { from, to, kind }),
-                    None => shared.metrics.count_refused("malformed"),
+                    Some(kind) => context.collaborators.receiver.signal(Signal { from, to, kind }),
+                    None => context.metrics.count_refused("malformed"),
                 }
             }
             batch.messages.into_iter().map(|message| wire::decode(message, from, to)).for_each(take);
@@ -219,16 +219,16 @@ fn take_batch(shared: &Shared, from: StoreId, batch: Incoming) -> Result<(), Sta
     Ok(())
 }
 
-fn take_message(shared: &Shared, from: StoreId, message: Result<RegionMessage, MessageError>) {
+fn take_message(context: &TransportContext, from: StoreId, message: Result<RegionMessage, MessageError>) {
     match message {
         Ok(message) => {
-            shared.metrics.count_received(&message);
-            shared.collaborators.receiver.receive(message);
+            context.metrics.count_received(&message);
+            context.collaborators.receiver.receive(message);
         }
         Err(error) => {
-            shared.metrics.count_refused(error.label());
+            context.metrics.count_refused(error.label());
             // Only counted: a sender of many such messages must not fill the log.
-            slog::debug!(shared.logger, "message dropped"; "from_store" => from.0, "cause" => %error);
+            slog::debug!(context.logger, "message dropped"; "from_store" => from.0, "cause" => %error);
         }
     }
 }

@@ -9,10 +9,10 @@ use region::RegionMessage;
 use tokio::sync::Notify;
 use types::StoreId;
 
+use crate::context::TransportContext;
 use crate::dial::DialError;
 use crate::frames::{Frames, Outgoing, Outlet};
 use crate::queue::SendQueue;
-use crate::shared::Shared;
 use crate::{packed, wire};
 
 /// Bytes of a round that leave on the thread of the round.
@@ -22,7 +22,7 @@ const SHORT_BYTES: usize = 64 << 10;
 pub(crate) struct Lane {
     store: StoreId,
     pub(crate) queue: SendQueue,
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     /// That of the current connection, if it is one of frames.
     outlet: Mutex<Option<Arc<Outlet>>>,
     /// Tells the task that a write was left unfinished.
@@ -39,9 +39,9 @@ impl Drop for Connected<'_> {
 }
 
 impl Lane {
-    pub(crate) fn new(store: StoreId, shared: Arc<Shared>) -> Self {
-        let queue = SendQueue::new(&shared.config);
-        Self { store, queue, shared, outlet: Mutex::default(), unfinished: Notify::new() }
+    pub(crate) fn new(store: StoreId, context: Arc<TransportContext>) -> Self {
+        let queue = SendQueue::new(&context.config);
+        Self { store, queue, context, outlet: Mutex::default(), unfinished: Notify::new() }
     }
 
     /// Whether the lane has a connection of frames.
@@ -74,11 +74,11 @@ impl Lane {
     /// Writes the waiting signals and these messages. False when there is nothing to write.
     fn put_frame(&self, out: &mut Outgoing, messages: &[RegionMessage]) -> bool {
         // A liveness heartbeat may have been queued before the store told its features.
-        let signals = self.queue.take_signals().filter(|_| self.shared.may_take_liveness(self.store));
+        let signals = self.queue.take_signals().filter(|_| self.context.may_take_liveness(self.store));
         if signals.is_none() && messages.is_empty() {
             return false;
         }
-        let packs = !messages.is_empty() && self.shared.takes_packed(self.store);
+        let packs = !messages.is_empty() && self.context.takes_packed(self.store);
         if signals.is_some() || !packs {
             out.put_message(|content| {
                 signals.iter().for_each(|signals| signals.encode_raw(content));
@@ -125,16 +125,16 @@ impl Lane {
         if messages.is_empty() {
             return;
         }
-        self.shared.metrics.frame_messages.observe(messages.len() as f64);
+        self.context.metrics.frame_messages.observe(messages.len() as f64);
         for message in messages {
-            self.shared.metrics.count_sent(message);
+            self.context.metrics.count_sent(message);
         }
     }
 
     /// Counts messages as dropped.
     pub(crate) fn lose(&self, messages: &[RegionMessage]) {
         for message in messages {
-            self.shared.metrics.count_dropped(message, "unreachable");
+            self.context.metrics.count_dropped(message, "unreachable");
         }
     }
 

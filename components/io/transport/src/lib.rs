@@ -38,7 +38,7 @@
 //! of a raft message.
 //!
 //! Reading order: [`config`], [`collaborators`], `wire`, `packed`, `frames`, `queue`, `dial`, `lane` and `link` (the sending half),
-//! `handshake`, `inbound` and `progress` (the receiving half), [`transport`]; then `snapshots` and `calls`; last
+//! `handshake`, `inbound` and `stall` (the receiving half), [`transport`]; then `snapshots` and `calls`; last
 //! `local` and `members`.
 
 pub mod collaborators;
@@ -47,6 +47,7 @@ pub mod metrics;
 pub mod transport;
 
 mod calls;
+mod context;
 mod dial;
 mod frames;
 mod handshake;
@@ -56,12 +57,11 @@ mod link;
 mod local;
 mod members;
 mod packed;
-mod progress;
 mod queue;
 mod session;
-mod shared;
 mod signals;
 mod snapshots;
+mod stall;
 mod wire;
 
 pub use calls::{Answer, Answered, CallError};

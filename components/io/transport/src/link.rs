@@ -20,12 +20,12 @@ use tonic::Streaming;
 use types::StoreId;
 
 use crate::collaborators::IS_BANNED;
+use crate::context::TransportContext;
 use crate::dial::{Dial, DialError, within};
 use crate::frames::{Frames, Purpose};
 use crate::lane::Lane;
 use crate::metrics::Open;
 use crate::queue::Full;
-use crate::shared::Shared;
 use crate::wire;
 
 /// Frames between the queue and gRPC. More would only make messages wait where the queue's bound does not count
@@ -39,7 +39,7 @@ pub(crate) const HEARTBEATS_PER_KEEPALIVE: u32 = 3;
 /// A link's own state: the waiting messages, and their destination.
 pub(crate) struct Link {
     store: StoreId,
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     stream: Lane,
     urgent: Lane,
     /// Liveness heartbeats that went to the urgent lane.
@@ -47,9 +47,9 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(store: StoreId, shared: Arc<Shared>) -> Self {
-        let [stream, urgent] = [(); 2].map(|()| Lane::new(store, Arc::clone(&shared)));
-        Self { store, shared, stream, urgent, heartbeats: AtomicU32::new(0) }
+    pub(crate) fn new(store: StoreId, context: Arc<TransportContext>) -> Self {
+        let [stream, urgent] = [(); 2].map(|()| Lane::new(store, Arc::clone(&context)));
+        Self { store, context, stream, urgent, heartbeats: AtomicU32::new(0) }
     }
 
     /// Queues a message in its lane.
@@ -82,8 +82,8 @@ impl Link {
     /// Sends the queued messages, until it is cancelled. It connects only while messages wait, so it does not try for
     /// ever to reach a removed store.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut backoff = self.shared.backoff(self.store);
-        let mut reports = Reports { interval: self.shared.config.unreachable_interval, last: None };
+        let mut backoff = self.context.backoff(self.store);
+        let mut reports = Reports { interval: self.context.config.unreachable_interval, last: None };
         // Tries since the last connection that failed.
         let mut failures = 0_u64;
         loop {
@@ -99,11 +99,11 @@ impl Link {
             let pause = backoff.pause();
             failures += 1;
             self.tell_failure(&error, failures, pause);
-            self.shared.metrics.link_failures.inc();
+            self.context.metrics.link_failures.inc();
             self.stream.clear();
             self.urgent.clear();
             if reports.is_due() {
-                self.shared.collaborators.receiver.unreachable(self.store);
+                self.context.collaborators.receiver.unreachable(self.store);
             }
             tokio::time::sleep(pause).await;
         }
@@ -112,32 +112,32 @@ impl Link {
     /// A store may be away for days: the 1st, 2nd, 4th, 8th failure and so on are worth a warning.
     fn tell_failure(&self, error: &DialError, failures: u64, pause: Duration) {
         if matches!(error, DialError::Ended(status) if status.message().ends_with(IS_BANNED)) {
-            let (receiver, by) = (Arc::clone(&self.shared.collaborators.receiver), self.store);
+            let (receiver, by) = (Arc::clone(&self.context.collaborators.receiver), self.store);
             tokio::task::spawn_blocking(move || receiver.banned_by(by));
         }
         let (to_store, next_try_in_ms) = (self.store.0, pause.as_millis() as u64);
         if failures.is_power_of_two() {
-            slog::warn!(self.shared.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,
+            slog::warn!(self.context.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,
                 "failures" => failures, "next_try_in_ms" => next_try_in_ms);
         } else {
-            slog::debug!(self.shared.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,
+            slog::debug!(self.context.logger, "store cannot be reached"; "to_store" => to_store, "cause" => %error,
                 "failures" => failures, "next_try_in_ms" => next_try_in_ms);
         }
     }
 
     /// Connects and says Hello: by frames to a store that is known to take them, else by gRPC.
     async fn open(&self) -> Result<OpenStream, DialError> {
-        let dial = Dial { shared: &self.shared, store: self.store };
-        if !self.shared.speaks_frames(self.store) {
+        let dial = Dial { context: &self.context, store: self.store };
+        if !self.context.speaks_frames(self.store) {
             let stream = self.open_by_grpc(&dial).await?;
             // Its Welcome has told.
-            if !self.shared.speaks_frames(self.store) {
-                slog::info!(self.shared.logger, "connected to store"; "to_store" => self.store.0, "by" => "gRPC");
+            if !self.context.speaks_frames(self.store) {
+                slog::info!(self.context.logger, "connected to store"; "to_store" => self.store.0, "by" => "gRPC");
                 return Ok(stream);
             }
         }
         let frames = dial.frames(Purpose::Messages).await?;
-        slog::info!(self.shared.logger, "connected to store"; "to_store" => self.store.0);
+        slog::info!(self.context.logger, "connected to store"; "to_store" => self.store.0);
         Ok(OpenStream::Frames(frames))
     }
 
@@ -147,7 +147,7 @@ impl Link {
         // The channel was just made, so there is space and a receiver.
         let _ = frames.try_send(Frame { kind: Some(frame::Kind::Hello(dial.hello())) });
         let mut client = StoreTransportClient::new(channel);
-        let limit = self.shared.config.connect_timeout;
+        let limit = self.context.config.connect_timeout;
         let answer = within(limit, "saying Hello", client.exchange(ReceiverStream::new(outgoing))).await??;
         let mut welcomes = answer.into_inner();
         let welcome = within(limit, "waiting for Welcome", welcomes.message()).await??.ok_or(DialError::Closed)?;
@@ -157,11 +157,11 @@ impl Link {
 
     /// Sends messages until the stream ends.
     async fn pump(&self, stream: OpenStream) -> DialError {
-        let _open = Open::count(&self.shared.metrics.outgoing_streams);
+        let _open = Open::count(&self.context.metrics.outgoing_streams);
         match stream {
             OpenStream::Frames(frames) => tokio::select! {
                 error = self.stream.send_on(frames) => error,
-                never = self.keep_urgent_open(), if self.shared.takes_urgent(self.store) => match never {},
+                never = self.keep_urgent_open(), if self.context.takes_urgent(self.store) => match never {},
             },
             OpenStream::Grpc { frames, mut welcomes } => tokio::select! {
                 error = self.send_by_grpc(frames) => error,
@@ -172,8 +172,8 @@ impl Link {
 
     /// Opens the urgent connection, and again whenever it ends.
     async fn keep_urgent_open(&self) -> Infallible {
-        let (dial, metrics) = (Dial { shared: &self.shared, store: self.store }, &self.shared.metrics);
-        let (mut backoff, mut failures) = (self.shared.backoff(self.store), 0_u64);
+        let (dial, metrics) = (Dial { context: &self.context, store: self.store }, &self.context.metrics);
+        let (mut backoff, mut failures) = (self.context.backoff(self.store), 0_u64);
         loop {
             match dial.begin_frames(Purpose::Urgent).await {
                 Ok(frames) => {
@@ -187,7 +187,7 @@ impl Link {
                 Err(error) => {
                     failures += 1;
                     if failures.is_power_of_two() {
-                        slog::warn!(self.shared.logger, "no second connection to a store: liveness heartbeats wait behind entries";
+                        slog::warn!(self.context.logger, "no second connection to a store: liveness heartbeats wait behind entries";
                             "to_store" => self.store.0, "cause" => %error, "failures" => failures);
                     }
                 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use types::StoreId;
 
-use crate::progress::Progress;
+use crate::stall::StallDetector;
 
 /// Most stores that are listened to at a time.
 const MAX_SESSIONS: usize = 4096;
@@ -25,7 +25,7 @@ struct Open {
 
 struct Running {
     number: u64,
-    progress: Arc<Progress>,
+    stall_detector: Arc<StallDetector>,
     /// Dropping it ends the session.
     _replace: oneshot::Sender<()>,
 }
@@ -40,14 +40,14 @@ impl Sessions {
         let (replace, replaced) = oneshot::channel();
         open.last_number += 1;
         let number = open.last_number;
-        let progress = Arc::<Progress>::default();
-        open.by_store.insert(store, Running { number, progress: Arc::clone(&progress), _replace: replace });
-        Some(Session { store, number, progress, replaced, sessions: Arc::clone(self) })
+        let stall_detector = Arc::<StallDetector>::default();
+        open.by_store.insert(store, Running { number, stall_detector: Arc::clone(&stall_detector), _replace: replace });
+        Some(Session { store, number, stall_detector, replaced, sessions: Arc::clone(self) })
     }
 
-    /// The progress of a store's stream, if the store has one.
-    pub(crate) fn progress(&self, store: StoreId) -> Option<Arc<Progress>> {
-        self.0.lock().by_store.get(&store).map(|running| Arc::clone(&running.progress))
+    /// The stall detector of a store's stream, if the store has one.
+    pub(crate) fn stall_detector(&self, store: StoreId) -> Option<Arc<StallDetector>> {
+        self.0.lock().by_store.get(&store).map(|running| Arc::clone(&running.stall_detector))
     }
 }
 
@@ -55,7 +55,7 @@ impl Sessions {
 pub(crate) struct Session {
     store: StoreId,
     number: u64,
-    pub(crate) progress: Arc<Progress>,
+    pub(crate) stall_detector: Arc<StallDetector>,
     replaced: oneshot::Receiver<()>,
     sessions: Arc<Sessions>,
 }

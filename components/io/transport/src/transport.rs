@@ -24,12 +24,12 @@ use types::StoreId;
 use crate::calls::{self, Answered, CallError, Caller};
 use crate::collaborators::{Collaborators, StoreIdentity};
 use crate::config::{Protocols, TransportConfig};
+use crate::context::TransportContext;
 use crate::frames::{Frames, PREFACE, Purpose};
 use crate::handshake::Handshakes;
 use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::metrics::TransportMetrics;
-use crate::shared::Shared;
 use crate::snapshots::{InboundSnapshots, MAX_SNAPSHOT_FRAME_BYTES, OutgoingSnapshot, SendSnapshotError};
 use crate::wire;
 
@@ -40,7 +40,7 @@ const MAX_LINKS: usize = 4096;
 /// Carries messages between the local store and others. Dropping it ends all outgoing streams; the service ends with
 /// its server.
 pub struct Transport {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     runtime: Handle,
     inbound: Inbound,
     handshakes: Handshakes,
@@ -69,12 +69,12 @@ impl Transport {
         metrics: TransportMetrics,
         logger: Logger,
     ) -> Self {
-        let shared = Arc::new(Shared::new(config, identity, collaborators, metrics, logger));
-        let handshakes = Handshakes::new(Arc::clone(&shared));
-        let inbound = Inbound::new(Arc::clone(&shared), handshakes.clone());
-        let snapshot_permits = Arc::new(Semaphore::new(shared.config.max_snapshots));
+        let context = Arc::new(TransportContext::new(config, identity, collaborators, metrics, logger));
+        let handshakes = Handshakes::new(Arc::clone(&context));
+        let inbound = Inbound::new(Arc::clone(&context), handshakes.clone());
+        let snapshot_permits = Arc::new(Semaphore::new(context.config.max_snapshots));
         Self {
-            shared,
+            context,
             runtime,
             inbound,
             handshakes,
@@ -88,11 +88,11 @@ impl Transport {
 
     /// Has a port hand the connections of other stores over to this transport.
     pub fn serve(&self, port: Port) -> Port {
-        if self.shared.config.protocols == Protocols::Grpc {
+        if self.context.config.protocols == Protocols::Grpc {
             return port;
         }
         let host = Host {
-            shared: Arc::clone(&self.shared),
+            context: Arc::clone(&self.context),
             handshakes: self.handshakes.clone(),
             messages: self.inbound.clone(),
             snapshots: self.inbound_snapshots(),
@@ -102,7 +102,7 @@ impl Transport {
 
     /// The service that older stores open their streams to, for the local store's gRPC server.
     pub fn service(&self) -> StoreTransportServer<Inbound> {
-        StoreTransportServer::new(self.inbound.clone()).max_decoding_message_size(self.shared.config.max_frame_bytes)
+        StoreTransportServer::new(self.inbound.clone()).max_decoding_message_size(self.context.config.max_frame_bytes)
     }
 
     /// The service that older stores send their snapshots to, for the local store's gRPC server.
@@ -111,7 +111,7 @@ impl Transport {
     }
 
     fn inbound_snapshots(&self) -> InboundSnapshots {
-        InboundSnapshots::new(Arc::clone(&self.shared), self.handshakes.clone())
+        InboundSnapshots::new(Arc::clone(&self.context), self.handshakes.clone())
     }
 
     /// Sends a snapshot to a store, on a connection of its own, and tells how that ended. Never blocks.
@@ -126,9 +126,9 @@ impl Transport {
         done: impl FnOnce(Result<(), SendSnapshotError>) + Send + 'static,
     ) {
         let Ok(permit) = Arc::clone(&self.snapshot_permits).try_acquire_owned() else {
-            return done(Err(SendSnapshotError::TooMany(self.shared.config.max_snapshots)));
+            return done(Err(SendSnapshotError::TooMany(self.context.config.max_snapshots)));
         };
-        let outgoing = OutgoingSnapshot::new(Arc::clone(&self.shared), store, message, delivery);
+        let outgoing = OutgoingSnapshot::new(Arc::clone(&self.context), store, message, delivery);
         let sending = async move {
             let outcome = outgoing.run().await;
             // Before `done`: the caller may send the next snapshot at once, and needs the permit for it.
@@ -149,7 +149,7 @@ impl Transport {
             return answered(Err(CallError::NotSent));
         }
         let _in_runtime = self.runtime.enter();
-        let caller = callers.entry(store).or_insert_with(|| Arc::new(Caller::start(store, Arc::clone(&self.shared))));
+        let caller = callers.entry(store).or_insert_with(|| Arc::new(Caller::start(store, Arc::clone(&self.context))));
         let caller = Arc::clone(caller);
         drop(callers);
         caller.call(question, answered);
@@ -162,7 +162,7 @@ impl Transport {
             Ok(()) => true,
             Err(dropped) => {
                 let (message, reason) = *dropped;
-                self.shared.metrics.count_dropped(&message, reason);
+                self.context.metrics.count_dropped(&message, reason);
                 false
             }
         }
@@ -170,10 +170,10 @@ impl Transport {
 
     fn queue(&self, message: RegionMessage) -> Result<(), Box<(RegionMessage, &'static str)>> {
         let store = message.to.store_id;
-        if self.shared.is_blocked(store) {
+        if self.context.is_blocked(store) {
             return Err(Box::new((message, "blocked")));
         }
-        if wire::size(&message) > self.shared.config.max_message_bytes() {
+        if wire::size(&message) > self.context.config.max_message_bytes() {
             self.tell_too_large(&message);
             return Err(Box::new((message, "too_large")));
         }
@@ -187,19 +187,19 @@ impl Transport {
     fn tell_too_large(&self, message: &RegionMessage) {
         let count = self.too_large.fetch_add(1, Ordering::Relaxed) + 1;
         if count.is_power_of_two() {
-            slog::error!(self.shared.logger,
+            slog::error!(self.context.logger,
                 "a message is too large to be sent, so its region cannot replicate: stop this store until another store leads the region";
                 "region_id" => message.region.0, "to_store" => message.to.store_id.0, "bytes" => wire::size(message),
-                "limit" => self.shared.config.max_message_bytes(), "count" => count);
+                "limit" => self.context.config.max_message_bytes(), "count" => count);
         }
     }
 
     /// Sends a liveness heartbeat or response at once. Never blocks. False when the store is known to take no liveness
     /// heartbeats.
     pub fn signal(&self, Signal { to, kind, .. }: Signal) -> bool {
-        let may_take = self.shared.may_take_liveness(to);
+        let may_take = self.context.may_take_liveness(to);
         if may_take
-            && !self.shared.is_blocked(to)
+            && !self.context.is_blocked(to)
             && let Some(link) = self.link(to)
         {
             link.signal(kind);
@@ -216,26 +216,26 @@ impl Transport {
 
     /// Cuts a store off, in both directions, until [`unblock`](Self::unblock): for tests of partitions.
     pub fn block(&self, store: StoreId) {
-        self.shared.block(store);
+        self.context.block(store);
     }
 
     /// Ends what [`block`](Self::block) began.
     pub fn unblock(&self, store: StoreId) {
-        self.shared.unblock(store);
+        self.context.unblock(store);
     }
 
     /// Whether a store understands merges, as it said when a stream to it or from it began last. False before there was any.
     pub fn understands_merges(&self, store: StoreId) -> bool {
-        self.shared.understands_merges(store)
+        self.context.understands_merges(store)
     }
 
     pub(crate) fn logger(&self) -> &Logger {
-        &self.shared.logger
+        &self.context.logger
     }
 
     /// What the transport counts.
     pub fn metrics(&self) -> &TransportMetrics {
-        &self.shared.metrics
+        &self.context.metrics
     }
 
     /// The link to a store, started on its first message; `None` for the local store, and beyond the bound on links.
@@ -244,11 +244,11 @@ impl Transport {
             return Some(Arc::clone(&running.link));
         }
         let mut links = self.links.write();
-        if store == self.shared.identity.store || (links.len() >= MAX_LINKS && !links.contains_key(&store)) {
+        if store == self.context.identity.store || (links.len() >= MAX_LINKS && !links.contains_key(&store)) {
             return None;
         }
         let running = links.entry(store).or_insert_with(|| {
-            let link = Arc::new(Link::new(store, Arc::clone(&self.shared)));
+            let link = Arc::new(Link::new(store, Arc::clone(&self.context)));
             let task = self.runtime.spawn(Arc::clone(&link).run());
             RunningLink { link, task }
         });
@@ -259,7 +259,7 @@ impl Transport {
 /// Takes connections of frames.
 #[derive(Clone)]
 struct Host {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     handshakes: Handshakes,
     messages: Inbound,
     snapshots: InboundSnapshots,
@@ -269,10 +269,10 @@ impl Host {
     /// Serves a connection to its end.
     async fn serve(self, connection: Connection, address: SocketAddr) {
         let remote = address.to_string();
-        let accepted = timeout(self.shared.config.connect_timeout, Frames::accept(connection)).await;
+        let accepted = timeout(self.context.config.connect_timeout, Frames::accept(connection)).await;
         // A side that says nothing, or leaves, needs no answer.
         let Ok(Ok((frames, purpose))) = accepted else { return };
-        let config = &self.shared.config;
+        let config = &self.context.config;
         match purpose {
             Purpose::Messages => {
                 if let Some((frames, from)) = self.begin(frames, &remote, config.max_frame_bytes).await {
@@ -312,8 +312,8 @@ impl Host {
         match self.handshakes.greet(remote, frames.next()).await {
             Ok(from) => {
                 frames.send(&self.handshakes.welcome());
-                frames.trust(self.shared.config.max_frame_bytes);
-                calls::answer(&self.shared, frames, from).await;
+                frames.trust(self.context.config.max_frame_bytes);
+                calls::answer(&self.context, frames, from).await;
             }
             Err(refused) => drop(frames.end(refused).await),
         }

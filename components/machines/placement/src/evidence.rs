@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::{Instant, StoreId, planted};
 
 use crate::plan::candidates::Context;
-use crate::table::{Cluster, StoreState};
+use crate::table::{ClusterState, StoreState};
 
 /// Checkers act after that time even when not all regions have reported.
 pub const PREPARE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -13,7 +13,7 @@ pub const PREPARE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const SAMPLES_WITHIN: Duration = Duration::from_secs(15);
 
 /// Whether checkers may act, so long after the start: most regions of each store have reported.
-pub(crate) fn suffices_for_checkers(cluster: &Cluster, now: Instant, age: Duration) -> bool {
+pub(crate) fn suffices_for_checkers(cluster: &ClusterState, now: Instant, age: Duration) -> bool {
     let has_reported = |store: &StoreState| match store.load {
         Some(load) => cluster.peers(store.id) * 10 >= load.region_count.saturating_mul(9),
         None => !store.is_connected(now),
@@ -22,7 +22,7 @@ pub(crate) fn suffices_for_checkers(cluster: &Cluster, now: Instant, age: Durati
 }
 
 /// Whether balancers may act, so long after the start: the reports cover 99 % of the peers that connected stores count.
-pub(crate) fn suffices_for_balancers(cluster: &Cluster, now: Instant, age: Duration) -> bool {
+pub(crate) fn suffices_for_balancers(cluster: &ClusterState, now: Instant, age: Duration) -> bool {
     let (mut reported, mut counted) = (0, 0);
     for store in cluster.stores().filter(|store| store.is_connected(now)) {
         let Some(load) = store.load else { return false };

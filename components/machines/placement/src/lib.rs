@@ -61,6 +61,6 @@ pub use plan::candidates::Unfit;
 pub use policy::{LabelConstraint, LabelOp, MAX_RULE_BYTES, MAX_RULES, RETURN_DELAY, Rule, RuleError, Rules, Slowness};
 pub use scheduler::{Reason, Refusal, SchedulerState, SchedulerStatus, Scores, TICK};
 pub use table::{
-    Cluster, DownPeer, Few, Flow, Rates, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable, ReportError,
-    Route, Sample, StoreCounts, StoreLoad, StoreMerges, StoreState,
+    ClusterState, DownPeer, Few, Flow, Rates, RegionCounts, RegionInfo, RegionLoad, RegionReport, RegionTable,
+    ReportError, Route, Sample, StoreCounts, StoreLoad, StoreMerges, StoreState,
 };

@@ -21,7 +21,7 @@ use crate::plan::candidates::{Context, Unfit};
 use crate::policy::{Policy, Rules};
 use crate::scheduler::{Balancer, Budget, SchedulerState, TICK};
 use crate::table::{
-    Cluster, RegionInfo, RegionReport, RegionSet, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState,
+    ClusterState, RegionInfo, RegionReport, RegionSet, RegionTable, ReportError, StoreLoad, StoreMerges, StoreState,
 };
 use crate::unplaced::Unplaced;
 
@@ -48,7 +48,7 @@ pub const LEAST_LEADERSHIP: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Placement {
     config: PlacementConfig,
-    cluster: Cluster,
+    cluster: ClusterState,
     controller: Controller,
     scatterer: Scatterer,
     balancers: [Balancer; 3],
@@ -92,7 +92,7 @@ impl Placement {
     pub fn with_table(config: PlacementConfig, now: Instant, table: RegionTable) -> Self {
         Self {
             config,
-            cluster: Cluster::new(table),
+            cluster: ClusterState::new(table),
             controller: Controller::default(),
             scatterer: Scatterer::default(),
             balancers: Balancer::all(),
@@ -119,7 +119,7 @@ impl Placement {
     }
 
     /// What is known.
-    pub fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
 
@@ -585,7 +585,7 @@ impl Placement {
             self.waiting.remove(id);
         }
         let ((Verdict::Act(proposal), _) | (_, Verdict::Act(proposal))) = (repair, next) else { return None };
-        let hands_over = || proposal.stages.iter().any(|stage| matches!(stage.step, Step::TransferLeader { .. }));
+        let hands_over = || proposal.plan.iter().any(|planned| matches!(planned.step, Step::TransferLeader { .. }));
         if region.is_system() && now.since(self.since) < LEAST_LEADERSHIP && hands_over() {
             return None;
         }

@@ -19,10 +19,10 @@ use types::{Instant, StoreId};
 
 use super::pipe::pipe;
 use crate::collaborators::Collaborators;
+use crate::context::TransportContext;
 use crate::frames::Frames;
 use crate::handshake::{Handshakes, Refused};
 use crate::metrics::Open;
-use crate::shared::Shared;
 use crate::wire;
 
 /// Largest frame of a snapshot's stream: an offer with a manifest, or a chunk.
@@ -37,16 +37,16 @@ const ANSWERS_IN_FLIGHT: usize = 4;
 /// The service; cheap to clone.
 #[derive(Clone)]
 pub struct InboundSnapshots {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     handshakes: Handshakes,
     /// Bounds the streams, those that wait for an answer of the store included.
     permits: Arc<Semaphore>,
 }
 
 impl InboundSnapshots {
-    pub(crate) fn new(shared: Arc<Shared>, handshakes: Handshakes) -> Self {
-        let permits = Arc::new(Semaphore::new(shared.config.max_snapshots));
-        Self { shared, handshakes, permits }
+    pub(crate) fn new(context: Arc<TransportContext>, handshakes: Handshakes) -> Self {
+        let permits = Arc::new(Semaphore::new(context.config.max_snapshots));
+        Self { context, handshakes, permits }
     }
 
     /// Serves a connection of frames, on which Hello and Welcome were said, to its end.
@@ -67,7 +67,7 @@ impl InboundSnapshots {
         answers: mpsc::Sender<Result<SnapshotAnswer, Status>>,
         permit: OwnedSemaphorePermit,
     ) -> Incoming {
-        Incoming { shared: Arc::clone(&self.shared), from, frames, answers, _permit: permit }
+        Incoming { context: Arc::clone(&self.context), from, frames, answers, _permit: permit }
     }
 }
 
@@ -98,7 +98,7 @@ impl SnapshotTransport for InboundSnapshots {
 
 /// One stream of a snapshot.
 struct Incoming {
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     from: StoreId,
     frames: BoxStream<SnapshotFrame>,
     answers: mpsc::Sender<Result<SnapshotAnswer, Status>>,
@@ -129,17 +129,17 @@ impl From<Refusal> for End {
 
 impl Incoming {
     async fn run(mut self) {
-        let _open = Open::count(&self.shared.metrics.incoming_snapshots);
+        let _open = Open::count(&self.context.metrics.incoming_snapshots);
         let last = match self.receive().await {
             Ok(()) => Ok(Answer::Received.into()),
             Err(End::Refused(refused)) => {
-                self.shared.metrics.count_refused("snapshot");
+                self.context.metrics.count_refused("snapshot");
                 self.tell_refusal(&refused);
                 Ok(Answer::Refused(refused).into())
             }
             Err(End::Status(status)) => {
-                self.shared.metrics.count_refused("stream_error");
-                slog::warn!(self.shared.logger, "stream of a snapshot broke";
+                self.context.metrics.count_refused("stream_error");
+                slog::warn!(self.context.logger, "stream of a snapshot broke";
                     "from_store" => self.from.0, "cause" => %status);
                 Err(status)
             }
@@ -150,7 +150,7 @@ impl Incoming {
 
     /// A store that takes many regions in puts some of them off; its bounds are there for that.
     fn tell_refusal(&self, refused: &Refusal) {
-        let (logger, from, cause) = (&self.shared.logger, self.from.0, &refused.reason);
+        let (logger, from, cause) = (&self.context.logger, self.from.0, &refused.reason);
         if refused.kind == RefusalKind::Later {
             slog::info!(logger, "snapshot put off"; "from_store" => from, "cause" => cause);
         } else {
@@ -166,7 +166,7 @@ impl Incoming {
             let taken;
             (open, taken) = open.step(move |reception, now| reception.take(&chunk, now)).await?;
             // The sender's window stays closed meanwhile: so a limit here slows it there.
-            sleep(taken.ready_at.since(self.shared.collaborators.clock.now())).await;
+            sleep(taken.ready_at.since(self.context.collaborators.clock.now())).await;
             if let Some(answer) = taken.answer {
                 self.say(answer).await?;
             }
@@ -179,7 +179,7 @@ impl Incoming {
                 ReceptionStep::More => {}
                 // The store has the snapshot before the sender hears of it: the sender then deletes its files.
                 ReceptionStep::Received(received, transfer) => {
-                    let store = Arc::clone(&self.shared.collaborators.receiver);
+                    let store = Arc::clone(&self.context.collaborators.receiver);
                     return blocking(move || store.snapshot_received(message, received, transfer)).await;
                 }
             }
@@ -188,16 +188,16 @@ impl Incoming {
 
     /// Waits for the offer, and lets the store judge it.
     async fn take_offer(&mut self) -> Result<(RegionMessage, OpenReception), End> {
-        let waited = timeout(self.shared.config.connect_timeout, self.next_frame()).await;
+        let waited = timeout(self.context.config.connect_timeout, self.next_frame()).await;
         let frame = waited.map_err(|_| Status::deadline_exceeded("no offer came in time"))??;
         let snapshot_frame::Kind::Offer(SnapshotOffer { message: Some(message), manifest }) = frame else {
             return Err(Status::invalid_argument("after the Hello comes an offer").into());
         };
-        let message = wire::decode(message, self.from, self.shared.identity.store).map_err(|error| {
-            self.shared.metrics.count_refused(error.label());
+        let message = wire::decode(message, self.from, self.context.identity.store).map_err(|error| {
+            self.context.metrics.count_refused(error.label());
             Status::invalid_argument(error.to_string())
         })?;
-        let (Collaborators { receiver, clock, .. }, from) = (self.shared.collaborators.clone(), self.from);
+        let (Collaborators { receiver, clock, .. }, from) = (self.context.collaborators.clone(), self.from);
         blocking(move || {
             let reception = Some(receiver.offer_snapshot(from, &message, manifest)?);
             Ok((message, OpenReception { reception, clock }))
@@ -206,7 +206,7 @@ impl Incoming {
     }
 
     async fn next_chunk(&mut self) -> Result<Chunk, End> {
-        let waited = timeout(self.shared.config.snapshot_silence, self.next_frame()).await;
+        let waited = timeout(self.context.config.snapshot_silence, self.next_frame()).await;
         match waited.map_err(|_| Status::deadline_exceeded("no chunk came for long"))?? {
             snapshot_frame::Kind::Chunk(chunk) => chunk
                 .try_into()
@@ -220,7 +220,7 @@ impl Incoming {
             next = self.frames.next() => next.transpose()?,
             () = self.answers.closed() => return Err(End::Gone),
         };
-        if self.shared.is_blocked(self.from) {
+        if self.context.is_blocked(self.from) {
             return Err(Status::unavailable("the sending store is cut off here").into());
         }
         let frame = next.ok_or(End::Gone)?;

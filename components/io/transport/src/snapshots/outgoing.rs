@@ -17,10 +17,10 @@ use tonic::codegen::BoxStream;
 use types::{Instant, StoreId};
 
 use super::pipe::pipe;
+use crate::context::TransportContext;
 use crate::dial::{Dial, DialError, within};
 use crate::frames::Purpose;
 use crate::metrics::Open;
-use crate::shared::Shared;
 use crate::wire;
 
 /// Frames between the delivery and the socket. HTTP/2's own window and the delivery's bound the rest.
@@ -78,7 +78,7 @@ impl From<Status> for Attempt {
 /// One snapshot on its way, over as many streams as it takes.
 pub(crate) struct OutgoingSnapshot {
     store: StoreId,
-    shared: Arc<Shared>,
+    context: Arc<TransportContext>,
     /// What each stream begins with: raft's message, and the manifest.
     offer: SnapshotOffer,
     /// `None` only while a thread that may block has it.
@@ -88,9 +88,14 @@ pub(crate) struct OutgoingSnapshot {
 }
 
 impl OutgoingSnapshot {
-    pub(crate) fn new(shared: Arc<Shared>, store: StoreId, message: &RegionMessage, delivery: Delivery) -> Self {
+    pub(crate) fn new(
+        context: Arc<TransportContext>,
+        store: StoreId,
+        message: &RegionMessage,
+        delivery: Delivery,
+    ) -> Self {
         let offer = SnapshotOffer { message: Some(wire::encode(message)), manifest: delivery.manifest().clone() };
-        Self { store, shared, offer, delivery: Some(delivery), progressed: false }
+        Self { store, context, offer, delivery: Some(delivery), progressed: false }
     }
 
     /// Sends it, or gives up.
@@ -103,8 +108,8 @@ impl OutgoingSnapshot {
     }
 
     async fn deliver(&mut self) -> Result<(), SendSnapshotError> {
-        let _open = Open::count(&self.shared.metrics.outgoing_snapshots);
-        let mut backoff = self.shared.backoff(self.store);
+        let _open = Open::count(&self.context.metrics.outgoing_snapshots);
+        let mut backoff = self.context.backoff(self.store);
         let mut attempts = 0;
         loop {
             let error = match self.attempt().await {
@@ -120,17 +125,17 @@ impl OutgoingSnapshot {
                 backoff.reset();
             }
             attempts += 1;
-            self.shared.metrics.snapshot_stream_failures.inc();
-            if attempts >= self.shared.config.snapshot_attempts {
+            self.context.metrics.snapshot_stream_failures.inc();
+            if attempts >= self.context.config.snapshot_attempts {
                 return Err(SendSnapshotError::Unreachable { attempts, cause: error.to_string() });
             }
             let pause = backoff.pause();
             let (to, next_try_in_ms) = (self.store.0, pause.as_millis() as u64);
             if refused {
-                slog::debug!(self.shared.logger, "snapshot is to be offered again";
+                slog::debug!(self.context.logger, "snapshot is to be offered again";
                     "to_store" => to, "cause" => %error, "next_try_in_ms" => next_try_in_ms);
             } else {
-                slog::warn!(self.shared.logger, "stream of a snapshot broke";
+                slog::warn!(self.context.logger, "stream of a snapshot broke";
                     "to_store" => to, "cause" => %error, "next_try_in_ms" => next_try_in_ms);
             }
             sleep(pause).await;
@@ -138,7 +143,7 @@ impl OutgoingSnapshot {
     }
 
     async fn attempt(&mut self) -> Result<(), Attempt> {
-        if self.shared.is_blocked(self.store) {
+        if self.context.is_blocked(self.store) {
             return Err(Attempt::Blocked);
         }
         // No connection is opened for a snapshot that is no longer needed.
@@ -154,9 +159,9 @@ impl OutgoingSnapshot {
 
     /// Connects, says Hello and offers the snapshot.
     async fn open(&mut self) -> Result<OpenStream, Attempt> {
-        let shared = Arc::clone(&self.shared);
-        let dial = Dial { shared: &shared, store: self.store };
-        let stream = if shared.speaks_frames(self.store) {
+        let context = Arc::clone(&self.context);
+        let dial = Dial { context: &context, store: self.store };
+        let stream = if context.speaks_frames(self.store) {
             let (frames, outgoing) = mpsc::channel(FRAMES_IN_FLIGHT);
             let said = ReceiverStream::new(outgoing).map(Ok::<SnapshotFrame, Status>).boxed();
             OpenStream { frames, answers: pipe(dial.frames(Purpose::Snapshot).await?, said) }
@@ -171,7 +176,7 @@ impl OutgoingSnapshot {
     /// Does what the delivery asks for, until it says that all is delivered.
     async fn pump(&mut self, stream: &mut OpenStream) -> Result<(), Attempt> {
         loop {
-            if self.shared.is_blocked(self.store) {
+            if self.context.is_blocked(self.store) {
                 return Err(Attempt::Blocked);
             }
             match self.on_blocking_thread(|delivery, now| delivery.step(now)).await? {
@@ -185,7 +190,7 @@ impl OutgoingSnapshot {
                 }
                 DeliveryStep::Wait => self.wait(stream, POLL_INTERVAL).await?,
                 DeliveryStep::WaitUntil(moment) => {
-                    let pause = moment.since(self.shared.collaborators.clock.now());
+                    let pause = moment.since(self.context.collaborators.clock.now());
                     self.wait(stream, pause.min(POLL_INTERVAL)).await?;
                 }
             }
@@ -228,7 +233,7 @@ impl OutgoingSnapshot {
     ) -> Result<T, Attempt> {
         let lost = || Attempt::GiveUp("the snapshot's sender panicked".to_owned());
         let mut delivery = self.delivery.take().ok_or_else(lost)?;
-        let clock = Arc::clone(&self.shared.collaborators.clock);
+        let clock = Arc::clone(&self.context.collaborators.clock);
         let called = tokio::task::spawn_blocking(move || {
             let outcome = call(&mut delivery, clock.now());
             (delivery, outcome)
@@ -250,7 +255,7 @@ async fn open_by_grpc(dial: &Dial<'_>) -> Result<OpenStream, Attempt> {
     let (frames, outgoing) = mpsc::channel(FRAMES_IN_FLIGHT);
     // The channel was just made, so there is space and a receiver.
     let _ = frames.try_send(frame(snapshot_frame::Kind::Hello(dial.hello())));
-    let limit = dial.shared.config.connect_timeout;
+    let limit = dial.context.config.connect_timeout;
     let answer = within(limit, "saying Hello", client.send(ReceiverStream::new(outgoing))).await??;
     let mut answers = answer.into_inner();
     let first = within(limit, "waiting for Welcome", answers.message()).await??.ok_or(DialError::Closed)?;

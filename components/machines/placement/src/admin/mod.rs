@@ -10,7 +10,7 @@ use crate::checker::merge::merge_goal;
 use crate::operator::command::SplitPolicy;
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
-use crate::operator::step::{Stage, Step};
+use crate::operator::step::{PlannedStep, Step};
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
 use crate::plan::candidates::{Context, Unfit};
@@ -105,7 +105,7 @@ pub(crate) fn propose(
     admin_request: &AdminRequest,
     ids: PeerIds<'_>,
 ) -> Result<Proposal, PlacementError> {
-    let stages = match admin_request {
+    let plan = match admin_request {
         AdminRequest::TransferLeader { to } => transfer_leader(context, region, *to),
         AdminRequest::AddPeer { to } => {
             let peer = peer_to_add(context, region, *to, ids)?;
@@ -130,7 +130,7 @@ pub(crate) fn propose(
         AdminRequest::Merge { into } => merge(context, region, *into, ids),
         AdminRequest::Scatter { .. } => Err(PlacementError::Nothing { region: region.id() }),
     }?;
-    Ok(Proposal { name: admin_request.name(), origin: Origin::People, priority: Priority::Urgent, stages })
+    Ok(Proposal { name: admin_request.name(), origin: Origin::People, priority: Priority::Urgent, plan })
 }
 
 fn member(region: &RegionReport, store: StoreId) -> Result<Peer, PlacementError> {
@@ -171,7 +171,11 @@ fn peer_to_add(
     ids().map(|id| Peer::voter(id, to)).ok_or(PlacementError::NoId)
 }
 
-fn transfer_leader(context: Context<'_>, region: &RegionReport, to: StoreId) -> Result<Vec<Stage>, PlacementError> {
+fn transfer_leader(
+    context: Context<'_>,
+    region: &RegionReport,
+    to: StoreId,
+) -> Result<Vec<PlannedStep>, PlacementError> {
     let peer = voter(region, to)?;
     if peer.id == region.leader.id {
         return Err(PlacementError::Nothing { region: region.id() });
@@ -200,7 +204,7 @@ fn merge(
     region: &RegionReport,
     into: RegionId,
     ids: PeerIds<'_>,
-) -> Result<Vec<Stage>, PlacementError> {
+) -> Result<Vec<PlannedStep>, PlacementError> {
     let refused = |why| PlacementError::NoMerge { region: region.id(), into, why };
     if !context.merges.are_understood {
         return Err(refused(
@@ -225,7 +229,11 @@ fn merge(
     context.plan(region, merge_goal(region, target, add))
 }
 
-fn split(context: Context<'_>, region: &RegionReport, policy: &SplitPolicy) -> Result<Vec<Stage>, PlacementError> {
+fn split(
+    context: Context<'_>,
+    region: &RegionReport,
+    policy: &SplitPolicy,
+) -> Result<Vec<PlannedStep>, PlacementError> {
     if let SplitPolicy::Keys(keys) = policy {
         let range = &region.descriptor.range;
         let is_inside = |key: &Bytes| *key > range.start && range.is_below_end(key);

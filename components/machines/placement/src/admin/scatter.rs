@@ -61,12 +61,12 @@ impl Scatterer {
         let moves_leader = leader.is_some_and(|leader| leader.id != region.leader.id);
         goal.leaders = leader.filter(|_| moves_leader).into_iter().collect();
         let is_settled = goal.add.is_empty() && !moves_leader;
-        let stages = if is_settled { Ok(Vec::new()) } else { context.plan(region, goal) }?;
+        let plan = if is_settled { Ok(Vec::new()) } else { context.plan(region, goal) }?;
         self.remember(group, &stores, leader);
         if is_settled {
             return Err(PlacementError::Nothing { region: region.id() });
         }
-        Ok(Proposal { name: "scatter-region", origin: Origin::People, priority: Priority::Medium, stages })
+        Ok(Proposal { name: "scatter-region", origin: Origin::People, priority: Priority::Medium, plan })
     }
 
     /// A store that was chosen less often than `from` and isolates as well.

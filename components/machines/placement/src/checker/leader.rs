@@ -47,12 +47,12 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     if !has_capacity {
         return Verdict::Waits(Obstacle::Operators);
     }
-    let stages = context.check(region, vec![Step::TransferLeader { to }]);
-    match (evictor, stages) {
-        (Some(scheduler), Ok(stages)) => {
+    let plan = context.check(region, vec![Step::TransferLeader { to }]);
+    match (evictor, plan) {
+        (Some(scheduler), Ok(plan)) => {
             let (name, origin) = (scheduler.operator_name(), Origin::Scheduler(scheduler));
-            Verdict::Act(Proposal { name, origin, priority: Priority::High, stages })
+            Verdict::Act(Proposal { name, origin, priority: Priority::High, plan })
         }
-        (_, stages) => context.act("move-leader-by-rule", Priority::Medium, stages),
+        (_, plan) => context.act("move-leader-by-rule", Priority::Medium, plan),
     }
 }

@@ -29,7 +29,7 @@ use types::{Peer, PeerId, StoreId};
 use crate::checker::obstacle::Obstacle;
 use crate::operator::controller::Proposal;
 use crate::operator::error::PlacementError;
-use crate::operator::step::Stage;
+use crate::operator::step::PlannedStep;
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
 use crate::plan::candidates::{Context, Unfit};
@@ -89,9 +89,9 @@ fn improve(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Ver
 
 impl Context<'_> {
     /// An operator of a checker's, as long as there may be one more.
-    fn act(self, name: &'static str, priority: Priority, stages: Result<Vec<Stage>, PlacementError>) -> Verdict {
-        match stages {
-            Ok(stages) => Verdict::Act(Proposal { name, origin: Origin::Checker, priority, stages }),
+    fn act(self, name: &'static str, priority: Priority, plan: Result<Vec<PlannedStep>, PlacementError>) -> Verdict {
+        match plan {
+            Ok(plan) => Verdict::Act(Proposal { name, origin: Origin::Checker, priority, plan }),
             // The quorum, or a successor: that takes a heartbeat of this region to change.
             Err(_) => Verdict::Waits(Obstacle::Quorum),
         }

@@ -11,9 +11,9 @@ use crate::operator::error::PlacementError;
 use crate::operator::influence::{Influence, Influences, Running};
 use crate::operator::limits::{Charge, StoreLimits};
 use crate::operator::recent::Recent;
-use crate::operator::step::{Progress, Stage, Step, target_progress};
+use crate::operator::step::{PlannedStep, Step, StepProgress, target_progress};
 use crate::operator::{Advance, Ending, Operator, OperatorId, Origin, Priority, Scheduler};
-use crate::table::{Cluster, Rates, RegionReport};
+use crate::table::{ClusterState, Rates, RegionReport};
 
 /// Most operators under way, people's included.
 pub const MAX_OPERATORS: usize = 4096;
@@ -30,7 +30,7 @@ pub(crate) struct Proposal {
     pub(crate) name: &'static str,
     pub(crate) origin: Origin,
     pub(crate) priority: Priority,
-    pub(crate) stages: Vec<Stage>,
+    pub(crate) plan: Vec<PlannedStep>,
 }
 
 /// An operator that has ended.
@@ -185,7 +185,7 @@ impl Controller {
         region: &RegionReport,
         proposal: Proposal,
     ) -> OperatorId {
-        let Proposal { name, origin, priority, stages } = proposal;
+        let Proposal { name, origin, priority, plan } = proposal;
         let id = OperatorId(self.last.0 + 1);
         self.last = id;
         if let Some(replaced) = self.occupant(region.id()).map(|operator| operator.region) {
@@ -198,7 +198,7 @@ impl Controller {
             name,
             origin,
             priority,
-            stages,
+            plan,
             current: 0,
             created: now,
             step_began: now,
@@ -261,13 +261,18 @@ impl Controller {
     }
 
     /// Takes what a region reports that a neighbour merges into. Gives the neighbour when that ended its operator.
-    pub(crate) fn heard_target(&mut self, now: Instant, cluster: &Cluster, region: &RegionReport) -> Option<RegionId> {
+    pub(crate) fn heard_target(
+        &mut self,
+        now: Instant,
+        cluster: &ClusterState,
+        region: &RegionReport,
+    ) -> Option<RegionId> {
         let source = *self.merging.get(&region.id())?;
         let (before, target) = self.running.get(&source)?.merge()?;
         let ending = match target_progress(before, target, &region.descriptor, cluster.region(source).is_none()) {
-            Progress::UnderWay { .. } => return None,
-            Progress::Finished => Ending::Finished,
-            Progress::Impossible(why) => Ending::Cancelled(why.to_owned()),
+            StepProgress::UnderWay { .. } => return None,
+            StepProgress::Finished => Ending::Finished,
+            StepProgress::Impossible(why) => Ending::Cancelled(why.to_owned()),
         };
         self.end(now, source, ending);
         Some(source)
@@ -309,16 +314,17 @@ impl Controller {
     }
 
     /// Ends the operators whose present step needs stores that have fallen silent, and gives their regions.
-    pub(crate) fn give_up_silent(&mut self, now: Instant, cluster: &Cluster) -> Vec<RegionId> {
+    pub(crate) fn give_up_silent(&mut self, now: Instant, cluster: &ClusterState) -> Vec<RegionId> {
         let is_there = |peer: &Peer| cluster.store(peer.store_id).is_some_and(|store| store.is_connected(now));
         let lacks = |operator: &Operator| {
-            let stage = operator.stages.get(operator.current)?;
+            let planned = operator.plan.get(operator.current)?;
             // A copy of a balancer or of the system region does not wait for its target to return: it would keep repairs from
             // the region.
             let is_system = cluster.system().is_some_and(|system| system.id() == operator.region);
             let is_in_vain = (is_system || matches!(operator.origin, Origin::Scheduler(_)))
-                && matches!(&stage.step, Step::AddLearner { peer } if !is_there(peer));
-            let why = stage.lacks_stores(is_there).or(is_in_vain.then_some("the store it adds a peer to is silent"))?;
+                && matches!(&planned.step, Step::AddLearner { peer } if !is_there(peer));
+            let why =
+                planned.lacks_stores(is_there).or(is_in_vain.then_some("the store it adds a peer to is silent"))?;
             Some((operator.region, why))
         };
         let stuck: Vec<(RegionId, &str)> = self.running.values().filter_map(lacks).collect();
@@ -341,7 +347,12 @@ impl Controller {
     }
 
     /// Ends the balancers' operators that still copy a region which a store leads, and gives their regions.
-    pub(crate) fn give_up_copies_from(&mut self, now: Instant, cluster: &Cluster, store: StoreId) -> Vec<RegionId> {
+    pub(crate) fn give_up_copies_from(
+        &mut self,
+        now: Instant,
+        cluster: &ClusterState,
+        store: StoreId,
+    ) -> Vec<RegionId> {
         self.give_up(now, "the leader has to leave its store first", |operator| {
             matches!(operator.origin, Origin::Scheduler(_))
                 && matches!(operator.remaining().next(), Some(Step::AddLearner { .. }))

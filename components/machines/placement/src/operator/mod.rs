@@ -25,7 +25,7 @@ use types::{Instant, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
 use crate::operator::command::RegionCommand;
-use crate::operator::step::{Progress, Stage, Step};
+use crate::operator::step::{PlannedStep, Step, StepProgress};
 use crate::table::{Rates, RegionReport};
 
 /// Numbers operators, from one on.
@@ -84,7 +84,7 @@ pub struct Operator {
     pub(crate) name: &'static str,
     pub(crate) origin: Origin,
     pub(crate) priority: Priority,
-    pub(crate) stages: Vec<Stage>,
+    pub(crate) plan: Vec<PlannedStep>,
     pub(crate) current: usize,
     pub(crate) created: Instant,
     pub(crate) step_began: Instant,
@@ -134,7 +134,7 @@ impl Operator {
 
     /// Its steps.
     pub fn steps(&self) -> impl ExactSizeIterator<Item = &Step> {
-        self.stages.iter().map(|stage| &stage.step)
+        self.plan.iter().map(|planned| &planned.step)
     }
 
     /// The index of the step that is under way.
@@ -154,7 +154,7 @@ impl Operator {
 
     /// The steps that are not finished.
     pub(crate) fn remaining(&self) -> impl Iterator<Item = &Step> {
-        self.stages[self.current..].iter().map(|stage| &stage.step)
+        self.plan[self.current..].iter().map(|planned| &planned.step)
     }
 
     /// The stores that it takes a peer from.
@@ -213,21 +213,21 @@ impl Operator {
 
     /// Takes what its region reports.
     pub(crate) fn advance(&mut self, config: &PlacementConfig, now: Instant, region: &RegionReport) -> Advance {
-        while let Some(stage) = self.stages.get(self.current) {
-            match stage.progress(region, &self.stages[self.current + 1..]) {
-                Progress::Finished => {
+        while let Some(planned) = self.plan.get(self.current) {
+            match planned.progress(region, &self.plan[self.current + 1..]) {
+                StepProgress::Finished => {
                     self.current += 1;
                     self.step_began = now;
                 }
-                Progress::UnderWay { command } => return self.go_on(config, now, region, command),
-                Progress::Impossible(why) => return Advance::Ended(Ending::Cancelled(why.to_owned())),
+                StepProgress::UnderWay { command } => return self.go_on(config, now, region, command),
+                StepProgress::Impossible(why) => return Advance::Ended(Ending::Cancelled(why.to_owned())),
             }
         }
         Advance::Ended(Ending::Finished)
     }
 
     fn go_on(&self, config: &PlacementConfig, now: Instant, region: &RegionReport, command: bool) -> Advance {
-        let step = &self.stages[self.current].step;
+        let step = &self.plan[self.current].step;
         if let Some(ending) = self.overdue(config, now) {
             return Advance::Ended(ending);
         }
@@ -242,7 +242,7 @@ impl Operator {
 
     /// The ending of an operator that has used up its time.
     pub(crate) fn overdue(&self, config: &PlacementConfig, now: Instant) -> Option<Ending> {
-        let step = &self.stages.get(self.current)?.step;
+        let step = &self.plan.get(self.current)?.step;
         let late = now.since(self.step_began) > step.timeout(config, self.approximate_bytes)
             || now.since(self.created) > self.timeout(config);
         late.then(|| Ending::TimedOut(step.name()))

@@ -68,7 +68,7 @@ pub enum Step {
 
 /// Where a step stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum StepProgress {
     /// What it was to reach is reached.
     Finished,
     /// Not yet. Says whether the command should be given again: the leader may have lost it.
@@ -79,7 +79,7 @@ pub(crate) enum Progress {
 
 /// A step with the membership before and after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stage {
+pub(crate) struct PlannedStep {
     pub(crate) step: Step,
     pub(crate) before: Members,
     pub(crate) after: Members,
@@ -156,52 +156,52 @@ impl Step {
 }
 
 /// Works out what memberships the steps go through, from `start` on.
-pub(crate) fn stages(start: Members, steps: Vec<Step>) -> Result<Vec<Stage>, Misfit> {
+pub(crate) fn plan_steps(start: Members, steps: Vec<Step>) -> Result<Vec<PlannedStep>, Misfit> {
     let mut before = start;
     steps
         .into_iter()
         .map(|step| {
             let after = step.effect(&before)?;
-            let stage = Stage { step, before: std::mem::replace(&mut before, after.clone()), after };
-            Ok(stage)
+            let planned = PlannedStep { step, before: std::mem::replace(&mut before, after.clone()), after };
+            Ok(planned)
         })
         .collect()
 }
 
-impl Stage {
+impl PlannedStep {
     /// Where the step stands in a region, given the steps behind it: a leader that goes ahead by itself (it leaves joint
     /// configurations and promotes learners) is as good as one that obeys.
-    pub(crate) fn progress(&self, region: &RegionReport, later: &[Self]) -> Progress {
+    pub(crate) fn progress(&self, region: &RegionReport, later: &[Self]) -> StepProgress {
         let now = Members::of(&region.descriptor);
         let is_at = |members: &Members| *members == now;
         if let Step::Split { version, .. } = self.step {
             // A split does not depend on the members.
             return if region.descriptor.epoch.version > version {
-                Progress::Finished
+                StepProgress::Finished
             } else {
-                Progress::UnderWay { command: true }
+                StepProgress::UnderWay { command: true }
             };
         }
         if let Step::Merge { source, .. } = &self.step {
             return self.merge_progress(source, region);
         }
         if self.before == self.after {
-            return match later.iter().any(|stage| stage.before != stage.after && is_at(&stage.after)) {
-                true => Progress::Finished,
+            return match later.iter().any(|planned| planned.before != planned.after && is_at(&planned.after)) {
+                true => StepProgress::Finished,
                 false if is_at(&self.before) => self.transfer_progress(region),
-                false => Progress::Impossible(MOVED_OTHERWISE),
+                false => StepProgress::Impossible(MOVED_OTHERWISE),
             };
         }
         if is_at(&self.before) {
-            return Progress::UnderWay { command: true };
+            return StepProgress::UnderWay { command: true };
         }
         if !is_at(&self.after) {
-            let is_ahead = later.iter().any(|stage| is_at(&stage.after));
-            return if is_ahead { Progress::Finished } else { Progress::Impossible(MOVED_OTHERWISE) };
+            let is_ahead = later.iter().any(|planned| is_at(&planned.after));
+            return if is_ahead { StepProgress::Finished } else { StepProgress::Impossible(MOVED_OTHERWISE) };
         }
         match self.step {
-            Step::AddLearner { peer } if !region.keeps_up(peer.id) => Progress::UnderWay { command: false },
-            _ => Progress::Finished,
+            Step::AddLearner { peer } if !region.keeps_up(peer.id) => StepProgress::UnderWay { command: false },
+            _ => StepProgress::Finished,
         }
     }
 
@@ -222,7 +222,7 @@ impl Stage {
     }
 
     /// The region reports, so it is still there. That it is gone, its neighbour says.
-    fn merge_progress(&self, source: &RegionDescriptor, region: &RegionReport) -> Progress {
+    fn merge_progress(&self, source: &RegionDescriptor, region: &RegionReport) -> StepProgress {
         let now = &region.descriptor;
         let before = RegionEpoch { conf_ver: self.before.conf_ver(), version: source.epoch.version };
         // Stores that have begun to merge raise both halves by one, and the rest stays as it was.
@@ -230,25 +230,25 @@ impl Stage {
             RegionEpoch { conf_ver: before.conf_ver.saturating_add(1), version: before.version.saturating_add(1) };
         let is_same = now.range == source.range && self.before.peers().eq(Members::of(now).peers());
         match now.epoch {
-            epoch if is_same && epoch == before => Progress::UnderWay { command: true },
-            epoch if is_same && epoch == begun => Progress::UnderWay { command: false },
-            _ => Progress::Impossible(CHANGED_OTHERWISE),
+            epoch if is_same && epoch == before => StepProgress::UnderWay { command: true },
+            epoch if is_same && epoch == begun => StepProgress::UnderWay { command: false },
+            _ => StepProgress::Impossible(CHANGED_OTHERWISE),
         }
     }
 
-    fn transfer_progress(&self, region: &RegionReport) -> Progress {
-        let Step::TransferLeader { to } = &self.step else { return Progress::Finished };
+    fn transfer_progress(&self, region: &RegionReport) -> StepProgress {
+        let Step::TransferLeader { to } = &self.step else { return StepProgress::Finished };
         if to.iter().any(|peer| peer.id == region.leader.id) {
-            return Progress::Finished;
+            return StepProgress::Finished;
         }
         if to.iter().any(|peer| region.keeps_up(peer.id)) {
-            return Progress::UnderWay { command: true };
+            return StepProgress::UnderWay { command: true };
         }
         // The first report of a term lists all members as pending, and each failed transfer begins a new term.
         if to.iter().any(|peer| region.down_seconds(peer.id).is_none()) {
-            return Progress::UnderWay { command: false };
+            return StepProgress::UnderWay { command: false };
         }
-        Progress::Impossible("no peer that could take the leadership keeps up")
+        StepProgress::Impossible("no peer that could take the leadership keeps up")
     }
 }
 
@@ -258,13 +258,13 @@ pub(crate) fn target_progress(
     target: &RegionDescriptor,
     now: &RegionDescriptor,
     source_is_gone: bool,
-) -> Progress {
+) -> StepProgress {
     if now.range.encloses(&source.range) {
-        return if source_is_gone { Progress::Finished } else { Progress::UnderWay { command: false } };
+        return if source_is_gone { StepProgress::Finished } else { StepProgress::UnderWay { command: false } };
     }
     match now.epoch == target.epoch {
-        true => Progress::UnderWay { command: false },
-        false => Progress::Impossible(TARGET_CHANGED_OTHERWISE),
+        true => StepProgress::UnderWay { command: false },
+        false => StepProgress::Impossible(TARGET_CHANGED_OTHERWISE),
     }
 }
 

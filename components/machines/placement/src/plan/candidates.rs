@@ -8,14 +8,14 @@ use crate::config::PlacementConfig;
 use crate::operator::controller::Controller;
 use crate::plan::score::{fill, is_isolated, isolation};
 use crate::policy::{LeaderBar, Policy};
-use crate::table::{Cluster, RegionReport, StoreCounts, StoreMerges, StoreState};
+use crate::table::{ClusterState, RegionReport, StoreCounts, StoreMerges, StoreState};
 
 /// Everything that a decision looks at.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) config: &'a PlacementConfig,
     pub(crate) now: Instant,
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) cluster: &'a ClusterState,
     pub(crate) controller: &'a Controller,
     pub(crate) merges: StoreMerges,
     pub(crate) policy: &'a Policy,

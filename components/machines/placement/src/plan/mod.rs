@@ -14,7 +14,7 @@ use types::{Peer, PeerRole, RegionDescriptor};
 
 use crate::operator::error::PlacementError;
 use crate::operator::members::Members;
-use crate::operator::step::{Stage, Step, stages};
+use crate::operator::step::{PlannedStep, Step, plan_steps};
 use crate::plan::candidates::Context;
 use crate::table::RegionReport;
 
@@ -51,7 +51,7 @@ impl Context<'_> {
     ///
     /// # Errors
     /// `Joint`, `LastVoter`, `LosesQuorum`, and `StoreUnfit` if no peer can take the leadership from a leaving one.
-    pub(crate) fn plan(&self, region: &RegionReport, goal: Goal) -> Result<Vec<Stage>, PlacementError> {
+    pub(crate) fn plan(&self, region: &RegionReport, goal: Goal) -> Result<Vec<PlannedStep>, PlacementError> {
         let id = region.id();
         if region.is_joint() {
             return Err(PlacementError::Joint { region: id });
@@ -109,10 +109,10 @@ impl Context<'_> {
     }
 
     /// Checks steps against what the region is.
-    pub(crate) fn check(&self, region: &RegionReport, steps: Vec<Step>) -> Result<Vec<Stage>, PlacementError> {
+    pub(crate) fn check(&self, region: &RegionReport, steps: Vec<Step>) -> Result<Vec<PlannedStep>, PlacementError> {
         let id = region.id();
-        let stages =
-            stages(Members::of(&region.descriptor), steps).map_err(|_| PlacementError::Nothing { region: id })?;
+        let plan =
+            plan_steps(Members::of(&region.descriptor), steps).map_err(|_| PlacementError::Nothing { region: id })?;
         // A new peer votes only once it has caught up.
         let is_healthy = |peer: &Peer| match region.descriptor.peer(peer.id) {
             Some(_) => self.is_healthy(region, *peer),
@@ -120,9 +120,9 @@ impl Context<'_> {
         };
         // A step without a change of members removes no vote, so it needs no check. The check could fail under a new
         // leader, which does not know yet that the other members are healthy.
-        let mut changes = stages.iter().filter(|stage| stage.before != stage.after);
-        match changes.all(|stage| stage.after.has_quorum(is_healthy)) {
-            true => Ok(stages),
+        let mut changes = plan.iter().filter(|planned| planned.before != planned.after);
+        match changes.all(|planned| planned.after.has_quorum(is_healthy)) {
+            true => Ok(plan),
             false => Err(PlacementError::LosesQuorum { region: id }),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use types::{Instant, StoreId};
 
-use crate::table::Cluster;
+use crate::table::ClusterState;
 
 /// A store is trusted again after so long without the word "slow". Each relapse doubles the time.
 const FIRST_RECOVERY: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ pub(crate) struct SlowStores {
 
 impl SlowStores {
     /// Takes a store's heartbeat, which the cluster has already.
-    pub(crate) fn heard(&mut self, now: Instant, cluster: &Cluster, store: StoreId, is_slow: bool) {
+    pub(crate) fn heard(&mut self, now: Instant, cluster: &ClusterState, store: StoreId, is_slow: bool) {
         let is_overload = self.is_overload();
         if is_slow {
             let new = Suspect { trusted_from: None, recovery: Duration::ZERO };

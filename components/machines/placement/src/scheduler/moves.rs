@@ -171,7 +171,7 @@ impl Judge<'_> {
     pub(super) fn propose(&self, offer: &Offer<'_>, to: &Scored<'_>, ids: PeerIds<'_>) -> Result<Proposal, Reason> {
         let (context, region) = (self.context, offer.region);
         let member = |store| region.peer_on(store).expect("the offer is of this store's peer");
-        let stages = match offer.kind {
+        let plan = match offer.kind {
             Kind::Leadership => context.check(region, vec![Step::TransferLeader { to: vec![member(to.id())] }]),
             Kind::Replica => {
                 let incoming = Peer::voter(ids().ok_or(Reason::Limit(Obstacle::NoIds))?, to.id());
@@ -179,8 +179,8 @@ impl Judge<'_> {
                 context.plan(region, Goal { leaders, ..Goal::replace(region, incoming, member(offer.from.id())) })
             }
         };
-        let (scheduler, stages) = (self.measure.scheduler(), stages.map_err(|_| Reason::Unhealthy)?);
+        let (scheduler, plan) = (self.measure.scheduler(), plan.map_err(|_| Reason::Unhealthy)?);
         let (name, origin) = (scheduler.operator_name(), Origin::Scheduler(scheduler));
-        Ok(Proposal { name, origin, priority: Priority::Low, stages })
+        Ok(Proposal { name, origin, priority: Priority::Low, plan })
     }
 }

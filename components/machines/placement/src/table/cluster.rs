@@ -13,7 +13,7 @@ use super::store_map::StoreMap;
 
 /// Stores and regions. A region that has not reported has a route in the [`table`](Self::table), and counts nowhere else.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct ClusterState {
     /// Ordered by location.
     stores: Vec<StoreState>,
     /// Each store's index in `stores`.
@@ -23,7 +23,7 @@ pub struct Cluster {
     table: RegionTable,
 }
 
-impl Cluster {
+impl ClusterState {
     pub(crate) fn new(table: RegionTable) -> Self {
         Self { stores: Vec::new(), index: StoreMap::default(), by_id: Vec::new(), table }
     }

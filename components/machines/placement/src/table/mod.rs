@@ -30,7 +30,7 @@ mod store_map;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::Cluster;
+pub use cluster::ClusterState;
 pub use few::Few;
 pub use info::RegionInfo;
 pub use merges::StoreMerges;

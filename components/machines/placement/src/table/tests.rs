@@ -263,7 +263,7 @@ fn neighbours_keep_their_border_once_also_after_a_change_of_members() {
 fn the_stores_of_a_group_are_equally_far_from_the_others() {
     let levels = ["zone", "rack", "host"].map(str::to_owned);
     for seed in 0..50 {
-        let (mut rng, mut cluster) = (Rng::new(seed), Cluster::new(RegionTable::default()));
+        let (mut rng, mut cluster) = (Rng::new(seed), ClusterState::new(RegionTable::default()));
         for _ in 0..60 {
             let label = |level: &String| (level.clone(), ["", "a", "A", "b", "c"][rng.below(5) as usize].to_owned());
             let labels = levels.iter().map(label).collect();

@@ -13,7 +13,7 @@ use crate::config::{Protocols, TransportConfig};
 use crate::metrics::TransportMetrics;
 use crate::wire;
 
-pub(crate) struct Shared {
+pub(crate) struct TransportContext {
     pub(crate) config: TransportConfig,
     pub(crate) identity: StoreIdentity,
     pub(crate) collaborators: Collaborators,
@@ -38,7 +38,7 @@ pub(crate) struct OtherKind {
     own: ClusterKind,
 }
 
-impl Shared {
+impl TransportContext {
     pub(crate) fn new(
         config: TransportConfig,
         identity: StoreIdentity,
@@ -117,7 +117,7 @@ impl Shared {
     }
 
     /// A store took no frames: an older build may have come back in its place. It is asked again by gRPC.
-    pub(crate) fn doubt_frames(&self, store: StoreId) {
+    pub(crate) fn forget_frames(&self, store: StoreId) {
         if let Some(features) = self.features.write().get_mut(&store) {
             *features &= !wire::FRAMES;
         }

@@ -14,9 +14,9 @@ const MAX_HEARTBEATS: u32 = 4 * HEARTBEATS_PER_KEEPALIVE;
 
 /// The liveness heartbeats that came since the last byte of a stream.
 #[derive(Default)]
-pub(crate) struct Progress(AtomicU32);
+pub(crate) struct StallDetector(AtomicU32);
 
-impl Progress {
+impl StallDetector {
     /// Bytes came on the stream.
     pub(crate) fn note_bytes(&self) {
         self.0.store(0, Ordering::Relaxed);
@@ -24,7 +24,10 @@ impl Progress {
 
     /// A liveness heartbeat came on the urgent connection. True when the stream has become stalled by this one.
     pub(crate) fn note_heartbeat(&self) -> bool {
-        !self.is_stalled() && self.0.fetch_add(1, Ordering::Relaxed) == MAX_HEARTBEATS
+        if self.is_stalled() {
+            return false;
+        }
+        self.0.fetch_add(1, Ordering::Relaxed) == MAX_HEARTBEATS
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
