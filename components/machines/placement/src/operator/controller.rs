@@ -305,12 +305,7 @@ impl Controller {
     pub(crate) fn expire(&mut self, config: &PlacementConfig, now: Instant) -> Vec<RegionId> {
         let overdue = |operator: &Operator| Some((operator.region, operator.overdue(config, now)?));
         let late: Vec<_> = self.running.values().filter_map(overdue).collect();
-        late.into_iter()
-            .map(|(region, ending)| {
-                self.end(now, region, ending);
-                region
-            })
-            .collect()
+        self.end_each(now, late)
     }
 
     /// Ends the operators whose present step needs stores that have fallen silent, and gives their regions.
@@ -325,13 +320,10 @@ impl Controller {
                 && matches!(&planned.step, Step::AddLearner { peer } if !is_there(peer));
             let why =
                 planned.lacks_stores(is_there).or(is_in_vain.then_some("the store it adds a peer to is silent"))?;
-            Some((operator.region, why))
+            Some((operator.region, Ending::Cancelled(why.to_owned())))
         };
-        let stuck: Vec<(RegionId, &str)> = self.running.values().filter_map(lacks).collect();
-        for (region, why) in &stuck {
-            self.end(now, *region, Ending::Cancelled((*why).to_owned()));
-        }
-        stuck.into_iter().map(|(region, _)| region).collect()
+        let stuck = self.running.values().filter_map(lacks).collect();
+        self.end_each(now, stuck)
     }
 
     /// The regions of operators whose command was given some time ago. It may have been lost.
@@ -368,22 +360,24 @@ impl Controller {
         })
     }
 
-    /// Ends the operators that merge regions, and gives those regions.
+    /// Ends the operators that merge regions, in the order of their targets, and gives those regions.
     pub(crate) fn give_up_merges(&mut self, now: Instant, why: &str) -> Vec<RegionId> {
-        let affected: Vec<RegionId> = self.merging.values().copied().collect();
-        for region in &affected {
-            self.end(now, *region, Ending::Cancelled(why.to_owned()));
-        }
-        affected
+        let affected = self.merging.values().map(|source| (*source, Ending::Cancelled(why.to_owned())));
+        self.end_each(now, affected.collect())
     }
 
     fn give_up(&mut self, now: Instant, why: &str, is_affected: impl Fn(&Operator) -> bool) -> Vec<RegionId> {
         let affected = self.running.values().filter(|operator| is_affected(operator));
-        let affected: Vec<RegionId> = affected.map(|operator| operator.region).collect();
-        for region in &affected {
-            self.end(now, *region, Ending::Cancelled(why.to_owned()));
+        self.end_each(now, affected.map(|operator| (operator.region, Ending::Cancelled(why.to_owned()))).collect())
+    }
+
+    /// Ends the operators of these regions in this order, and gives the regions.
+    fn end_each(&mut self, now: Instant, endings: Vec<(RegionId, Ending)>) -> Vec<RegionId> {
+        let regions = endings.iter().map(|(region, _)| *region).collect();
+        for (region, ending) in endings {
+            self.end(now, region, ending);
         }
-        affected
+        regions
     }
 
     pub(crate) fn forget_store(&mut self, store: StoreId) {
