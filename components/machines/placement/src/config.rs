@@ -1,6 +1,8 @@
 //! What may be tuned, under the names that pd-server uses.
 
 use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// Most replicas of a region; more cost more than they protect.
@@ -36,113 +38,109 @@ pub enum ConfigError {
     },
 }
 
-/// The names of all settings.
-pub const SETTINGS: [&str; 23] = [
-    "replication.max-replicas",
-    "replication.location-labels",
-    "replication.isolation-level",
-    "schedule.max-store-down-time",
-    "schedule.leader-schedule-limit",
-    "schedule.replica-schedule-limit",
-    "schedule.max-snapshot-count",
-    "schedule.max-pending-peer-count",
-    "schedule.store-limit",
-    "schedule.low-space-ratio",
-    "schedule.max-merge-region-size",
-    "schedule.max-merge-region-keys",
-    "schedule.merge-schedule-limit",
-    "schedule.split-merge-interval",
-    "schedule.fast-step-timeout",
-    "schedule.slow-step-timeout",
-    "schedule.enable-joint-consensus",
-    "schedule.enable-location-replacement",
-    "schedule.halt-scheduling",
-    "schedule.load-floor",
-    "schedule.replica-rest-time",
-    "schedule.leader-rest-time",
-    "replication.coordinator-replicas",
-];
+/// Defines the settings. A row has the name, the field with its default, and the method of [`Text`] that reads a value.
+macro_rules! settings {
+    ($($(#[$doc:meta])* $name:literal => $field:ident: $type:ty = $default:expr, $read:ident($($bounds:expr)?);)+) => {
+        /// The names of all settings.
+        pub const SETTINGS: [&str; [$($name),+].len()] = [$($name),+];
 
-/// How regions are placed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlacementConfig {
-    /// On how many stores each region lies.
-    pub max_replicas: usize,
-    /// The labels by which stores say where they stand, from the widest level to the narrowest.
-    pub location_labels: Vec<String>,
-    /// The level at which no two replicas may share a location; empty for none.
-    pub isolation_level: String,
-    /// A peer whose store was silent for longer is replaced.
-    pub max_store_down_time: Duration,
-    /// Most operators of checkers and balancers that only move leaders, at a time.
-    pub leader_schedule_limit: usize,
-    /// Most other operators of checkers and balancers at a time. Balancers take half of them at most.
-    pub replica_schedule_limit: usize,
-    /// A store that sends or receives that many snapshots takes part in no more.
-    pub max_snapshot_count: u64,
-    /// A store with that many peers that have not caught up gets no more.
-    pub max_pending_peer_count: u64,
-    /// How many peers a store gets in a minute, and how many it loses. Small regions count a fifth.
-    pub store_limit: u64,
-    /// A store whose disk is used to more than that, in percent, gets no more peers.
-    pub low_space_percent: u64,
-    /// Larger regions are not merged into others, in MiB. Zero switches merges off.
-    pub max_merge_region_mib: u64,
-    /// Regions with more keys are not merged into others.
-    pub max_merge_region_keys: u64,
-    /// Most merges of checkers at a time. Zero switches merges off.
-    pub merge_schedule_limit: usize,
-    /// A region that was split takes part in no merge for that long, and nothing merges for that long after a start.
-    pub split_merge_interval: Duration,
-    /// How long a step may take that moves no data.
-    pub fast_step_timeout: Duration,
-    /// How long a step may take that moves data; more for large regions.
-    pub slow_step_timeout: Duration,
-    /// Whether several changes of membership are made in one step.
-    pub enable_joint_consensus: bool,
-    /// Whether a peer moves when another location isolates the replicas better.
-    pub enable_location_replacement: bool,
-    /// Whether checkers and schedulers stand still.
-    pub halt_scheduling: bool,
-    /// A store's load counts only above this. The default is below the load at which a store splits a region, so that the
-    /// parts move apart.
-    pub load_floor: u64,
-    /// After a scheduler or a person has moved a replica, no balancer moves a replica of that region for so long.
-    pub replica_rest_time: Duration,
-    /// After a scheduler or a person has moved a leadership, no balancer moves it for so long.
-    pub leader_rest_time: Duration,
-    /// How many voters the system region has; `max_replicas` if that is more (C4).
-    pub coordinator_replicas: usize,
+        /// How regions are placed.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct PlacementConfig {
+            $($(#[$doc])* pub $field: $type,)+
+        }
+
+        impl Default for PlacementConfig {
+            fn default() -> Self {
+                Self { $($field: $default,)+ }
+            }
+        }
+
+        impl PlacementConfig {
+            /// A setting's text, which [`set`](Self::set) takes.
+            pub fn get(&self, name: &str) -> Option<String> {
+                match name {
+                    $($name => Some(shown!($read, self.$field)),)+
+                    _ => None,
+                }
+            }
+
+            fn set_field(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+                let levels = &self.location_labels;
+                match name {
+                    $($name => self.$field = Text { name: $name, value, levels }.$read($($bounds)?)?,)+
+                    _ => return Err(ConfigError::Unknown { name: name.to_owned() }),
+                }
+                Ok(())
+            }
+        }
+    };
 }
 
-impl Default for PlacementConfig {
-    fn default() -> Self {
-        Self {
-            max_replicas: 3,
-            location_labels: Vec::new(),
-            isolation_level: String::new(),
-            max_store_down_time: Duration::from_secs(30 * 60),
-            leader_schedule_limit: 4,
-            replica_schedule_limit: 64,
-            max_snapshot_count: 64,
-            max_pending_peer_count: 64,
-            store_limit: 15,
-            low_space_percent: 80,
-            max_merge_region_mib: 54,
-            max_merge_region_keys: 540_000,
-            merge_schedule_limit: 8,
-            split_merge_interval: Duration::from_secs(60 * 60),
-            fast_step_timeout: Duration::from_secs(60),
-            slow_step_timeout: Duration::from_secs(10 * 60),
-            enable_joint_consensus: true,
-            enable_location_replacement: true,
-            halt_scheduling: false,
-            load_floor: 2000,
-            replica_rest_time: Duration::from_secs(10 * 60),
-            leader_rest_time: Duration::from_secs(60),
-            coordinator_replicas: 3,
-        }
-    }
+/// A value as the text that a method of [`Text`] reads.
+macro_rules! shown {
+    (duration, $value:expr) => {
+        Spelled($value).to_string()
+    };
+    (labels, $value:expr) => {
+        $value.join(",")
+    };
+    (percent, $value:expr) => {
+        format!("0.{:02}", $value).replace("0.100", "1")
+    };
+    ($other:ident, $value:expr) => {
+        $value.to_string()
+    };
+}
+
+settings! {
+    /// On how many stores each region lies.
+    "replication.max-replicas" => max_replicas: usize = 3, number(1..=MAX_REPLICAS);
+    /// The labels by which stores say where they stand, from the widest level to the narrowest.
+    "replication.location-labels" => location_labels: Vec<String> = Vec::new(), labels();
+    /// The level at which no two replicas may share a location; empty for none.
+    "replication.isolation-level" => isolation_level: String = String::new(), label();
+    /// A peer whose store was silent for longer is replaced.
+    "schedule.max-store-down-time" => max_store_down_time: Duration = Duration::from_secs(30 * 60), duration();
+    /// Most operators of checkers and balancers that only move leaders, at a time.
+    "schedule.leader-schedule-limit" => leader_schedule_limit: usize = 4, number(0..=4096);
+    /// Most other operators of checkers and balancers at a time. Balancers take half of them at most.
+    "schedule.replica-schedule-limit" => replica_schedule_limit: usize = 64, number(0..=4096);
+    /// A store that sends or receives that many snapshots takes part in no more.
+    "schedule.max-snapshot-count" => max_snapshot_count: u64 = 64, number(1..=4096);
+    /// A store with that many peers that have not caught up gets no more.
+    "schedule.max-pending-peer-count" => max_pending_peer_count: u64 = 64, number(1..=1 << 20);
+    /// How many peers a store gets in a minute, and how many it loses. Small regions count a fifth.
+    "schedule.store-limit" => store_limit: u64 = 15, number(1..=1 << 20);
+    /// A store whose disk is used to more than that, in percent, gets no more peers.
+    "schedule.low-space-ratio" => low_space_percent: u64 = 80, percent();
+    /// Larger regions are not merged into others, in MiB. Zero switches merges off.
+    "schedule.max-merge-region-size" => max_merge_region_mib: u64 = 54, number(0..=1 << 20);
+    /// Regions with more keys are not merged into others.
+    "schedule.max-merge-region-keys" => max_merge_region_keys: u64 = 540_000, number(0..=1 << 40);
+    /// Most merges of checkers at a time. Zero switches merges off.
+    "schedule.merge-schedule-limit" => merge_schedule_limit: usize = 8, number(0..=4096);
+    /// A region that was split takes part in no merge for that long, and nothing merges for that long after a start.
+    "schedule.split-merge-interval" => split_merge_interval: Duration = Duration::from_secs(60 * 60), duration();
+    /// How long a step may take that moves no data.
+    "schedule.fast-step-timeout" => fast_step_timeout: Duration = Duration::from_secs(60), duration();
+    /// How long a step may take that moves data; more for large regions.
+    "schedule.slow-step-timeout" => slow_step_timeout: Duration = Duration::from_secs(10 * 60), duration();
+    /// Whether several changes of membership are made in one step.
+    "schedule.enable-joint-consensus" => enable_joint_consensus: bool = true, switch();
+    /// Whether a peer moves when another location isolates the replicas better.
+    "schedule.enable-location-replacement" => enable_location_replacement: bool = true, switch();
+    /// Whether checkers and schedulers stand still.
+    "schedule.halt-scheduling" => halt_scheduling: bool = false, switch();
+    /// A store's load counts only above this. The default is below the load at which a store splits a region, so that the
+    /// parts move apart.
+    "schedule.load-floor" => load_floor: u64 = 2000, number(0..=1 << 40);
+    /// After a scheduler or a person has moved a replica, no balancer moves a replica of that region for so long.
+    "schedule.replica-rest-time" => replica_rest_time: Duration = Duration::from_secs(10 * 60), duration();
+    /// After a scheduler or a person has moved a leadership, no balancer moves it for so long.
+    "schedule.leader-rest-time" => leader_rest_time: Duration = Duration::from_secs(60), duration();
+    /// How many voters the system region has; `max_replicas` if that is more (C4).
+    "replication.coordinator-replicas" => coordinator_replicas: usize = 3, number(1..=MAX_REPLICAS);
 }
 
 impl PlacementConfig {
@@ -151,73 +149,11 @@ impl PlacementConfig {
     /// # Errors
     /// [`ConfigError`]; nothing is changed then.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let name = *SETTINGS
-            .iter()
-            .find(|known| **known == name)
-            .ok_or_else(|| ConfigError::Unknown { name: name.to_owned() })?;
-        let value = Text { name, value: value.trim() };
-        match name {
-            "replication.max-replicas" => self.max_replicas = value.number(1..=MAX_REPLICAS as u64)? as usize,
-            "replication.location-labels" => self.location_labels = value.labels()?,
-            "replication.isolation-level" => self.isolation_level = value.label(&self.location_labels)?,
-            "schedule.max-store-down-time" => self.max_store_down_time = value.duration()?,
-            "schedule.leader-schedule-limit" => self.leader_schedule_limit = value.number(0..=4096)? as usize,
-            "schedule.replica-schedule-limit" => self.replica_schedule_limit = value.number(0..=4096)? as usize,
-            "schedule.max-snapshot-count" => self.max_snapshot_count = value.number(1..=4096)?,
-            "schedule.max-pending-peer-count" => self.max_pending_peer_count = value.number(1..=1 << 20)?,
-            "schedule.store-limit" => self.store_limit = value.number(1..=1 << 20)?,
-            "schedule.low-space-ratio" => self.low_space_percent = value.percent()?,
-            "schedule.max-merge-region-size" => self.max_merge_region_mib = value.number(0..=1 << 20)?,
-            "schedule.max-merge-region-keys" => self.max_merge_region_keys = value.number(0..=1 << 40)?,
-            "schedule.merge-schedule-limit" => self.merge_schedule_limit = value.number(0..=4096)? as usize,
-            "schedule.split-merge-interval" => self.split_merge_interval = value.duration()?,
-            "schedule.fast-step-timeout" => self.fast_step_timeout = value.duration()?,
-            "schedule.slow-step-timeout" => self.slow_step_timeout = value.duration()?,
-            "schedule.enable-joint-consensus" => self.enable_joint_consensus = value.switch()?,
-            "schedule.enable-location-replacement" => self.enable_location_replacement = value.switch()?,
-            "schedule.halt-scheduling" => self.halt_scheduling = value.switch()?,
-            "schedule.load-floor" => self.load_floor = value.number(0..=1 << 40)?,
-            "schedule.replica-rest-time" => self.replica_rest_time = value.duration()?,
-            "schedule.leader-rest-time" => self.leader_rest_time = value.duration()?,
-            "replication.coordinator-replicas" => {
-                self.coordinator_replicas = value.number(1..=MAX_REPLICAS as u64)? as usize;
-            }
-            _ => unreachable!("{name} is in SETTINGS and has no arm here"),
-        }
+        self.set_field(name, value.trim())?;
         if !self.isolation_level.is_empty() && !self.location_labels.contains(&self.isolation_level) {
             self.isolation_level.clear();
         }
         Ok(())
-    }
-
-    /// A setting's text, which [`set`](Self::set) takes.
-    pub fn get(&self, name: &str) -> Option<String> {
-        Some(match name {
-            "replication.max-replicas" => self.max_replicas.to_string(),
-            "replication.location-labels" => self.location_labels.join(","),
-            "replication.isolation-level" => self.isolation_level.clone(),
-            "schedule.max-store-down-time" => Spelled(self.max_store_down_time).to_string(),
-            "schedule.leader-schedule-limit" => self.leader_schedule_limit.to_string(),
-            "schedule.replica-schedule-limit" => self.replica_schedule_limit.to_string(),
-            "schedule.max-snapshot-count" => self.max_snapshot_count.to_string(),
-            "schedule.max-pending-peer-count" => self.max_pending_peer_count.to_string(),
-            "schedule.store-limit" => self.store_limit.to_string(),
-            "schedule.low-space-ratio" => format!("0.{:02}", self.low_space_percent).replace("0.100", "1"),
-            "schedule.max-merge-region-size" => self.max_merge_region_mib.to_string(),
-            "schedule.max-merge-region-keys" => self.max_merge_region_keys.to_string(),
-            "schedule.merge-schedule-limit" => self.merge_schedule_limit.to_string(),
-            "schedule.split-merge-interval" => Spelled(self.split_merge_interval).to_string(),
-            "schedule.fast-step-timeout" => Spelled(self.fast_step_timeout).to_string(),
-            "schedule.slow-step-timeout" => Spelled(self.slow_step_timeout).to_string(),
-            "schedule.enable-joint-consensus" => self.enable_joint_consensus.to_string(),
-            "schedule.enable-location-replacement" => self.enable_location_replacement.to_string(),
-            "schedule.halt-scheduling" => self.halt_scheduling.to_string(),
-            "schedule.load-floor" => self.load_floor.to_string(),
-            "schedule.replica-rest-time" => Spelled(self.replica_rest_time).to_string(),
-            "schedule.leader-rest-time" => Spelled(self.leader_rest_time).to_string(),
-            "replication.coordinator-replicas" => self.coordinator_replicas.to_string(),
-            _ => return None,
-        })
     }
 
     /// The same settings without the limits on operators. Only a disk that is quite full takes no peer.
@@ -244,6 +180,8 @@ impl PlacementConfig {
 struct Text<'a> {
     name: &'static str,
     value: &'a str,
+    /// The location labels in force.
+    levels: &'a [String],
 }
 
 impl Text<'_> {
@@ -251,7 +189,7 @@ impl Text<'_> {
         Err(ConfigError::Value { name: self.name, value: self.value.to_owned(), expected: expected.into() })
     }
 
-    fn number(&self, allowed: std::ops::RangeInclusive<u64>) -> Result<u64, ConfigError> {
+    fn number<N: FromStr + PartialOrd + fmt::Display>(&self, allowed: RangeInclusive<N>) -> Result<N, ConfigError> {
         match self.value.parse() {
             Ok(number) if allowed.contains(&number) => Ok(number),
             _ => self.refuse(format!("give a number from {} to {}", allowed.start(), allowed.end())),
@@ -284,8 +222,8 @@ impl Text<'_> {
         Ok(labels)
     }
 
-    fn label(&self, labels: &[String]) -> Result<String, ConfigError> {
-        if self.value.is_empty() || labels.iter().any(|label| label == self.value) {
+    fn label(&self) -> Result<String, ConfigError> {
+        if self.value.is_empty() || self.levels.iter().any(|label| label == self.value) {
             return Ok(self.value.to_owned());
         }
         self.refuse("give one of the location labels, or nothing")
