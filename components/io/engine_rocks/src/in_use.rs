@@ -13,7 +13,7 @@ use crate::error::Engine;
 use crate::options::info_logger;
 
 /// Makes sure that no process has the database open. A process that has it open writes and deletes files at any moment, so the log
-/// and the manifest may be read and mended only behind this check. Their files then never change again: RocksDB begins new files
+/// and the manifest may be read and repaired only behind this check. Their files then never change again: RocksDB begins new files
 /// each time it opens a database.
 ///
 /// # Errors

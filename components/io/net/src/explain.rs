@@ -1,4 +1,4 @@
-//! What is wrong with certificates and handshakes, in words that name the file to mend.
+//! What is wrong with certificates and handshakes, in words that name the file to repair.
 
 use std::io;
 use std::path::Path;

@@ -172,10 +172,8 @@ pub(crate) async fn answer(context: &TransportContext, mut frames: Frames, from:
     let (answers, mut given) = mpsc::unbounded_channel();
     let (mut open, mut waiting) = (0, VecDeque::new());
     loop {
-        while open < MAX_CALLS
-            && frames.waiting_bytes() < MAX_WAITING_BYTES
-            && let Some(Call { number, body }) = waiting.pop_front()
-        {
+        while open < MAX_CALLS && frames.waiting_bytes() < MAX_WAITING_BYTES {
+            let Some(Call { number, body }) = waiting.pop_front() else { break };
             open += 1;
             let answer = Answer { number, answers: answers.clone() };
             context.collaborators.receiver.call(from, body, answer);

@@ -247,7 +247,8 @@ impl Frames {
     /// As [`next`](Self::next).
     pub(crate) async fn turn<M: Content>(&mut self, wanted: bool) -> Result<Turn<M>, Status> {
         loop {
-            while wanted && let Some((kind, mut content)) = self.take()? {
+            let frame = if wanted { self.take()? } else { None };
+            if let Some((kind, mut content)) = frame {
                 match kind {
                     Kind::Message => return M::of_message(content).map(Turn::Came),
                     Kind::Packed => return M::of_packed(content).map(Turn::Came),
@@ -265,6 +266,7 @@ impl Frames {
                     }
                     Kind::Purpose => return Err(Status::invalid_argument("a connection's use is said once")),
                 }
+                continue;
             }
             match &self.over {
                 Some(status) if wanted => return Err(status.clone()),

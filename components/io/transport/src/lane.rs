@@ -63,7 +63,9 @@ impl Lane {
         let sent = outlet.with(|out| {
             // Taken while the outlet is held: the task would overtake it otherwise.
             let messages = if out.is_sending() { None } else { self.queue.take_short(SHORT_BYTES) }?;
-            if self.put_frame(out, &messages) && !out.write_now() {
+            let has_frame = self.put_frame(out, &messages);
+            let is_finished = if has_frame { out.write_now() } else { true };
+            if !is_finished {
                 self.unfinished.notify_one();
             }
             Some(messages)

@@ -67,7 +67,8 @@ impl Link {
         let is_heartbeat = matches!(signal, SignalKind::Heartbeat(_));
         self.urgent.queue.push_signal(signal);
         self.urgent.flush();
-        if is_heartbeat && self.heartbeats.fetch_add(1, Ordering::Relaxed).is_multiple_of(HEARTBEATS_PER_KEEPALIVE) {
+        let earlier = self.heartbeats.fetch_add(is_heartbeat.into(), Ordering::Relaxed);
+        if is_heartbeat && earlier.is_multiple_of(HEARTBEATS_PER_KEEPALIVE) {
             self.stream.queue.push_keepalive();
             self.stream.flush();
         }

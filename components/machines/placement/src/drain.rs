@@ -58,7 +58,7 @@ impl Placement {
         let lifted = self.lifted_limits(now, region);
         let context = Context { config: lifted.as_ref().unwrap_or(self.config()), ..self.context(now) };
         // The proposal is never carried out, so any id will do.
-        match checker::mend(context, region, &mut || Some(PeerId(u64::MAX))) {
+        match checker::repair(context, region, &mut || Some(PeerId(u64::MAX))) {
             Verdict::Waits(obstacle) => Some(obstacle),
             Verdict::Fine | Verdict::Act(_) => None,
         }

@@ -558,7 +558,7 @@ impl Placement {
         }
         let lifted = self.lifted_limits(now, region);
         let context = Context { config: lifted.as_ref().unwrap_or(&self.config), ..self.context(now) };
-        let repair = checker::mend(context, region, ids);
+        let repair = checker::repair(context, region, ids);
         // A leader moves also while a repair waits.
         let next = match repair {
             Verdict::Act(_) => Verdict::Fine,

@@ -96,8 +96,8 @@ impl RocksLogEngine {
         in_use::refuse(Engine::Log, path)?;
         if let Some(manifest) = Manifest::check(Engine::Log, path)? {
             // First: the log may show that the end of the manifest was on disk.
-            wal::mend(path, manifest.last_sequence, &logger)?;
-            manifest.mend(&logger)?;
+            wal::repair(path, manifest.last_sequence, &logger)?;
+            manifest.repair(&logger)?;
         }
         fail_point!("log-checked");
         let options = options::database(config, path, &logger);
@@ -298,9 +298,11 @@ impl LogEngine for RocksLogEngine {
 
     fn set_low_on_space(&self, is_short: bool) {
         let trigger = if is_short { HURRIED_TRIGGER } else { COMPACTION_TRIGGER };
-        if self.is_low_on_space.swap(is_short, Ordering::AcqRel) != is_short
-            && let Err(error) = self.db.set_options(&[(TRIGGER_OPTION, &trigger.to_string())])
-        {
+        let was_short = self.is_low_on_space.swap(is_short, Ordering::AcqRel);
+        if was_short == is_short {
+            return;
+        }
+        if let Err(error) = self.db.set_options(&[(TRIGGER_OPTION, &trigger.to_string())]) {
             warn!(self.logger, "compactions of the log engine go on as before"; "cause" => %error);
         }
     }

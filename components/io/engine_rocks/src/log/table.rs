@@ -129,12 +129,9 @@ impl RegionTable {
     pub(crate) fn publish(&self, records: Vec<(RegionId, RegionRecord)>) -> u64 {
         let mut table = self.regions.write();
         let mut deleted = 0;
-        for (region, record) in records {
-            if !record.is_empty()
-                && let Some(old) = table.insert(region, record)
-            {
-                deleted += old.bytes().saturating_sub(record.bytes());
-            }
+        for (region, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {
+            let old = table.insert(region, record).unwrap_or_default();
+            deleted += old.bytes().saturating_sub(record.bytes());
         }
         deleted
     }

@@ -85,7 +85,7 @@ impl Manifest {
     }
 
     /// Cuts an unfinished change off. All checks of the directory have passed, and no process has the database open.
-    pub(crate) fn mend(self, logger: &Logger) -> Result<()> {
+    pub(crate) fn repair(self, logger: &Logger) -> Result<()> {
         let Self { engine, path, unfinished: Some(place), .. } = self else { return Ok(()) };
         let cut = |file: File| file.set_len(place).and_then(|()| file.sync_all());
         File::options()

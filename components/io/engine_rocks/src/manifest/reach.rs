@@ -45,11 +45,11 @@ impl ManifestNotes {
             Ok(noted) => *last = Last { noted, has_failed: false },
             // RocksDB has just replaced the manifest.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(_) if last.has_failed => {}
             Err(error) => {
-                if !std::mem::replace(&mut last.has_failed, true) {
-                    warn!(self.logger, "the length of the manifest cannot be noted: check the disk";
-                        "directory" => %self.directory.display(), "cause" => %error);
-                }
+                last.has_failed = true;
+                warn!(self.logger, "the length of the manifest cannot be noted: check the disk";
+                    "directory" => %self.directory.display(), "cause" => %error);
             }
         }
     }

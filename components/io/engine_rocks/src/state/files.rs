@@ -12,7 +12,7 @@ use super::{family, options, read_error};
 use crate::error::Engine;
 
 /// Takes files over, one column family after the other, each durable before the next begins: RocksDB could take all at
-/// once, the crate cannot. A crash in between is D10's to mend, which clears the range and begins again.
+/// once, the crate cannot. A crash in between is D10's to repair, which clears the range and begins again.
 ///
 /// RocksDB flushes what lies in memtables of the files' keys first, and holds every write up until that is done. Where D10
 /// has cleared the range right before, something does: then it is flushed here, while others write. Gives how many families
@@ -29,7 +29,8 @@ pub(super) fn ingest(db: &DB, files: &[IngestFile], flush: impl Fn() -> Result<(
             continue;
         }
         // Once: no other writer writes to what is ingested (D6), and each flush is one more file of the first level.
-        if !std::mem::replace(&mut is_flushed, true) {
+        if !is_flushed {
+            is_flushed = true;
             flush()?;
             if take(options::ingest_without_flush()).is_ok() {
                 continue;

@@ -82,7 +82,7 @@ impl RocksStateEngine {
     pub fn open_for(keys: Keys, path: &Path, config: &StateEngineConfig, logger: Logger) -> Result<Self> {
         format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
-        Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.mend(&logger))?;
+        Manifest::check(Engine::State, path)?.map_or(Ok(()), |manifest| manifest.repair(&logger))?;
         let options = options::database(config, path, &logger);
         fail_point!("state-claimed");
         let db = DB::open_cf_descriptors(&options, path, options::families(keys, config))

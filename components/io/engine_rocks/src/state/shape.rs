@@ -50,9 +50,10 @@ impl Shapes {
             } else {
                 (Shape::Small, small, COMPACTION_TRIGGER)
             };
-            if std::mem::replace(shape, wanted) == wanted {
+            if *shape == wanted {
                 continue;
             }
+            *shape = wanted;
             let level = memtable * trigger.max(COMPACTION_TRIGGER) as u64;
             let [memtable, trigger, level] = [memtable, trigger as u64, level].map(|number| number.to_string());
             let options =

@@ -120,7 +120,8 @@ impl OutgoingSnapshot {
             // A receiver that refuses, as one whose disk is full, keeps nothing of what it had: the next stream would end
             // as this one did, and so on for ever.
             let refused = matches!(error, Attempt::Retry(_));
-            if std::mem::take(&mut self.progressed) && !refused {
+            let progressed = std::mem::take(&mut self.progressed);
+            if progressed && !refused {
                 attempts = 0;
                 backoff.reset();
             }

@@ -26,7 +26,7 @@ struct Chosen {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scatterer {
     groups: BTreeMap<String, BTreeMap<StoreId, Chosen>>,
-    command: VecDeque<String>,
+    order: VecDeque<String>,
 }
 
 impl Scatterer {
@@ -107,12 +107,11 @@ impl Scatterer {
 
     fn remember(&mut self, group: &str, stores: &[StoreId], leader: Option<Peer>) {
         if !self.groups.contains_key(group) {
-            if self.command.len() == MAX_GROUPS
-                && let Some(oldest) = self.command.pop_front()
-            {
+            if self.order.len() == MAX_GROUPS {
+                let oldest = self.order.pop_front().expect("the list is full");
                 self.groups.remove(&oldest);
             }
-            self.command.push_back(group.to_owned());
+            self.order.push_back(group.to_owned());
         }
         let chosen = self.groups.entry(group.to_owned()).or_default();
         for store in stores {

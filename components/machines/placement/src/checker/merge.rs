@@ -33,7 +33,7 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
             && is_ready(context, target)
             && context.policy.rules.may_merge(&region.descriptor.range, &target.descriptor.range)
             // Else another checker would move its peers, and those that came to be with them.
-            && matches!(super::mend(context, target, &mut || None), Verdict::Fine)
+            && matches!(super::repair(context, target, &mut || None), Verdict::Fine)
     };
     let shared = |target: &RegionReport| target.stores().filter(|store| region.peer_on(*store).is_some()).count();
     let targets = context.cluster.neighbours(region).filter(can_take);

@@ -57,7 +57,7 @@ impl Verdict {
 }
 
 /// Looks for a repair of a region that has no operator of its own.
-pub(crate) fn mend(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+pub(crate) fn repair(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     if region.is_joint() {
         return joint::check(context, region);
     }

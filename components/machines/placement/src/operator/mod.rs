@@ -43,9 +43,9 @@ impl fmt::Display for OperatorId {
 pub enum Priority {
     /// It makes things nicer.
     Low,
-    /// It mends what is not as it should be.
+    /// It repairs what is not as it should be.
     Medium,
-    /// It mends what endangers data or availability.
+    /// It repairs what endangers data or availability.
     High,
     /// People asked for it.
     Urgent,

@@ -46,7 +46,7 @@ use crate::records::for_each_block;
 ///
 /// # Errors
 /// `Corruption` when something is missing that was synced.
-pub(super) fn mend(directory: &Path, in_tables: u64, logger: &Logger) -> Result<()> {
+pub(super) fn repair(directory: &Path, in_tables: u64, logger: &Logger) -> Result<()> {
     let io_error = |error| Engine::Log.file_error("open", directory, error);
     let log = Log::find(directory).map_err(io_error)?;
     if log.files.is_empty() && is_made(directory).map_err(io_error)? {

@@ -94,9 +94,8 @@ impl Scan {
         let Some(open) = &mut self.open else { return };
         open.bytes += body.len() as u64;
         open.head.extend_from_slice(&body[..body.len().min(HEAD_BYTES - open.head.len())]);
-        if part.is_end()
-            && let Some(write) = self.open.take().and_then(|open| open.whole())
-        {
+        let ended = self.open.take_if(|_| part.is_end());
+        if let Some(write) = ended.and_then(OpenWrite::whole) {
             self.write(write);
         }
     }
