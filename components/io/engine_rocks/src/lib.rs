@@ -39,7 +39,6 @@ mod state;
 
 pub use config::{Compression, ConfigError, LogEngineConfig, StateEngineConfig};
 pub use format::{LOG_ENGINE_FORMAT, STATE_ENGINE_FORMAT};
-pub use gauges::EngineGauges;
 pub use in_use::is_locked;
 pub use log::RocksLogEngine;
 pub use open_files::raise_limit as raise_open_files_limit;

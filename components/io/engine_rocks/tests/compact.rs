@@ -79,13 +79,13 @@ fn a_memtable_of_the_log_that_may_grow_writes_few_entries_twice() {
         write(&log, vec![append(1, 1, vec![entry(index)])]);
         log.tidy().unwrap();
     }
-    assert_eq!(log.gauges().file_bytes, 0);
+    assert_eq!(log.table_bytes(), 0);
     let taken: u64 =
         directory.path().read_dir().unwrap().map(|file| file.unwrap().metadata().unwrap().blocks() * 512).sum();
     assert!(taken < 32 * MIB, "{taken} bytes: the log takes little space in advance (D18)");
     write(&log, vec![LogOp::DeleteTo { region: RegionId(1), peer: PeerId(1), end: LogIndex(16) }]);
     log.tidy().unwrap();
-    until("a table with one entry", || (MIB / 4..MIB / 2).contains(&log.gauges().file_bytes).then_some(()));
+    until("a table with one entry", || (MIB / 4..MIB / 2).contains(&log.table_bytes()).then_some(()));
     drop(log);
     assert_eq!(all_entries(&open(), 1, 1), [entry(16)]);
 }

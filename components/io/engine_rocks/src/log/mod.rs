@@ -36,7 +36,7 @@ use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{EngineGauges, compaction_bytes};
+use crate::gauges::{compaction_bytes, property};
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, ROSTER_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
     parse_instance_key,
@@ -107,7 +107,7 @@ impl RocksLogEngine {
         fail_point!("log-opened");
         let regions = recover::load_regions(&db)?;
         let entry_bytes = regions.values().map(RegionRecord::bytes).sum();
-        let dead_bytes = AtomicU64::new(table_bytes(&db).saturating_sub(entry_bytes));
+        let dead_bytes = AtomicU64::new(property(&db, properties::TOTAL_SST_FILES_SIZE).saturating_sub(entry_bytes));
         let table = RegionTable::new(regions);
         let database = crc32fast::hash(&db.get_db_identity().map_err(|error| Engine::Log.error("open", error))?);
         // Recovery has flushed the whole log.
@@ -136,10 +136,9 @@ impl RocksLogEngine {
         })
     }
 
-    /// RocksDB's own numbers, for metrics.
-    pub fn gauges(&self) -> EngineGauges {
-        let family = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME);
-        EngineGauges::read(&self.db, family)
+    /// The size of all tables.
+    pub fn table_bytes(&self) -> u64 {
+        property(&self.db, properties::TOTAL_SST_FILES_SIZE)
     }
 
     fn check_poison(&self) -> Result<()> {
@@ -311,7 +310,7 @@ impl LogEngine for RocksLogEngine {
         if self.config.max_memtable_bytes <= self.config.memtable_bytes {
             return Ok(());
         }
-        let memtable = self.db.property_int_value(properties::CUR_SIZE_ACTIVE_MEM_TABLE).ok().flatten().unwrap_or(0);
+        let memtable = property(&self.db, properties::CUR_SIZE_ACTIVE_MEM_TABLE);
         // A small memtable is not worth a walk over all regions.
         let logs = if memtable < self.config.memtable_bytes { 0 } else { self.table.bytes() };
         let sizes = flushes::Sizes { memtable, logs, logs_before: self.logs_before.swap(logs, Ordering::Relaxed) };
@@ -342,7 +341,7 @@ impl LogEngine for RocksLogEngine {
             bytes_written: self.options.get_ticker_count(Ticker::WalFileBytes),
             syncs: self.options.get_ticker_count(Ticker::WalFileSynced),
             sync_micros: self.options.get_histogram_data(Histogram::WalFileSyncMicros).sum(),
-            disk_bytes: table_bytes(&self.db) + options::wal_bytes(self.db.path()),
+            disk_bytes: self.table_bytes() + options::wal_bytes(self.db.path()),
         }
     }
 }
@@ -369,10 +368,6 @@ impl<'a> RegionsInUse<'a> {
             Self::Own(lock.read())
         }
     }
-}
-
-fn table_bytes(db: &DB) -> u64 {
-    db.property_int_value(properties::TOTAL_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
 }
 
 fn gap(region: RegionId, wanted: LogIndex, found: LogIndex) -> EngineError {

@@ -10,6 +10,7 @@ use types::{ColumnFamily, KeyRange};
 
 use super::{family, options, read_error};
 use crate::error::Engine;
+use crate::gauges::family_property;
 
 /// Takes files over, one column family after the other, each durable before the next begins: RocksDB could take all at
 /// once, the crate cannot. A crash in between is D10's to repair, which clears the range and begins again.
@@ -123,10 +124,8 @@ struct Listed {
 
 impl FileList {
     fn get(&self, db: &DB) -> Result<Arc<Vec<LiveFile>>> {
-        let version = |of: &ColumnFamily| {
-            let version = db.property_int_value_cf(family(db, (*of).into()), properties::CURRENT_SUPER_VERSION_NUMBER);
-            version.ok().flatten().unwrap_or(0)
-        };
+        let version =
+            |of: &ColumnFamily| family_property(db, family(db, (*of).into()), properties::CURRENT_SUPER_VERSION_NUMBER);
         let versions = ColumnFamily::ALL.iter().map(version).sum();
         if let Some(listed) = &*self.0.lock()
             && listed.versions == versions

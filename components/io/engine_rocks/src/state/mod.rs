@@ -24,7 +24,7 @@ use engine::{
 };
 use parking_lot::Mutex;
 use rocksdb::statistics::{Histogram, Ticker};
-use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions};
+use rocksdb::{ColumnFamily, DB, FlushOptions, Options, ReadOptions, WriteOptions, properties};
 use slog::Logger;
 use types::{KeyRange, Round};
 
@@ -40,7 +40,7 @@ use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{EngineGauges, compaction_bytes, level_bytes, level0_files};
+use crate::gauges::{compaction_bytes, family_property, level_bytes, level0_files, property};
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::{format, in_use};
 
@@ -122,11 +122,6 @@ impl RocksStateEngine {
         format::claim(Engine::State, path)?;
         in_use::refuse(Engine::State, path)?;
         Manifest::check(Engine::State, path).map(drop)
-    }
-
-    /// RocksDB's own numbers, for metrics.
-    pub fn gauges(&self) -> EngineGauges {
-        EngineGauges::read(&self.db, self.families())
     }
 
     /// The files in level 0 of the column family that has most.
@@ -269,18 +264,18 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn statistics(&self) -> StateStatistics {
-        let gauges = self.gauges();
+        let sum = |name| self.families().into_iter().map(|family| family_property(&self.db, family, name)).sum();
         StateStatistics {
             flushed_bytes: self.options.get_ticker_count(Ticker::FlushWriteBytes),
             compacted_bytes: self.options.get_ticker_count(Ticker::CompactWriteBytes),
             flushes: self.options.get_histogram_data(Histogram::FlushTime).count(),
-            unflushed_bytes: gauges.memtable_bytes,
-            pending_compaction_bytes: gauges.pending_compaction_bytes,
+            unflushed_bytes: sum(properties::CUR_SIZE_ALL_MEM_TABLES),
+            pending_compaction_bytes: sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             stall_micros: self.options.get_ticker_count(Ticker::StallMicros) + self.pace.waited_micros(),
-            cache_bytes: gauges.block_cache_bytes,
+            cache_bytes: property(&self.db, properties::BLOCK_CACHE_USAGE),
             cache_hits: self.options.get_ticker_count(Ticker::BlockCacheHit),
             cache_misses: self.options.get_ticker_count(Ticker::BlockCacheMiss),
-            disk_bytes: gauges.file_bytes,
+            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
         }
     }
 }
