@@ -20,9 +20,9 @@ pub(crate) struct TransportContext {
     pub(crate) metrics: TransportMetrics,
     pub(crate) logger: Logger,
     /// Stores that an administrator cut off.
-    blocked: RwLock<BTreeSet<StoreId>>,
+    pub(crate) blocked: RwLock<BTreeSet<StoreId>>,
     /// What other stores understand, as each of them said last.
-    features: RwLock<BTreeMap<StoreId, u64>>,
+    pub(crate) features: RwLock<BTreeMap<StoreId, u64>>,
 }
 
 /// Two stores are of different kinds.
@@ -39,32 +39,6 @@ pub(crate) struct OtherKind {
 }
 
 impl TransportContext {
-    pub(crate) fn new(
-        config: TransportConfig,
-        identity: StoreIdentity,
-        collaborators: Collaborators,
-        metrics: TransportMetrics,
-        logger: Logger,
-    ) -> Self {
-        Self {
-            config,
-            identity,
-            collaborators,
-            metrics,
-            logger,
-            blocked: RwLock::default(),
-            features: RwLock::default(),
-        }
-    }
-
-    pub(crate) fn block(&self, store: StoreId) {
-        self.blocked.write().insert(store);
-    }
-
-    pub(crate) fn unblock(&self, store: StoreId) {
-        self.blocked.write().remove(&store);
-    }
-
     pub(crate) fn is_blocked(&self, store: StoreId) -> bool {
         self.blocked.read().contains(&store)
     }
@@ -111,7 +85,7 @@ impl TransportContext {
     pub(crate) fn speaks_frames(&self, store: StoreId) -> bool {
         match self.config.protocols {
             Protocols::Grpc => false,
-            Protocols::Learned => self.features.read().get(&store).is_some_and(|features| features & wire::FRAMES != 0),
+            Protocols::Learned => self.understands(store, wire::FRAMES),
             Protocols::Frames => true,
         }
     }
@@ -123,25 +97,15 @@ impl TransportContext {
         }
     }
 
-    /// Whether a store understands merges, as far as this process has heard of it.
-    pub(crate) fn understands_merges(&self, store: StoreId) -> bool {
-        self.features.read().get(&store).is_some_and(|features| features & wire::MERGES != 0)
+    /// Whether a store has a feature, such as [`wire::MERGES`], as far as this process has heard of it.
+    pub(crate) fn understands(&self, store: StoreId, feature: u64) -> bool {
+        self.features.read().get(&store).is_some_and(|features| features & feature != 0)
     }
 
     /// Whether liveness heartbeats may go to a store. True before the store has said anything, so that the first one
     /// opens a connection.
     pub(crate) fn may_take_liveness(&self, store: StoreId) -> bool {
         self.own_features() & self.features.read().get(&store).unwrap_or(&wire::LIVENESS) & wire::LIVENESS != 0
-    }
-
-    /// Whether a store takes an urgent connection, as far as this process has heard of it.
-    pub(crate) fn takes_urgent(&self, store: StoreId) -> bool {
-        self.features.read().get(&store).is_some_and(|features| features & wire::URGENT != 0)
-    }
-
-    /// Whether a store takes packed frames, as far as this process has heard of it.
-    pub(crate) fn takes_packed(&self, store: StoreId) -> bool {
-        self.features.read().get(&store).is_some_and(|features| features & wire::PACKED != 0)
     }
 
     /// Has an instance checked (D14) on a thread that may block.

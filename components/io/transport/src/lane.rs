@@ -80,7 +80,7 @@ impl Lane {
         if signals.is_none() && messages.is_empty() {
             return false;
         }
-        let packs = !messages.is_empty() && self.context.takes_packed(self.store);
+        let packs = !messages.is_empty() && self.context.understands(self.store, wire::PACKED);
         if signals.is_some() || !packs {
             out.put_message(|content| {
                 signals.iter().for_each(|signals| signals.encode_raw(content));

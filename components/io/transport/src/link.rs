@@ -162,7 +162,7 @@ impl Link {
         match stream {
             OpenStream::Frames(frames) => tokio::select! {
                 error = self.stream.send_on(frames) => error,
-                never = self.keep_urgent_open(), if self.context.takes_urgent(self.store) => match never {},
+                never = self.keep_urgent_open(), if self.context.understands(self.store, wire::URGENT) => match never {},
             },
             OpenStream::Grpc { frames, mut welcomes } => tokio::select! {
                 error = self.send_by_grpc(frames) => error,

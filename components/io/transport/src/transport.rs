@@ -69,7 +69,15 @@ impl Transport {
         metrics: TransportMetrics,
         logger: Logger,
     ) -> Self {
-        let context = Arc::new(TransportContext::new(config, identity, collaborators, metrics, logger));
+        let context = Arc::new(TransportContext {
+            config,
+            identity,
+            collaborators,
+            metrics,
+            logger,
+            blocked: RwLock::default(),
+            features: RwLock::default(),
+        });
         let handshakes = Handshakes::new(Arc::clone(&context));
         let inbound = Inbound::new(Arc::clone(&context), handshakes.clone());
         let snapshot_permits = Arc::new(Semaphore::new(context.config.max_snapshots));
@@ -216,17 +224,17 @@ impl Transport {
 
     /// Cuts a store off, in both directions, until [`unblock`](Self::unblock): for tests of partitions.
     pub fn block(&self, store: StoreId) {
-        self.context.block(store);
+        self.context.blocked.write().insert(store);
     }
 
     /// Ends what [`block`](Self::block) began.
     pub fn unblock(&self, store: StoreId) {
-        self.context.unblock(store);
+        self.context.blocked.write().remove(&store);
     }
 
     /// Whether a store understands merges, as it said when a stream to it or from it began last. False before there was any.
     pub fn understands_merges(&self, store: StoreId) -> bool {
-        self.context.understands_merges(store)
+        self.context.understands(store, wire::MERGES)
     }
 
     pub(crate) fn logger(&self) -> &Logger {
