@@ -2,9 +2,10 @@
 
 use clap::Args;
 use observe::Registry;
+use server::CoordinatorNode;
+use server::cluster::RecoverFrom;
 use server::config::Config;
-use server::node::role::NodeRole;
-use server::node::{CoordinatorNode, RecoverFrom};
+use server::data_dir::role::NodeRole;
 use slog::{error, info};
 use types::ErrorCode;
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::process::ExitCode;
 
 use observe::LogError;
+use server::NodeError;
 use server::config::ConfigError;
-use server::node::NodeError;
 use types::ErrorCode;
 
 /// The program was used or configured wrongly.

@@ -2,7 +2,7 @@
 
 use observe::{LogError, Logging};
 use server::config::{Loaded, LogConfig};
-use server::node::check;
+use server::process::check;
 use slog::{error, warn};
 
 use super::Failure;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use observe::Logging;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use server::node::NodeError;
+use server::NodeError;
 use slog::error;
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use server::config::{Config, Loaded, LogConfig, Machine, SAMPLE};
-use server::node::check;
-use server::node::role::NodeRole;
+use server::data_dir::role::NodeRole;
+use server::process::check;
 
 use super::{Failure, logging};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use observe::Registry;
 use server::config::Config;
-use server::node::role::NodeRole;
-use server::node::{NodeError, StoreNode};
+use server::data_dir::role::NodeRole;
+use server::{NodeError, StoreNode};
 use slog::{Logger, error, info};
 use store::StopProgress;
 use types::ErrorCode;
@@ -81,7 +81,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
         info!(logger, "settings chosen for this machine";
             "cores" => machine.cores, "memory_bytes" => machine.memory_bytes, "settings" => chosen.join(" "));
     }
-    server::memory::watch(config.server.memory_usage_limit).map_err(NodeError::Runtime)?;
+    server::process::memory::watch(config.server.memory_usage_limit).map_err(NodeError::Runtime)?;
     let start = {
         let (logger, level) = (logger.clone(), logging.level().clone());
         move || StoreNode::start(&config, &Registry::new(), &logger).inspect(|node| node.offer_log_level(&level))

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use server::node::{CoordinatorNode, NodeError, StoreNode};
+use server::{CoordinatorNode, NodeError, StoreNode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::io;
 use client::PdError;
 use client::admin::AskError;
 use observe::LogError;
-use server::node::NodeError;
+use server::NodeError;
 use types::{ClusterKind, ErrorCode, RegionId, RequestError, StoreId};
 
 use super::prompt::PromptError;

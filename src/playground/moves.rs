@@ -10,7 +10,7 @@ use client::http::Method;
 use overview::answers::{Operator, OperatorState, Region};
 use overview::hosting::{Hosting, Mode};
 use serde_json::{Value, json};
-use server::node::StoreNode;
+use server::StoreNode;
 use slog::info;
 use tokio::time::{Instant, sleep};
 use types::{ClusterKind, KeyRange, RegionId, StoreId};

@@ -1,7 +1,7 @@
 //! Where the processes of the playground listen: at ports that are easy to remember where those are free, else anywhere.
 
+use server::NodeError;
 use server::config::Config;
-use server::node::NodeError;
 
 /// An address at any free port.
 pub const ANY: &str = "127.0.0.1:0";

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use region::{RegionStatus, Role};
-use server::node::StoreNode;
+use server::StoreNode;
 use store::StoreState;
 use types::{KeyRange, LogIndex, RegionId, Responder, StoreId, Term};
 

@@ -12,7 +12,7 @@ use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source, 
 use parking_lot::Mutex;
 use runtime::clock::MonotonicClock;
 use serde_json::{Value, json};
-use server::node::GrpcWire;
+use server::cluster::GrpcWire;
 use tokio::runtime::Handle;
 use types::range::HexKey;
 use types::{KeyRange, KeySet, StoreId};

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use client::{PdClient, PdConfig};
 use observe::Registry;
+use server::CoordinatorNode;
 use server::config::Config;
-use server::node::CoordinatorNode;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

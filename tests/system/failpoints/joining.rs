@@ -8,7 +8,7 @@ use engine::StoreIdent;
 use observe::Registry;
 use proto::pdpb::ErrorType;
 use server::config::Config;
-use server::node::{CoordinatorNode, StoreNode};
+use server::{CoordinatorNode, StoreNode};
 use tempfile::TempDir;
 use testkit::ports::free_address;
 use tokio::runtime::Runtime;

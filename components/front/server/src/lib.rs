@@ -8,22 +8,35 @@
 //! This crate must never decide what a region does. It sends requests to a store's handle and turns the answers into
 //! messages.
 //!
-//! Reading order: [`node`], [`config`], [`security`], `read_only`, [`kv`], [`moves`], [`health`], [`status`], [`pd`].
+//! # The parts
+//!
+//! A module imports only from the modules above it in this table.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`config`] | the settings, from a file and the environment |
+//! | [`health`], `read_only` | gRPC's health check; the rights of a read-only certificate |
+//! | [`kv`] | a store's gRPC services: raw and transactional requests, and their limits |
+//! | [`pd`] | the coordinator's gRPC services |
+//! | [`http`] | the coordinator's HTTP paths, and the status port |
+//! | [`data_dir`] | the engines, and the small files beside them |
+//! | `error` | [`NodeError`]: why a process cannot start or go on |
+//! | [`cluster`] | how a process founds, joins and finds its cluster |
+//! | [`process`] | puts the parts together: [`StoreNode`] and [`CoordinatorNode`] |
 
 #[macro_use(fail_point)]
 extern crate engine;
 
-mod address;
-#[cfg(feature = "jemalloc")]
-mod allocator;
+pub mod cluster;
 pub mod config;
+pub mod data_dir;
+mod error;
 pub mod health;
 pub mod http;
 pub mod kv;
-pub mod memory;
-pub mod moves;
-pub mod node;
 pub mod pd;
+pub mod process;
 mod read_only;
-pub mod security;
-pub mod status;
+
+pub use error::NodeError;
+pub use process::{CoordinatorNode, StoreNode};

@@ -1,7 +1,7 @@
 //! The rights of a read-only certificate. Everything that these lists do not name is refused, so a new call is safe by default.
 //!
 //! A reader of transactions may not resolve locks: with those calls a client can commit or roll back a part of any transaction. The
-//! store resolves the locks for such a reader (`kv::transactions::reader`). The connections of stores are refused at the [`net::Port`].
+//! store resolves the locks for such a reader (`kv::txn::reader`). The connections of stores are refused at the [`net::Port`].
 
 use axum::Json;
 use axum::extract::Request;

@@ -10,7 +10,7 @@ use tools::{FOLDERS, files, root};
 
 /// The crates that have a circle. The list may only become shorter.
 const TANGLED: &[&str] =
-    &["apply", "coordinator", "embed", "engine", "net", "observe", "runtime", "server", "sim", "snapshot", "transport"];
+    &["apply", "coordinator", "embed", "engine", "net", "observe", "runtime", "sim", "snapshot", "transport"];
 
 /// For each module, the modules that it imports, each with a file that does so.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;

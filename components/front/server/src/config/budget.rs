@@ -8,8 +8,8 @@ use transport::TransportConfig;
 use types::ColumnFamily;
 use types::limits::MAX_APPEND_BYTES;
 
+use super::KvConfig;
 use super::{Config, Machine};
-use crate::kv::KvConfig;
 
 const MIB: u64 = 1 << 20;
 

@@ -6,9 +6,9 @@ use coordinator::CoordinatorError;
 use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
+use super::address;
 use super::storage::Api;
 use super::{ConfigError, paths};
-use crate::address;
 
 /// The coordinator's own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

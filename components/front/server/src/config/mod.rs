@@ -4,17 +4,20 @@
 //! as people write them, with the help of `text` and `value`; `derived` fills in what follows from them; `tikv` knows the keys of
 //! a TiKV configuration. `budget` fits the settings that are not written to the `machine`.
 
+mod address;
 mod budget;
 mod coordinator;
 mod derived;
 mod error;
 mod gc;
 mod known;
+mod kv;
 mod load;
 mod log;
 mod machine;
-pub(crate) mod paths;
+mod paths;
 mod raftstore;
+mod security;
 mod server;
 mod storage;
 mod text;
@@ -32,13 +35,14 @@ pub use self::budget::Chosen;
 pub use self::coordinator::CoordinatorConfig;
 pub use self::error::{ConfigError, Origin};
 pub use self::gc::{GcConfig, Walks};
+pub use self::kv::KvConfig;
 pub use self::load::Loaded;
 pub use self::log::LogConfig;
 pub use self::machine::Machine;
 pub use self::raftstore::RaftstoreConfig;
+pub use self::security::SecurityConfig;
 pub use self::server::ServerConfig;
 pub use self::storage::{Api, StorageConfig};
-use crate::security::SecurityConfig;
 
 /// What environment variables that set configuration keys begin with: `RAFTYARD__<SECTION>__<KEY>`, in capitals, with
 /// underscores for dashes.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use engine::Reserve;
 use serde::{Deserialize, Serialize};
 
+use super::address;
 use super::{ConfigError, paths};
-use crate::address;
 
 /// Most snapshots in flight in one direction; the transport's own bound lies above it.
 const MAX_SNAPSHOTS: usize = 96;

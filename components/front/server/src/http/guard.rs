@@ -22,7 +22,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::refused::{Shape, refuse};
+use super::error::refuse;
 
 /// Decides which requests of browsers are answered; clones share the names.
 #[derive(Clone, Debug, Default)]
@@ -89,8 +89,8 @@ impl Guard {
     }
 }
 
-/// Refuses requests behind which a foreign page may be, in the port's format for errors.
-pub(crate) async fn keep_out<S: Shape>(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+/// Refuses requests behind which a foreign page may be.
+pub(crate) async fn keep_out(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     // HTTP/2 names the port in the address and not in a header.
     let host = request.headers().get(header::HOST).map(HeaderValue::as_bytes);
     let host = match (host, request.uri().authority()) {
@@ -100,9 +100,7 @@ pub(crate) async fn keep_out<S: Shape>(State(guard): State<Guard>, request: Requ
     let mut response = match guard.check(request.method(), &host, request.headers()) {
         Ok(()) => next.run(request).await,
         // Kept open, the connection of a foreign page would use up a connection that a probe needs.
-        Err(intrusion) => {
-            ([(header::CONNECTION, "close")], refuse::<S>(StatusCode::FORBIDDEN, intrusion)).into_response()
-        }
+        Err(intrusion) => ([(header::CONNECTION, "close")], refuse(StatusCode::FORBIDDEN, intrusion)).into_response(),
     };
     // Nor may a foreign page take an answer for a script or a picture.
     let headers = response.headers_mut();

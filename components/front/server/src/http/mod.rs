@@ -1,7 +1,9 @@
-//! What the paths of a store's status port and those of the coordinator have in common.
+//! HTTP: the coordinator's paths on the main port, and the status port. Both have the same [`Guard`] and the same type of errors.
 
+pub(crate) mod error;
 pub(crate) mod guard;
-pub(crate) mod refused;
+pub mod pd;
 pub(crate) mod region;
+pub mod status;
 
 pub use guard::Guard;

@@ -30,13 +30,13 @@ use proto::tikvpb::{
 };
 use tonic::Status;
 
-use super::answers::Reservation;
 use super::evaluate::Evaluator;
 use super::header::WrongCluster;
-use super::outgoing::Reservations;
-use super::plan::{RawRequest, RawResponse};
+use super::limits::answers::Reservation;
+use super::limits::outgoing::Reservations;
+use super::raw::plan::{RawRequest, RawResponse};
 use super::service::HealthFeedbacks;
-use super::transactions::messages;
+use super::txn::messages;
 use super::unserved;
 use crate::read_only::allows_command;
 

@@ -12,14 +12,14 @@ use proto::kvrpcpb::Context;
 use store::{MemoryBudget, StoreHandle, StoreState};
 use types::{ClusterId, ClusterKind, RegionId, RequestError, RequestHeader, Responder, StoreId};
 
-use super::KvConfig;
-use super::admission::{Admission, Ticket};
-use super::answers::{Answers, Reservation};
 use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
-use super::plan::{Plan, RawRequest, RawResponse, Target};
-use super::transactions::Transactions;
-use crate::moves::KindCheck;
+use super::limits::admission::{Admission, Ticket};
+use super::limits::answers::{Answers, Reservation};
+use super::moves::KindCheck;
+use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
+use super::txn::Transactions;
+use crate::config::KvConfig;
 
 /// Carries requests out.
 pub(super) struct Evaluator {

@@ -14,14 +14,14 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 
-use super::answers::Answers;
-use super::deadline;
-use super::export::ExportsService;
 use super::forward::{self, Forwarder};
-use super::intake::Intake;
-use super::outgoing::Outgoing;
+use super::limits::answers::Answers;
+use super::limits::deadline;
+use super::limits::intake::Intake;
+use super::limits::outgoing::Outgoing;
+use super::raw::export::ExportsService;
 use super::service::TikvService;
-use super::transactions::LayersService;
+use super::txn::LayersService;
 
 /// `tikvpb.Tikv`, ready to be added to a gRPC server.
 pub type TikvGrpc = Guarded<TikvServer<TikvService>>;

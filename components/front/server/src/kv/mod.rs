@@ -8,39 +8,29 @@
 //! - A request is served only if it fits the cluster's kind (T21).
 //! - A raw request with an unknown outcome never gets a region error, because clients repeat it then.
 //! - A page of a scan has the requested length, unless the region ends before, or the scan is refused.
-//! - Everything that waits is bounded ([`KvConfig`]).
+//! - Everything that waits is bounded ([`KvConfig`](crate::config::KvConfig)).
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate`, `plan`, `write`, `read`, `scan` with `entry`, `batch`, `split`, `export`, `transactions`, `unserved`; then `intake`, `answers` with
-//! `outgoing`, `forward`.
+//! Reading order: `grpc`, `service`, `evaluate` with `header` and `entry`, `raw`, `batch`, `txn`, `split` with [`moves`], `unserved`;
+//! then `limits` and `forward`.
 
-mod admission;
-mod answers;
 mod batch;
-mod config;
-mod deadline;
 mod entry;
 mod evaluate;
-mod export;
 mod forward;
 mod grpc;
 mod header;
-mod intake;
-mod outgoing;
-mod plan;
-mod read;
-mod refusal;
-mod scan;
+mod limits;
+pub mod moves;
+mod raw;
 mod service;
 mod split;
-mod transactions;
+mod txn;
 mod unserved;
-mod write;
 
-pub use config::KvConfig;
-pub use export::ExportsService;
-pub use forward::Forwarder;
-pub use grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
-pub use service::TikvService;
-pub use transactions::{LayersService, Surroundings, Transactions};
+pub use self::forward::Forwarder;
+pub use self::grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
+pub use self::raw::export::ExportsService;
+pub use self::service::TikvService;
+pub use self::txn::{LayersService, Surroundings, Transactions};

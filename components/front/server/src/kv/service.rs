@@ -23,15 +23,17 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::batch::BatchStream;
 use super::evaluate::Evaluator;
-use super::export::ExportsService;
 use super::grpc::{ExportsGrpc, Guarded, LayersGrpc, TikvGrpc};
 use super::header::WrongCluster;
-use super::intake::Intake;
-use super::outgoing::{Reservations, with_reservations};
-use super::plan::RawRequest;
-use super::transactions::{LayersService, Transactions, destroy_range};
-use super::{KvConfig, deadline, split, unserved};
-use crate::moves::Splits;
+use super::limits::deadline;
+use super::limits::intake::Intake;
+use super::limits::outgoing::{Reservations, with_reservations};
+use super::moves::Splits;
+use super::raw::export::ExportsService;
+use super::raw::plan::RawRequest;
+use super::txn::{LayersService, Transactions, destroy_range};
+use super::{split, unserved};
+use crate::config::KvConfig;
 
 /// Serves `tikvpb.Tikv` for one store.
 pub struct TikvService {

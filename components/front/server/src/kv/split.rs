@@ -10,7 +10,7 @@ use types::{RegionDescriptor, RequestError, RequestHeader};
 
 use super::evaluate::Evaluator;
 use super::header::request_header;
-use crate::moves::Splits;
+use super::moves::Splits;
 
 /// Splits a region as a client asks.
 pub(super) async fn split(evaluator: &Evaluator, splits: &Splits, request: SplitRegionRequest) -> SplitRegionResponse {

@@ -23,10 +23,10 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(1200);
 
 /// What all services share; cheap to clone.
 #[derive(Clone)]
-pub(super) struct Bridge(Arc<Shared>);
+pub(crate) struct Bridge(Arc<Shared>);
 
 /// The process that serves.
-pub(super) enum Home {
+pub(crate) enum Home {
     Single(Coordinator, Member),
     Store(Relay),
 }
@@ -44,7 +44,7 @@ struct Shared {
 }
 
 impl Bridge {
-    pub(super) fn new(home: Home, around: Surroundings) -> Self {
+    pub(crate) fn new(home: Home, around: Surroundings) -> Self {
         let (coordinator, commands, named_at) = Default::default();
         let bridge = Self(Arc::new(Shared {
             home,
@@ -60,19 +60,19 @@ impl Bridge {
     }
 
     /// The way to the leader, at a store.
-    pub(super) fn relay(&self) -> Option<&Relay> {
+    pub(crate) fn relay(&self) -> Option<&Relay> {
         match &self.0.home {
             Home::Single(..) => None,
             Home::Store(relay) => Some(relay),
         }
     }
 
-    pub(super) fn commands(&self) -> &CommandStreams {
+    pub(crate) fn commands(&self) -> &CommandStreams {
         &self.0.commands
     }
 
     /// The members of the coordinator, with this process as their leader.
-    pub(super) fn members(&self) -> Result<Members, CoordinatorError> {
+    pub(crate) fn members(&self) -> Result<Members, CoordinatorError> {
         self.note_search();
         match &self.0.home {
             Home::Single(_, member) => Ok(Members::alone(member.clone())),
@@ -81,7 +81,7 @@ impl Bridge {
     }
 
     /// Notes an answer to `GetMembers`. The client may keep its connection to this process, even if the answer names another leader.
-    pub(super) fn note_search(&self) {
+    pub(crate) fn note_search(&self) {
         *self.0.named_at.lock() = Some(self.now());
     }
 
@@ -103,7 +103,7 @@ impl Bridge {
         &self.0.around.metrics
     }
 
-    pub(super) fn logger(&self) -> &Logger {
+    pub(crate) fn logger(&self) -> &Logger {
         &self.0.around.logger
     }
 
@@ -112,12 +112,12 @@ impl Bridge {
     }
 
     /// The time of day, in milliseconds since the Unix epoch.
-    pub(super) fn unix_ms(&self) -> u64 {
+    pub(crate) fn unix_ms(&self) -> u64 {
         self.0.around.wall_clock.unix_ms()
     }
 
     /// Asks the coordinator for something and waits for its answer.
-    pub(super) async fn ask<T, R>(&self, make: impl FnOnce(Reply<T>) -> R) -> Result<T, CoordinatorError>
+    pub(crate) async fn ask<T, R>(&self, make: impl FnOnce(Reply<T>) -> R) -> Result<T, CoordinatorError>
     where
         T: Send + 'static,
         R: Into<Request>,
@@ -131,7 +131,7 @@ impl Bridge {
 
     /// Looks at the coordinator's state. `look` runs while the coordinator stands still: it takes what it needs, and
     /// leaves conversions to afterwards.
-    pub(super) async fn query<T: Send + 'static>(
+    pub(crate) async fn query<T: Send + 'static>(
         &self,
         query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
     ) -> Result<T, CoordinatorError> {
@@ -150,7 +150,7 @@ impl Bridge {
     }
 
     /// Waits until every client of this process is willing to look for another leader.
-    pub(super) async fn let_clients_search(&self) {
+    pub(crate) async fn let_clients_search(&self) {
         let named_at = *self.0.named_at.lock();
         if let Some(at) = named_at {
             Box::pin(tokio::time::sleep((at + SEARCH_PAUSE).since(self.now()))).await;
@@ -158,7 +158,7 @@ impl Bridge {
     }
 
     /// Waits a short time for a report: a new leader of a hosted coordinator knows no region yet (C9).
-    pub(super) async fn wait_for(
+    pub(crate) async fn wait_for(
         &self,
         is_known: impl Fn(View<'_>) -> bool + Send + 'static,
     ) -> Result<(), CoordinatorError> {
@@ -171,53 +171,53 @@ impl Bridge {
     }
 
     /// Whether the coordinator of this process leads and serves.
-    pub(super) async fn serves(&self) -> bool {
+    pub(crate) async fn serves(&self) -> bool {
         self.cluster().await.is_ok()
     }
 
     /// The cluster, which only a coordinator that leads knows for sure.
-    pub(super) async fn cluster(&self) -> Result<ClusterId, CoordinatorError> {
+    pub(crate) async fn cluster(&self) -> Result<ClusterId, CoordinatorError> {
         self.query(|view| Ok(view.cluster_id())).await
     }
 
     /// What the cluster stores.
-    pub(super) async fn kind(&self) -> Result<ClusterKind, CoordinatorError> {
+    pub(crate) async fn kind(&self) -> Result<ClusterKind, CoordinatorError> {
         self.query(|view| Ok(view.kind())).await
     }
 
     /// The safe points, as sure as a timestamp (T17).
-    pub(super) async fn safe_points(&self) -> Result<SafePoints, CoordinatorError> {
+    pub(crate) async fn safe_points(&self) -> Result<SafePoints, CoordinatorError> {
         self.ask(|reply| Request::SafePoints { reply }).await
     }
 
     /// Ends all streams, those to come included.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.closing.send_replace(true);
     }
 
     /// Waits until the streams must end.
-    pub(super) async fn closed(self) {
+    pub(crate) async fn closed(self) {
         let mut closing = self.0.closing.subscribe();
         // An error would mean that the sender is gone, which `self` holds.
         drop(closing.wait_for(|closing| *closing).await);
     }
 
     /// Counts a request until the measure is dropped.
-    pub(super) fn measure(&self, kind: CoordinatorRequest) -> Measure {
+    pub(crate) fn measure(&self, kind: CoordinatorRequest) -> Measure {
         self.metrics().in_flight[kind].inc();
         Measure { bridge: self.clone(), kind, begun: self.now() }
     }
 }
 
 /// A request that is being answered.
-pub(super) struct Measure {
+pub(crate) struct Measure {
     bridge: Bridge,
     kind: CoordinatorRequest,
     begun: Instant,
 }
 
 impl Measure {
-    pub(super) fn failed(&self) {
+    pub(crate) fn failed(&self) {
         self.bridge.metrics().failures[self.kind].inc();
     }
 }

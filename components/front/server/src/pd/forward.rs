@@ -37,7 +37,7 @@ const FRAME_HEADER_BYTES: usize = 5;
 const READS: [&str; 7] = ["Get", "Is", "Scan", "BatchScan", "Load", "Range", "MemberList"];
 
 /// Has the leader answer a request. `next` answers at this server.
-pub(super) async fn request(State(bridge): State<Bridge>, request: Request, next: Next) -> Response {
+pub(crate) async fn request(State(bridge): State<Bridge>, request: Request, next: Next) -> Response {
     let Some(relay) = bridge.relay() else { return next.run(request).await };
     let (head, body) = request.into_parts();
     let sender = head.headers.get(FORWARDED);

@@ -8,7 +8,7 @@ use types::StoreId;
 use super::relay::Relay;
 
 /// A member of a hosted coordinator has this name, followed by the id of its store.
-pub(super) const NAME_PREFIX: &str = "store-";
+pub(crate) const NAME_PREFIX: &str = "store-";
 
 /// What is wrong with the description of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,7 +56,7 @@ impl Member {
         self.id.get()
     }
 
-    pub(super) fn to_pd(&self) -> pdpb::Member {
+    pub(crate) fn to_pd(&self) -> pdpb::Member {
         pdpb::Member {
             name: self.name.clone(),
             member_id: self.id(),
@@ -67,7 +67,7 @@ impl Member {
         }
     }
 
-    pub(super) fn to_etcd(&self) -> etcdserverpb::Member {
+    pub(crate) fn to_etcd(&self) -> etcdserverpb::Member {
         etcdserverpb::Member {
             id: self.id(),
             name: self.name.clone(),
@@ -79,20 +79,20 @@ impl Member {
 }
 
 /// All members of the coordinator.
-pub(super) struct Members {
-    pub(super) leader: Member,
-    pub(super) followers: Vec<Member>,
+pub(crate) struct Members {
+    pub(crate) leader: Member,
+    pub(crate) followers: Vec<Member>,
     /// The URLs of the seeds.
     seeds: Vec<String>,
 }
 
 impl Members {
-    pub(super) fn alone(leader: Member) -> Self {
+    pub(crate) fn alone(leader: Member) -> Self {
         Self { leader, followers: Vec::new(), seeds: Vec::new() }
     }
 
     /// The voters of the system region, with this store as their leader.
-    pub(super) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
+    pub(crate) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
         let url = |address: &str| format!("{}://{address}", if security.is_encrypted() { "https" } else { "http" });
         let member = |store: StoreId| {
             Member::new(NonZeroU64::new(store.0)?, &format!("{NAME_PREFIX}{store}"), &url(&hosted.address_of(store)?))
@@ -104,13 +104,13 @@ impl Members {
     }
 
     /// The leader first.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Member> {
         std::iter::once(&self.leader).chain(&self.followers)
     }
 
     /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have all
     /// changed (C9).
-    pub(super) fn to_pd(&self) -> Vec<pdpb::Member> {
+    pub(crate) fn to_pd(&self) -> Vec<pdpb::Member> {
         let mut members: Vec<_> = self.all().map(Member::to_pd).collect();
         let others = self.seeds.iter().filter(|seed| self.all().all(|member| member.client_url != **seed));
         members[0].client_urls.extend(others.cloned());

@@ -2,7 +2,8 @@
 //!
 //! `pdpb.PD` is what TiKV's clients and our stores ask; `raftyard.coordinator.Coordinator` is how our stores are born.
 //! Beside them stand the small services that clients cannot start without: keyspaces, the coordinator's key-value store, two
-//! calls of etcd, gRPC's health check, and over HTTP the paths of `/pd/api/v1` by which people manage a cluster. What is not here answers "unimplemented", which clients of those calls expect.
+//! calls of etcd, and gRPC's health check. What is not here answers "unimplemented", which clients of those calls expect.
+//! [`crate::http::pd`] adds the paths of `/pd/api/v1`, by which people manage a cluster.
 //!
 //! Rules of the wire, each with a test:
 //! - A request names its cluster, or fails with `FailedPrecondition`; only who asks for the cluster itself need not.
@@ -17,22 +18,21 @@
 //!
 //! Reading order: `services`, `bridge`, `refusal`, `call`, `relay` with `forward`, then the calls by subject. The conversions are in [`coordinator::convert`].
 
-mod bridge;
+pub(crate) mod bridge;
 mod call;
 mod commands;
 mod compat;
 mod exchange;
-mod forward;
+pub(crate) mod forward;
 mod heartbeat;
-mod http;
 mod layout;
-mod member;
-mod operators;
+pub(crate) mod member;
+pub(crate) mod operators;
 mod pd_service;
-mod refusal;
-mod regions;
+pub(crate) mod refusal;
+pub(crate) mod regions;
 mod relay;
-mod safe_points;
+pub(crate) mod safe_points;
 mod services;
 mod stores;
 mod timestamps;

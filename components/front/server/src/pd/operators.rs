@@ -26,7 +26,7 @@ const NEXT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const NEXT_REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Most regions of one call.
-pub(super) const MAX_SCATTERED: usize = 16 << 10;
+pub(crate) const MAX_SCATTERED: usize = 16 << 10;
 
 /// How long a call waits for its splits. Clients wait about as long.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -158,7 +158,7 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
 
 /// [`submit`] for a person's command, which may follow a transfer at once. A new leader reports before its followers have answered, so
 /// they count as pending until its next report. A refusal for their health is final only after that report.
-pub(super) async fn submit_patiently(
+pub(crate) async fn submit_patiently(
     bridge: &Bridge,
     region: RegionId,
     admin_request: AdminRequest,
@@ -216,7 +216,7 @@ async fn begins_at(bridge: &Bridge, keys: BTreeSet<Bytes>) -> Result<Found, Coor
 }
 
 /// Scatters regions, and says which could not be. What is spread already is a success.
-pub(super) async fn scatter_all(
+pub(crate) async fn scatter_all(
     bridge: &Bridge,
     regions: &[RegionId],
     group: &str,
@@ -233,7 +233,7 @@ pub(super) async fn scatter_all(
 }
 
 /// Longest name of a group of regions, in bytes.
-pub(super) const MAX_GROUP_BYTES: usize = 1024;
+pub(crate) const MAX_GROUP_BYTES: usize = 1024;
 
 pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Result<ScatterRegionResponse, Refusal> {
     check_bootstrapped(&bridge).await?;
@@ -258,7 +258,7 @@ pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Re
 }
 
 /// The kind of an operator, in the words that clients know.
-pub(super) fn kind(operator: &Operator) -> String {
+pub(crate) fn kind(operator: &Operator) -> String {
     let has = |wanted: fn(&Step) -> bool| operator.steps().any(wanted);
     let words = [
         (operator.origin() == Origin::People && operator.name() != SCATTER, "admin"),
@@ -271,7 +271,7 @@ pub(super) fn kind(operator: &Operator) -> String {
     words.into_iter().filter_map(|(is_so, word)| is_so.then_some(word)).collect::<Vec<_>>().join(",")
 }
 
-pub(super) fn ending(ending: &Ending) -> OperatorStatus {
+pub(crate) fn ending(ending: &Ending) -> OperatorStatus {
     match ending {
         Ending::Finished => OperatorStatus::Success,
         Ending::TimedOut(_) => OperatorStatus::Timeout,

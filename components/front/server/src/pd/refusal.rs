@@ -56,14 +56,14 @@ fn with_code(error: &CoordinatorError) -> String {
 }
 
 /// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
-pub(super) fn failure(request: &HeaderMap, status: &Status) -> Response {
+pub(crate) fn failure(request: &HeaderMap, status: &Status) -> Response {
     if request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
         return status.clone().into_http();
     }
     (http_status(status), Json(status.message())).into_response()
 }
 
-pub(super) fn http_status(status: &Status) -> StatusCode {
+pub(crate) fn http_status(status: &Status) -> StatusCode {
     match status.code() {
         Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
         Code::InvalidArgument => StatusCode::BAD_REQUEST,
@@ -75,7 +75,7 @@ pub(super) fn http_status(status: &Status) -> StatusCode {
 }
 
 /// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.
-pub(super) fn status(error: &CoordinatorError) -> Status {
+pub(crate) fn status(error: &CoordinatorError) -> Status {
     use CoordinatorError as E;
     let message = with_code(error);
     match error {

@@ -65,7 +65,7 @@ fn limit(limit: i32) -> usize {
 
 /// The regions of ascending ranges, at most `limit` or, with zero, all. The coordinator stands still for one `scan` at a time,
 /// which gives no more than [`PAGE_REGIONS`].
-pub(super) async fn scan_all<S>(
+pub(crate) async fn scan_all<S>(
     bridge: &Bridge,
     mut ranges: Vec<KeyRange>,
     limit: usize,

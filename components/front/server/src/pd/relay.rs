@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use types::ClusterId;
 
 /// Marks a forwarded request. The value is the id of the cluster.
-pub(super) const FORWARDED: &str = "raftyard-forwarded";
+pub(crate) const FORWARDED: &str = "raftyard-forwarded";
 
 /// How long a request waits for a leader that serves.
 const PATIENCE: Duration = Duration::from_millis(1500);
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Why an attempt has brought no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Miss {
+pub(crate) enum Miss {
     /// The coordinator there does not serve. Nothing has happened.
     Declined,
     /// The request has not left. Nothing has happened.
@@ -36,29 +36,29 @@ pub(super) enum Miss {
 }
 
 /// One attempt: over a channel to the leader, or without one at this server.
-pub(super) type Attempt<'a, T> = dyn Fn(Option<Channel>) -> BoxFuture<'a, Result<T, Miss>> + Send + Sync + 'a;
+pub(crate) type Attempt<'a, T> = dyn Fn(Option<Channel>) -> BoxFuture<'a, Result<T, Miss>> + Send + Sync + 'a;
 
 /// A server's way to the leader.
-pub(super) struct Relay {
-    pub(super) hosted: Hosted,
-    pub(super) security: Security,
+pub(crate) struct Relay {
+    pub(crate) hosted: Hosted,
+    pub(crate) security: Security,
     /// The addresses of `--join`.
-    pub(super) seeds: Vec<String>,
+    pub(crate) seeds: Vec<String>,
     connection: Mutex<Option<(Leader, Channel)>>,
 }
 
 impl Relay {
-    pub(super) fn new(hosted: Hosted, seeds: Vec<String>, security: Security) -> Self {
+    pub(crate) fn new(hosted: Hosted, seeds: Vec<String>, security: Security) -> Self {
         Self { hosted, security, seeds, connection: Mutex::default() }
     }
 
     /// The cluster, if this server knows that its coordinator is hosted.
-    pub(super) fn cluster(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.hosted.roster().map(|roster| roster.cluster)
     }
 
     /// Makes attempts until one has an answer. `is_read` allows another attempt after a lost one.
-    pub(super) async fn pass<T>(&self, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Status> {
+    pub(crate) async fn pass<T>(&self, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Status> {
         let deadline = Instant::now() + PATIENCE;
         while let Ok(leader) = timeout_at(deadline, self.hosted.next_leader(None)).await {
             let outcome =
@@ -78,7 +78,7 @@ impl Relay {
     }
 
     /// Waits while this server leads and its coordinator does not serve yet.
-    pub(super) async fn wait_for_own<'a>(&self, serves: &(dyn Fn() -> BoxFuture<'a, bool> + Sync)) {
+    pub(crate) async fn wait_for_own<'a>(&self, serves: &(dyn Fn() -> BoxFuture<'a, bool> + Sync)) {
         let deadline = Instant::now() + PATIENCE;
         while self.hosted.leader().is_some_and(|leader| self.is_own(&leader))
             && !serves().await
@@ -124,6 +124,6 @@ impl Relay {
 }
 
 /// Clients look for the words "not leader".
-pub(super) fn not_leader() -> Status {
+pub(crate) fn not_leader() -> Status {
     Status::unavailable("not leader: this server reaches no leader of the coordinator; see `raftyard ctl coordinator`")
 }

@@ -124,6 +124,6 @@ pub(super) async fn delete_barrier(
 }
 
 /// The barriers that have not expired, by name.
-pub(super) fn barriers(view: &View<'_>) -> Vec<(Bytes, Barrier)> {
+pub(crate) fn barriers(view: &View<'_>) -> Vec<(Bytes, Barrier)> {
     view.barriers().map(|(name, barrier)| (name.clone(), *barrier)).collect()
 }

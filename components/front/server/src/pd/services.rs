@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum::middleware::from_fn_with_state;
 use client::PdClient;
 use coordinator::hosted::Hosted;
@@ -18,15 +19,12 @@ use proto::pdpb::pd_server::PdServer;
 use tonic::service::Routes;
 
 use crate::health::HealthService;
-use crate::http::Guard;
-use crate::status::StatusSource;
 
 use super::bridge::{Bridge, Home};
 use super::commands::CommandStreams;
 use super::compat::{EtcdService, KeyspaceService, MetaStorageService};
 use super::forward;
 use super::heartbeat::KEEPALIVE_INTERVAL;
-use super::http;
 use super::layout::LayoutService;
 use super::member::Member;
 use super::pd_service::{PdService, Successor};
@@ -38,10 +36,8 @@ pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 
 /// The services of the coordinator's port.
 pub struct PdServices {
-    bridge: Bridge,
+    pub(crate) bridge: Bridge,
     keepalive_interval: Duration,
-    metrics: Option<Arc<dyn StatusSource>>,
-    guard: Guard,
     successor: Successor,
 }
 
@@ -62,25 +58,7 @@ impl PdServices {
 
     fn at(home: Home, around: Surroundings) -> Self {
         let bridge = Bridge::new(home, around);
-        Self {
-            bridge,
-            keepalive_interval: KEEPALIVE_INTERVAL,
-            metrics: None,
-            guard: Guard::default(),
-            successor: Arc::new(|| None),
-        }
-    }
-
-    /// Tells the metrics of this process under `/metrics`, where Prometheus looks for a coordinator's.
-    #[must_use]
-    pub fn with_metrics(self, source: Arc<dyn StatusSource>) -> Self {
-        Self { metrics: Some(source), ..self }
-    }
-
-    /// Keeps foreign web pages out in this way. Without it, browsers reach the port by its IP address alone.
-    #[must_use]
-    pub fn guarded(self, guard: Guard) -> Self {
-        Self { guard, ..self }
+        Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, successor: Arc::new(|| None) }
     }
 
     /// Has another coordinator answer `GetMembers`, as soon as `successor` gives a client of it.
@@ -99,9 +77,8 @@ impl PdServices {
         Self { keepalive_interval, ..self }
     }
 
-    /// What a server on the coordinator's port serves: gRPC, and over HTTP/1 the paths of `/pd/api/v1`, if the server
-    /// accepts HTTP/1.
-    pub fn routes(&self) -> Routes {
+    /// The gRPC services.
+    pub(crate) fn grpc_routes(&self) -> Router {
         let bridge = || self.bridge.clone();
         let pd = PdService::new(bridge(), self.keepalive_interval, Arc::clone(&self.successor));
         let routes = Routes::new(PdServer::new(pd).max_decoding_message_size(MAX_REQUEST_BYTES))
@@ -114,9 +91,7 @@ impl PdServices {
             Some(_) => routes.into_axum_router().route_layer(from_fn_with_state(bridge(), forward::request)),
             None => routes.add_service(self.health().into_server()).into_axum_router(),
         };
-        let routes = routes.route_layer(from_fn_with_state(Misled::default(), wrong_kind::watch));
-        let paths = http::router(bridge(), self.metrics.clone(), self.guard.clone());
-        routes.merge(paths).fallback(http::unknown).into()
+        routes.route_layer(from_fn_with_state(Misled::default(), wrong_kind::watch))
     }
 
     /// Healthy is a coordinator that leads.

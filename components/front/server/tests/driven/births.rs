@@ -2,7 +2,7 @@
 
 use proto::metapb;
 use proto::pdpb::ErrorType;
-use server::node::NodeError;
+use server::NodeError;
 
 use super::cluster::{CLUSTER, Cluster, on_news_only};
 use super::pd::{ScriptedPd, epoch, voter};
@@ -115,7 +115,7 @@ fn a_store_of_another_cluster_is_not_taken() {
     let other = ScriptedPd::start(CLUSTER + 1);
     let mut config = cluster.config(0);
     config.server.pd_endpoints = other.addresses.clone();
-    let refused = server::node::StoreNode::start(&config, &cluster.registry, &observe::discard_logger());
+    let refused = server::StoreNode::start(&config, &cluster.registry, &observe::discard_logger());
     assert!(matches!(refused, Err(NodeError::OtherCluster { .. })));
     assert_eq!(other.with(|state| state.calls.clone()), Vec::<&str>::new(), "it says nothing there");
 }

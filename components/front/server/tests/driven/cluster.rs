@@ -7,7 +7,7 @@ use futures::future::join_all;
 use observe::Registry;
 use proto::eraftpb::ConfChangeType;
 use server::config::Config;
-use server::node::{NodeError, StoreNode};
+use server::{NodeError, StoreNode};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

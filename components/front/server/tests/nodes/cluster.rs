@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use client::RawClient;
 use observe::Registry;
 use server::config::Config;
-use server::node::{CoordinatorNode, NodeError, StoreNode};
+use server::{CoordinatorNode, NodeError, StoreNode};
 use slog::Logger;
 use tempfile::TempDir;
 use testkit::ports::free_address;

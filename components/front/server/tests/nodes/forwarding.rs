@@ -8,7 +8,7 @@ use futures::stream;
 use observe::Registry;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetMembersRequest, GetMembersResponse, RequestHeader, TsoRequest};
-use server::node::StoreNode;
+use server::StoreNode;
 use testkit::ports::free_address;
 use testkit::wait::until;
 use tokio::runtime::Runtime;

@@ -8,7 +8,7 @@ use observe::Registry;
 use overview::RegionCondition;
 use overview::problem::Kind;
 use proto::pdpb::StoreStats;
-use server::node::StoreNode;
+use server::StoreNode;
 use testkit::ports::free_address;
 use testkit::wait::{eventually_within, until};
 

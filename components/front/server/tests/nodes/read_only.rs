@@ -16,7 +16,7 @@ use proto::tikvpb::batch_commands_request::{self, request::Cmd};
 use proto::tikvpb::{BatchCommandsRequest, tikv_client::TikvClient};
 use proto::transport::store_transport_client::StoreTransportClient;
 use server::config::Config;
-use server::node::{CoordinatorNode, StoreNode};
+use server::{CoordinatorNode, StoreNode};
 use tempfile::TempDir;
 use testkit::ports::free_address;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use observe::Registry;
-use server::node::{CoordinatorNode, NodeError, StoreNode};
+use server::{CoordinatorNode, NodeError, StoreNode};
 use store::StoreState;
 use testkit::wait::until;
 

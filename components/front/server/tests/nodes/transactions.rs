@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{PdClient, PdConfig};
+use server::StoreNode;
 use server::config::{Api, Config};
-use server::node::StoreNode;
 use testkit::wait::{eventually_within, until};
 use types::{ClusterKind, ColumnFamily, KeyRange, SafePoints, Timestamp};
 

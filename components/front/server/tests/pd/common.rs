@@ -19,8 +19,8 @@ use proto::pdpb::*;
 use proto::{metapb, pdpb};
 use runtime::{ManualClock, ManualWallClock, WallClock};
 use serde_json::Value;
+use server::http::status::StatusSource;
 use server::pd::{Member, PdServices};
-use server::status::StatusSource;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::Streaming;
@@ -208,8 +208,12 @@ impl Port {
         let address = format!("http://{}", listener.local_addr().unwrap());
         let member = Member::new(NonZeroU64::new(77).unwrap(), "pd-1", &address).unwrap();
         let metrics = Arc::new(Metrics(registry.clone()));
-        let services = adjust(PdServices::new(coordinator.clone(), member, around).with_metrics(metrics));
-        let router = Server::builder().accept_http1(true).add_routes(services.routes());
+        let services = adjust(PdServices::new(coordinator.clone(), member, around));
+        let router = Server::builder().accept_http1(true).add_routes(server::http::pd::routes(
+            &services,
+            Some(metrics),
+            server::http::Guard::default(),
+        ));
         let server = tokio::spawn(async move {
             router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))).await.unwrap();
         });

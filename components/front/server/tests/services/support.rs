@@ -17,10 +17,11 @@ use proto::{errorpb, metapb};
 use region::{RegionMessage, Role};
 use runtime::clock::MonotonicClock;
 use runtime::spawn::ThreadSpawner;
+use server::config::KvConfig;
 use server::health;
-use server::kv::{Forwarder, KvConfig, TikvService, Transactions};
-use server::moves::{SplitRequests, Splits};
-use server::status::{Differing, StatusPort, StoreOperations, StoreStatus};
+use server::http::status::{Differing, StatusPort, StoreOperations, StoreStatus};
+use server::kv::moves::{SplitRequests, Splits};
+use server::kv::{Forwarder, TikvService, Transactions};
 use store::layout::static_regions;
 use store::{
     Engines, Outbox, RegionView, RunningStore, SplitIds, SplitIdsAnswer, Store, StoreConfig, StoreError, StoreHandle,

@@ -13,7 +13,7 @@ use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::txn::LayerRequest;
 use proto::txn::layers_client::LayersClient;
-use server::kv::KvConfig;
+use server::config::KvConfig;
 use tonic::Code;
 use tonic::transport::Channel;
 use types::Timestamp;

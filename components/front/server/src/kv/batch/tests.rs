@@ -16,8 +16,9 @@ use store::{Engines, Outbox, RegionView, Stepper, Store, StoreConfig, StoreError
 use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use super::*;
-use crate::kv::{KvConfig, TikvService};
-use crate::moves::{SplitRequests, Splits};
+use crate::config::KvConfig;
+use crate::kv::TikvService;
+use crate::kv::moves::{SplitRequests, Splits};
 
 struct Discard;
 

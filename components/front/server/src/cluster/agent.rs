@@ -1,0 +1,42 @@
+//! Drives the store's [`Agent`]: gives it the time and the coordinator's answers, and carries its outputs over gRPC.
+
+use std::sync::Arc;
+
+use client::{HeartbeatEvent, PdClient};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use node::agent::{Agent, Input, Output};
+use runtime::clock::Clock;
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::calls::call;
+
+/// Runs until it is dropped. The agent's inbox notifies `news`.
+pub(crate) async fn drive(mut agent: Agent, news: Arc<Notify>, pd: PdClient, clock: Arc<dyn Clock>) {
+    let (pd, mut stream) = (&pd, pd.region_heartbeats());
+    let (mut calls, mut out) = (FuturesUnordered::new(), Vec::new());
+    loop {
+        let wait = agent.deadline().map(|deadline| deadline.since(clock.now()));
+        // No branch loses anything when another one is quicker.
+        let input = tokio::select! {
+            () = news.notified() => Input::Wake,
+            () = sleep(wait.unwrap_or_default()), if wait.is_some() => Input::Wake,
+            Some((id, outcome)) = calls.next() => Input::Answer(id, outcome),
+            event = stream.next() => match event {
+                HeartbeatEvent::Opened => Input::StreamOpened,
+                HeartbeatEvent::Answer(message) => Input::OperatorStep(message),
+            },
+        };
+        agent.step(clock.now(), input, &mut out);
+        for output in out.drain(..) {
+            match output {
+                // A full queue drops the heartbeat, and the next heartbeat makes up for it.
+                Output::RegionHeartbeat(heartbeat) => _ = stream.send(*heartbeat),
+                Output::Call(id, request) => calls.push(async move { (id, call(pd, request).await) }),
+                Output::Job(job) => drop(spawn_blocking(|| job.run())),
+            }
+        }
+    }
+}

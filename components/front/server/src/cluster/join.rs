@@ -1,0 +1,157 @@
+//! Drives a store's [`Join`]: with the files of [`intent`], the engines, and calls over gRPC.
+
+use std::path::Path;
+use std::time::Duration;
+
+use client::admin::{Cluster, STATUS_TIMEOUT};
+use client::{PdClient, PdConfig, PdError};
+use coordinator::hosted::{Hosted, HostedError};
+use node::agent::{Answer, Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
+use overview::hosting::Mode;
+use proto::metapb;
+use runtime::clock::entropy_seed;
+use slog::{Logger, warn};
+use store::Engines;
+use tokio::time::sleep;
+use types::{ClusterId, ClusterKind};
+
+use super::calls::call;
+use crate::data_dir::intent;
+use crate::error::NodeError;
+use crate::http::status::Starting;
+
+/// How long a new store waits before it looks for the coordinator again.
+const CONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a store without a cluster waits for.
+const LOOKS: &str = "the store looks for the coordinator; a new cluster of servers waits for `raftyard ctl init`";
+
+/// The parts of a starting store that take it into its cluster.
+pub(crate) struct Joiner<'a> {
+    pub(crate) data_dir: &'a Path,
+    pub(crate) engines: &'a Engines,
+    pub(crate) hosted: &'a Hosted,
+    pub(crate) config: PdConfig,
+    pub(crate) starting: &'a Starting,
+    pub(crate) logger: &'a Logger,
+}
+
+impl Joiner<'_> {
+    /// Makes the store a member, or tells the coordinator that a member is back. `description` lacks only the store's id.
+    /// `api` is the kind that the store's setting asks for.
+    ///
+    /// Blocks on the disk, so it must run on the thread that starts the node.
+    pub(crate) async fn join(
+        self,
+        description: metapb::Store,
+        api: Option<ClusterKind>,
+    ) -> Result<(PdClient, Membership), NodeError> {
+        let Self { data_dir, engines, starting, logger, .. } = self;
+        starting.wait_for(LOOKS);
+        let (records, pd) = loop {
+            let records = self.records()?;
+            if let Some(ident) = records.member() {
+                break (records, PdClient::of_cluster(self.config.clone(), ident.cluster, logger.clone()));
+            }
+            if let Some(pd) = self.find_cluster(&records).await? {
+                break (records, pd);
+            }
+        };
+        let is_patient = records.member().is_none() && may_be_hosted(&pd).await;
+        let join = Join::new(records, pd.cluster_id(), entropy_seed().into(), description, logger.clone());
+        let mut join = if is_patient { join.patiently() } else { join }.with_api(api);
+        let mut outcome = Ok(Answer::Done);
+        loop {
+            let output = join.step(outcome).map_err(|error| node_error(data_dir, error))?;
+            if let Some(what) = join.waits_for() {
+                starting.wait_for(what);
+            }
+            outcome = Ok(Answer::Done);
+            match output {
+                JoinOutput::Call(request) => outcome = call(&pd, request).await,
+                JoinOutput::Write(JoinWrite::Intent(ident)) => intent::write(data_dir, ident)?,
+                JoinOutput::Write(JoinWrite::FirstRegion(region)) => intent::write_first(data_dir, &region)?,
+                JoinOutput::Write(JoinWrite::ForgetFirstRegion) => intent::remove_first(data_dir)?,
+                JoinOutput::Write(JoinWrite::Bootstrap(ident, regions)) => store::bootstrap(engines, ident, &regions)?,
+                JoinOutput::Write(JoinWrite::ForgetIntent) => intent::remove(data_dir)?,
+                JoinOutput::Pause(pause) => sleep(pause).await,
+                JoinOutput::Joined(membership) => return Ok((pd, membership)),
+            }
+        }
+    }
+
+    fn records(&self) -> Result<JoinRecords, NodeError> {
+        // First: a founder writes its ident and its roster at once, and may do so between two of these reads.
+        let bootstrapped = store::bootstrapped(self.engines)?;
+        let first_region = if bootstrapped.is_none() { intent::read_first(self.data_dir)? } else { None };
+        let has_roster = store::stored_roster(self.engines)?.is_some();
+        Ok(JoinRecords { bootstrapped, intent: intent::read(self.data_dir)?, first_region, has_roster })
+    }
+
+    /// One search for a cluster that the store may join. `None` means: read the records again, and search again. There is no limit of
+    /// time, because a cluster's first stores may be started before its coordinator, or long before `init`.
+    async fn find_cluster(&self, records: &JoinRecords) -> Result<Option<PdClient>, PdError> {
+        // A member with the same seeds that has met this store names its leader, which may be none of this store's seeds.
+        let leader = self.hosted.leader();
+        let mut config = self.config.clone();
+        config.endpoints.splice(..0, leader.iter().map(|leader| leader.address.clone()));
+        let search = async {
+            match PdClient::connect(config, self.logger.clone()).await {
+                Ok(pd) => match self.choose(pd.cluster_id(), records).await {
+                    Ok(true) => return Ok(Some(pd)),
+                    chosen => self.show(chosen.err()),
+                },
+                Err(error) if error.is_retryable() => {
+                    warn!(self.logger, "waiting for the coordinator, or for `raftyard ctl init`"; "reason" => %error);
+                    self.show(self.hosted.check_callers().err());
+                }
+                Err(error) => return Err(error),
+            }
+            sleep(CONNECT_PAUSE).await;
+            Ok(None)
+        };
+        tokio::select! {
+            _ = self.hosted.founded() => Ok(None),
+            _ = self.hosted.next_leader(leader) => Ok(None),
+            found = search => found,
+        }
+    }
+
+    /// Decides to join a cluster. False if the store founds a cluster just now.
+    async fn choose(&self, cluster: ClusterId, records: &JoinRecords) -> Result<bool, HostedError> {
+        // `Join` refuses each other cluster than that of an intent.
+        if records.intent.is_none() {
+            self.hosted.check_cluster(cluster).await?;
+        }
+        Ok(self.hosted.join(cluster))
+    }
+
+    /// Says in the log and at `/readyz` what keeps the store out of a cluster.
+    fn show(&self, obstacle: Option<HostedError>) {
+        let Some(obstacle) = obstacle else { return self.starting.wait_for(LOOKS) };
+        warn!(self.logger, "the store joins no cluster"; "code" => %obstacle.code(), "reason" => %obstacle);
+        self.starting.wait_for(format!("the store joins no cluster: {obstacle} ({})", obstacle.code()));
+    }
+}
+
+/// False if the coordinator is known to be a process of its own.
+async fn may_be_hosted(pd: &PdClient) -> bool {
+    let Ok(members) = pd.get_members().await else { return true };
+    let leader = Cluster::new(members.leader.unwrap_or_default().client_urls, STATUS_TIMEOUT);
+    !leader.secured(pd.security().clone()).hosting().await.is_ok_and(|hosting| hosting.mode == Mode::Single)
+}
+
+fn node_error(data_dir: &Path, error: JoinError) -> NodeError {
+    match error {
+        JoinError::OtherCluster { store, coordinator } => NodeError::OtherCluster {
+            data_dir: data_dir.display().to_string(),
+            found: store.0,
+            expected: coordinator.0,
+        },
+        JoinError::OtherKind { api, kind } => NodeError::OtherKind { api, kind },
+        JoinError::Call(error) => {
+            let error = error.cause.downcast_ref::<PdError>().expect("only the client's errors end a start");
+            NodeError::Pd(error.clone())
+        }
+    }
+}

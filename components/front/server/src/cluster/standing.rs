@@ -1,0 +1,54 @@
+//! Ends a store that has opened without its cluster (C7), and then learns that it must not run.
+
+use std::future::pending;
+use std::time::Duration;
+
+use client::PdClient;
+use coordinator::hosted::Hosted;
+use node::agent::Membership;
+use proto::metapb::StoreState;
+use tokio::time::sleep;
+use types::StoreId;
+
+use crate::error::NodeError;
+
+/// The pause between two questions to a coordinator that does not answer.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Waits for a reason to end the store. A store that is removed while it runs goes on, and shows the state `removed`.
+pub(crate) fn objection(
+    hosted: &Hosted,
+    pd: &PdClient,
+    membership: &Membership,
+) -> impl Future<Output = NodeError> + use<> {
+    let copy = hosted.next_copy();
+    let (hosted, pd) = (hosted.clone(), pd.clone());
+    let store = membership.ident.store;
+    // The coordinator registers no removed store.
+    let is_registered = membership.unregistered.is_none();
+    async move {
+        let removal = async {
+            if is_registered || !is_removed(&hosted, &pd, store).await {
+                pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            error = copy => error.into(),
+            () = removal => NodeError::Removed { store },
+        }
+    }
+}
+
+/// The coordinator's answer, if the store's roster agrees: a lost coordinator may still answer at the seeds (U11). No record on the disk
+/// decides alone, because a recovery may need this store's replicas.
+async fn is_removed(hosted: &Hosted, pd: &PdClient, store: StoreId) -> bool {
+    loop {
+        let roster_agrees =
+            hosted.roster().is_none_or(|roster| roster.stores.get(&store).is_some_and(|entry| entry.is_removed));
+        match pd.get_store(store).await {
+            Ok(found) if found.state() != StoreState::Tombstone => return false,
+            Ok(_) if roster_agrees => return true,
+            _ => sleep(PAUSE).await,
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The questions of [`Hosted`] over gRPC: the service `raftyard.cluster.Cluster`, and its caller.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coordinator::hosted::{Destination, Hosted, MAX_MESSAGE_BYTES, Wire};
+use layer::Reply;
+use net::{DialError, Security, grpc, limits};
+use parking_lot::Mutex;
+use proto::cluster::cluster_client::ClusterClient;
+use proto::cluster::cluster_server::{Cluster, ClusterServer};
+use proto::cluster::{Answer, Question};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
+use types::RequestError;
+
+/// Most connections that wait for their next question.
+const MAX_IDLE: usize = 1024;
+
+/// Carries questions to the main ports of servers.
+pub struct GrpcWire {
+    security: Security,
+    /// Only connections whose last question was answered. After a silence the address is dialled anew: another machine may have it.
+    idle: Arc<Mutex<BTreeMap<String, Channel>>>,
+}
+
+impl GrpcWire {
+    /// A wire whose connections have this protection.
+    pub fn new(security: Security) -> Self {
+        Self { security, idle: Arc::default() }
+    }
+}
+
+impl Wire for GrpcWire {
+    fn ask(&self, to: &Destination, question: Question) -> Reply<Answer> {
+        let (address, security, idle) = (to.address.clone(), self.security.clone(), Arc::clone(&self.idle));
+        Box::pin(async move {
+            let known = idle.lock().remove(&address);
+            let channel = match known {
+                Some(channel) => channel,
+                None => grpc::connect(&address, limits::CONNECT_TIMEOUT, &security).await.map_err(not_connected)?,
+            };
+            let mut stub = ClusterClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let answer = stub.ask(question).await.map_err(unanswered)?;
+            let mut idle = idle.lock();
+            if idle.len() >= MAX_IDLE {
+                idle.pop_first();
+            }
+            idle.insert(address, channel);
+            Ok(answer.into_inner())
+        })
+    }
+}
+
+fn not_connected(error: DialError) -> RequestError {
+    let reason = match error {
+        DialError::Distrusted { .. } => "the two sides do not accept each other's certificates",
+        _ => "no program answers at the address",
+    };
+    RequestError::ServerIsBusy { reason }
+}
+
+fn unanswered(status: Status) -> RequestError {
+    match status.code() {
+        Code::Unimplemented => {
+            RequestError::ServerIsBusy { reason: "the program is no server, or is of an earlier release" }
+        }
+        Code::PermissionDenied => RequestError::ServerIsBusy {
+            reason: "the caller's certificate may only read; use one with a name in security.cert-allowed-cn",
+        },
+        _ => RequestError::Undetermined { reason: "the connection to the server broke" },
+    }
+}
+
+/// Answers the questions of other servers.
+pub(crate) struct ClusterService(Hosted);
+
+impl ClusterService {
+    pub(crate) fn server(hosted: Hosted) -> ClusterServer<Self> {
+        ClusterServer::new(Self(hosted)).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn ask(&self, request: Request<Question>) -> Result<Response<Answer>, Status> {
+        let answer = self.0.answer(request.into_inner()).await;
+        answer.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
+    }
+}

@@ -1,0 +1,207 @@
+//! Stores over HTTP.
+
+use std::cmp::Reverse;
+
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use coordinator::{Change, CoordinatorError, StoreHealth, StoreState, StoreView, View};
+use placement::{Drain, Obstacle};
+use serde_json::{Value, json};
+use slog::{info, warn};
+use types::StoreId;
+
+use super::{Answer, HttpError, bad};
+use crate::pd::bridge::Bridge;
+
+/// What stands behind the question mark; a word may come more than once.
+type Wanted = Result<Query<Vec<(String, String)>>, QueryRejection>;
+
+fn wanted_states(wanted: Wanted) -> Result<Vec<StoreState>, HttpError> {
+    let words = wanted?.0.into_iter().filter(|(word, _)| word == "state");
+    words.map(|(_, state)| parse_state(&state)).collect()
+}
+
+fn parse_state(text: &str) -> Result<StoreState, HttpError> {
+    match text.to_ascii_lowercase().as_str() {
+        "up" | "0" => Ok(StoreState::Up),
+        "offline" | "1" => Ok(StoreState::Offline),
+        "tombstone" | "2" => Ok(StoreState::Tombstone),
+        _ => Err(bad(format!("state {text:?} is none: give up, offline or tombstone"))),
+    }
+}
+
+pub(super) async fn list(State(bridge): State<Bridge>, wanted: Wanted) -> Answer {
+    let wanted = wanted_states(wanted)?;
+    let query = move |view: View<'_>| {
+        let is_wanted = |store: &StoreView<'_>| match &wanted[..] {
+            [] => store.record.is_live(),
+            states => states.contains(&store.record.state),
+        };
+        Ok(view.stores(false).filter(is_wanted).map(|store| to_json(&view, &store)).collect::<Vec<_>>())
+    };
+    let stores = bridge.query(query).await?;
+    Ok(Json(json!({ "count": stores.len(), "stores": stores })))
+}
+
+pub(super) async fn one(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
+    let id = StoreId(id?.0);
+    Ok(Json(bridge.query(move |view| Ok(to_json(&view, &view.store(id)?))).await?))
+}
+
+/// With `force` the store's disk is lost: "physically destroyed" in the words of pd-server. A recovery adds `banned`, which skips
+/// the checks for a quorum (U7).
+pub(super) async fn leave(
+    State(bridge): State<Bridge>,
+    id: Result<Path<u64>, PathRejection>,
+    wanted: Wanted,
+) -> Answer {
+    let store = StoreId(id?.0);
+    let words = wanted?.0;
+    if words.iter().any(|(word, value)| word == "banned" && value == "true") {
+        bridge.ask(|reply| Change::BanStore { store, reply }).await?;
+        warn!(bridge.logger(), "a recovery has banned a store: its peers are replaced"; "store_id" => store.0);
+        return Ok(Json(json!("The store is set as Tombstone.")));
+    }
+    let is_lost = match words.iter().find(|(word, _)| word == "force").map(|(_, value)| value.as_str()) {
+        None | Some("false") => false,
+        Some("" | "true") => true,
+        Some(other) => return Err(bad(format!("force is {other:?}: give true or false"))),
+    };
+    if !is_lost {
+        return remove(&bridge, store).await;
+    }
+    bridge.ask(|reply| Change::LoseStore { store, reply }).await?;
+    warn!(bridge.logger(), "store is given up as lost: its peers are replaced"; "store_id" => store.0);
+    Ok(Json(json!("The store is set as Tombstone.")))
+}
+
+async fn remove(bridge: &Bridge, store: StoreId) -> Answer {
+    let state = bridge.ask(|reply| Change::RemoveStore { store, reply }).await?;
+    info!(bridge.logger(), "store told to leave"; "store_id" => store.0, "state" => ?state);
+    Ok(Json(json!(format!("The store is set as {state:?}."))))
+}
+
+pub(super) async fn set_state(
+    State(bridge): State<Bridge>,
+    id: Result<Path<u64>, PathRejection>,
+    wanted: Wanted,
+) -> Answer {
+    let store = StoreId(id?.0);
+    let [wanted] = wanted_states(wanted)?[..] else { return Err(bad("give ?state=Up or ?state=Offline")) };
+    match wanted {
+        StoreState::Up => {
+            bridge.ask(|reply| Change::RestoreStore { store, reply }).await?;
+            info!(bridge.logger(), "store told to stay"; "store_id" => store.0);
+            Ok(Json(json!("The store's state is updated.")))
+        }
+        StoreState::Offline => remove(&bridge, store).await,
+        StoreState::Tombstone => Err(CoordinatorError::Invalid {
+            reason: "a store becomes a tombstone by itself, once it is empty".to_owned(),
+        })?,
+    }
+}
+
+pub(super) fn state_name(store: &StoreView<'_>) -> &'static str {
+    match (store.record.state, store.health) {
+        (StoreState::Tombstone, _) => "Tombstone",
+        (StoreState::Offline, _) => "Offline",
+        (StoreState::Up, StoreHealth::Up) => "Up",
+        (StoreState::Up, StoreHealth::Disconnected) => "Disconnected",
+        (StoreState::Up, StoreHealth::Down) => "Down",
+    }
+}
+
+fn to_json(view: &View<'_>, store: &StoreView<'_>) -> Value {
+    let (description, state) = (&store.record.description, store.record.state);
+    let label = |(key, value): (&String, &String)| json!({ "key": key, "value": value });
+    let counts = view.store_counts(description.id);
+    let stats = store.stats.cloned().unwrap_or_default();
+    let mut shown = json!({
+        "store": {
+            "id": description.id.0,
+            "address": description.address,
+            "peer_address": description.peer_address,
+            "status_address": description.status_address,
+            "version": description.version,
+            "git_hash": description.git_hash,
+            "deploy_path": description.deploy_path,
+            "start_timestamp": description.start_timestamp,
+            "labels": description.labels.iter().map(label).collect::<Vec<_>>(),
+            "state": state as u8,
+            "state_name": state_name(store),
+            "last_heartbeat": store.last_heartbeat_unix_ms.saturating_mul(1_000_000),
+        },
+        "status": {
+            "capacity": rounded(stats.capacity_bytes),
+            "available": rounded(stats.available_bytes),
+            "used_size": rounded(stats.used_bytes),
+            "capacity_bytes": stats.capacity_bytes,
+            "available_bytes": stats.available_bytes,
+            "used_bytes": stats.used_bytes,
+            "region_count": counts.regions,
+            "region_size": counts.bytes >> 20,
+            "leader_count": counts.leaders,
+            "leader_weight": 1,
+            "region_weight": 1,
+            "pending_peer_count": counts.pending_peers,
+            "sending_snap_count": stats.sending_snapshots,
+            "receiving_snap_count": stats.receiving_snapshots,
+            "applying_snap_count": stats.applying_snapshots,
+            "is_busy": stats.is_busy,
+            "slow_score": stats.slow_score,
+            "is_low_on_space": view.placement().is_low_on_space(description.id),
+            "start_time": stats.start_time_s,
+        },
+    });
+    let scores = view.placement().scores(description.id);
+    for (name, score) in [("load_score", scores.load), ("region_score", scores.fill), ("leader_score", scores.leaders)]
+    {
+        shown["status"][name] = score.into();
+    }
+    if let Some(drain) = view.drain(store) {
+        shown["draining"] = draining(&drain);
+    }
+    if let Some(replacement) = view.placement().replacement(view.now(), description.id) {
+        shown["replacing"] = draining(&replacement);
+    }
+    shown
+}
+
+/// An amount of data with four digits and a unit, as TiKV's tools read it.
+fn rounded(bytes: u64) -> String {
+    let (mut amount, mut units) = (bytes as f64, ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].into_iter());
+    let mut unit = "B";
+    while amount >= 1024.0
+        && let Some(larger) = units.next()
+    {
+        (amount, unit) = (amount / 1024.0, larger);
+    }
+    let digits = 3 - amount.max(1.0).log10() as usize;
+    // What a float shows by itself has no zeros behind it.
+    let scale = 10_f64.powi(digits as i32);
+    format!("{}{unit}", (amount * scale).round() / scale)
+}
+
+/// How the emptying of a store stands; what for most of its regions wait comes first.
+fn draining(drain: &Drain) -> Value {
+    let mut waiting: Vec<(&Obstacle, &u64)> = drain.waiting.iter().collect();
+    waiting.sort_by_key(|(_, regions)| Reverse(**regions));
+    let wait = |(obstacle, regions): (&Obstacle, &u64)| json!({ "regions": regions, "because": obstacle.why(), "needs_people": obstacle.needs_people() });
+    json!({
+        "regions": drain.regions,
+        "moving": drain.moving,
+        "waiting": waiting.into_iter().map(wait).collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_have_four_digits() {
+        let shown = [0, 1023, 1 << 20, 3 << 19, 252 << 30, 1_234_567_890, u64::MAX].map(rounded);
+        assert_eq!(shown, ["0B", "1023B", "1MiB", "1.5MiB", "252GiB", "1.15GiB", "16EiB"]);
+    }
+}

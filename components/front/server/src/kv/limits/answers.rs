@@ -1,0 +1,212 @@
+//! Large answers in memory: one bound for those of all clients, from the first bytes that are read until the last ones have left.
+//!
+//! A client that reads slowly keeps its answer here. When the budget is spent, the answers of clients that have stopped reading are
+//! dropped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use store::MemoryBudget;
+use types::RequestError;
+
+/// How long a client may take nothing of its answer while others wait for the memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What leaves in one piece. What was handed to the connection cannot be taken back.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// The memory budget for the answers of all clients.
+#[derive(Debug)]
+pub(crate) struct Answers {
+    max_bytes: usize,
+    /// The bound for an answer that is alone.
+    max_single_bytes: usize,
+    bytes: AtomicUsize,
+    /// What waits for its client.
+    unsent: Mutex<Vec<Arc<Unsent>>>,
+}
+
+impl Answers {
+    pub(crate) fn new(max_bytes: usize, max_single_bytes: usize) -> Arc<Self> {
+        Arc::new(Self { max_bytes, max_single_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
+    }
+
+    /// An empty reservation for one answer.
+    pub(crate) fn reserve(self: &Arc<Self>) -> Arc<Reservation> {
+        Arc::new(Reservation { answers: Arc::clone(self), bytes: AtomicUsize::new(0) })
+    }
+
+    /// An encoded message on its way to its client, which holds the answers with these reservations.
+    pub(crate) fn send(self: &Arc<Self>, message: Bytes, reservations: Vec<Arc<Reservation>>) -> Sending {
+        let contents = Mutex::new(Some(Contents { message, _reservations: reservations, since: Instant::now() }));
+        let entry = Arc::new(Unsent { contents });
+        self.unsent.lock().push(Arc::clone(&entry));
+        Sending { entry, answers: Arc::clone(self) }
+    }
+
+    /// Gives up the answers of clients that have stopped reading. False when there are none.
+    fn drop_stalled(&self, now: Instant) -> bool {
+        let unsent = self.unsent.lock();
+        unsent.iter().filter(|entry| entry.give_up(now)).count() > 0
+    }
+}
+
+/// The memory that one answer takes; given back when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    answers: Arc<Answers>,
+    bytes: AtomicUsize,
+}
+
+impl Reservation {
+    /// Whether the answer is large enough to count.
+    pub(crate) fn is_taken(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) > 0
+    }
+}
+
+impl MemoryBudget for Reservation {
+    /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those that have begun can
+    /// be read to their end. The one that has more than half goes on like one that is alone, or large answers would stop each other.
+    fn take(&self, bytes: usize) -> Result<(), RequestError> {
+        let (answers, own) = (&self.answers, self.bytes.load(Ordering::Relaxed));
+        if own + bytes > answers.max_single_bytes {
+            let reason = format!(
+                "the answer would take more than {} bytes of memory: ask for fewer pairs, or raise server.memory-usage-limit",
+                answers.max_single_bytes
+            );
+            return Err(RequestError::Invalid { reason });
+        }
+        let most = if own == 0 { answers.max_bytes / 2 } else { answers.max_bytes };
+        let is_largest = own > answers.max_bytes / 2;
+        // The counts guard no memory of their own, so that their order among threads does not matter.
+        let fits = |held: usize| (held <= own || is_largest || held + bytes <= most).then_some(held + bytes);
+        while answers.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err() {
+            if !answers.drop_stalled(Instant::now()) {
+                return Err(RequestError::ServerIsBusy {
+                    reason: "the answers of slow clients take up the memory for them",
+                });
+            }
+        }
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.answers.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+    }
+}
+
+/// A message that waits for its client; empty once it has left or was given up.
+#[derive(Debug)]
+struct Unsent {
+    contents: Mutex<Option<Contents>>,
+}
+
+#[derive(Debug)]
+struct Contents {
+    /// What is left of it.
+    message: Bytes,
+    _reservations: Vec<Arc<Reservation>>,
+    /// When the client took something last.
+    since: Instant,
+}
+
+impl Unsent {
+    fn give_up(&self, now: Instant) -> bool {
+        let mut contents = self.contents.lock();
+        contents.take_if(|contents| now.saturating_duration_since(contents.since) >= STALL_TIMEOUT).is_some()
+    }
+}
+
+/// Takes a message apart for its connection.
+pub(crate) struct Sending {
+    entry: Arc<Unsent>,
+    answers: Arc<Answers>,
+}
+
+/// The client took nothing of its answer, and others needed the memory.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct GivenUp;
+
+impl Sending {
+    /// The next piece, and whether it is the last one.
+    pub(crate) fn next(&mut self) -> Result<(Bytes, bool), GivenUp> {
+        let mut slot = self.entry.contents.lock();
+        let contents = slot.as_mut().ok_or(GivenUp)?;
+        let piece = contents.message.split_to(contents.message.len().min(PIECE_BYTES));
+        contents.since = Instant::now();
+        let is_last = contents.message.is_empty();
+        if is_last {
+            *slot = None;
+        }
+        Ok((piece, is_last))
+    }
+}
+
+impl Drop for Sending {
+    fn drop(&mut self) {
+        self.answers.unsent.lock().retain(|entry| !Arc::ptr_eq(entry, &self.entry));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn one_bound_holds_for_all_answers() {
+        let answers = Answers::new(100, 1000);
+        let (first, second) = (answers.reserve(), answers.reserve());
+        first.take(40).unwrap();
+        second.take(10).unwrap();
+        assert!(answers.reserve().take(1).is_err(), "none begins in the second half");
+        first.take(20).unwrap();
+        second.take(30).unwrap();
+        assert!(matches!(second.take(1), Err(RequestError::ServerIsBusy { .. })));
+        first.take(5).expect("the largest answer does not give way");
+        drop(first);
+        second.take(60).unwrap();
+        // Alone it may take more.
+        second.take(500).unwrap();
+        assert!(answers.reserve().take(1).is_err());
+        assert!(matches!(second.take(401), Err(RequestError::Invalid { .. })), "a repeat would not help");
+        drop(second);
+        assert_eq!(answers.bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_message_leaves_in_pieces_and_then_makes_room() {
+        let answers = Answers::new(100, 1000);
+        let reservation = answers.reserve();
+        reservation.take(80).unwrap();
+        let message = Bytes::from(vec![7; PIECE_BYTES + 1]);
+        let mut sending = answers.send(message, vec![reservation]);
+        assert_eq!(sending.next().map(|(piece, is_last)| (piece.len(), is_last)), Ok((PIECE_BYTES, false)));
+        assert!(answers.reserve().take(1).is_err());
+        assert_eq!(sending.next().map(|(piece, is_last)| (piece.len(), is_last)), Ok((1, true)));
+        answers.reserve().take(80).unwrap();
+        drop(sending);
+        assert!(answers.unsent.lock().is_empty());
+    }
+
+    #[test]
+    fn a_client_that_stopped_reading_makes_way() {
+        let answers = Answers::new(100, 1000);
+        let reservation = answers.reserve();
+        reservation.take(80).unwrap();
+        let mut sending = answers.send(Bytes::from(vec![7; PIECE_BYTES + 1]), vec![reservation]);
+        sending.next().unwrap();
+        let now = Instant::now();
+        assert!(!answers.drop_stalled(now));
+        assert!(answers.drop_stalled(now + STALL_TIMEOUT));
+        assert_eq!(sending.next(), Err(GivenUp));
+        answers.reserve().take(80).unwrap();
+    }
+}

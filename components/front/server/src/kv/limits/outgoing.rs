@@ -1,0 +1,100 @@
+//! Answers on their way out of the service: the large ones keep their reservations until their client has taken them.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::body::{Body as HttpBody, Frame};
+use parking_lot::Mutex;
+use tonic::body::Body;
+use tonic::codegen::http;
+use tonic::{Response, Status};
+
+use super::answers::{Answers, GivenUp, Reservation, Sending};
+
+/// The reservations of the answers that were encoded since the last message left. The service puts them in, the body takes them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
+
+impl Reservations {
+    /// Those of a single answer.
+    pub(crate) fn of(reservation: Option<Arc<Reservation>>) -> Self {
+        let reservations = Self::default();
+        reservations.add(reservation);
+        reservations
+    }
+
+    /// Adds the reservation of an answer that is about to be encoded, if it has one.
+    pub(crate) fn add(&self, reservation: Option<Arc<Reservation>>) {
+        self.0.lock().extend(reservation.filter(|reservation| reservation.is_taken()));
+    }
+
+    fn take(&self) -> Vec<Arc<Reservation>> {
+        std::mem::take(&mut *self.0.lock())
+    }
+}
+
+/// An answer whose encoded form keeps these reservations.
+pub(crate) fn with_reservations<R>(response: R, reservations: Reservations) -> Response<R> {
+    let mut response = Response::new(response);
+    response.extensions_mut().insert(reservations);
+    response
+}
+
+/// The body of an answer.
+pub(crate) struct Outgoing {
+    body: Body,
+    answers: Arc<Answers>,
+    reservations: Reservations,
+    /// A large message that is leaving.
+    sending: Option<Sending>,
+}
+
+impl Outgoing {
+    /// The body of a response whose service says in the response's extensions what has reservations.
+    pub(crate) fn wrap(response: http::Response<Body>, answers: &Arc<Answers>) -> http::Response<Body> {
+        let (mut parts, body) = response.into_parts();
+        let Some(reservations) = parts.extensions.remove::<Reservations>() else {
+            return http::Response::from_parts(parts, body);
+        };
+        let body = Self { body, answers: Arc::clone(answers), reservations, sending: None };
+        http::Response::from_parts(parts, Body::new(body))
+    }
+
+    fn next_piece(&mut self) -> Option<Result<Frame<Bytes>, Status>> {
+        let next = self.sending.as_mut()?.next();
+        if !matches!(next, Ok((_, false))) {
+            self.sending = None;
+        }
+        let given_up =
+            |GivenUp| Status::unavailable("nothing was taken of the answer while others waited for its memory");
+        Some(next.map(|(piece, _)| Frame::data(piece)).map_err(given_up))
+    }
+}
+
+impl HttpBody for Outgoing {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(piece) = self.next_piece() {
+            return Poll::Ready(Some(piece));
+        }
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let reservations = self.reservations.take();
+        let message = match frame {
+            Some(Ok(frame)) if !reservations.is_empty() => match frame.into_data() {
+                Ok(message) => message,
+                Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+            },
+            other => return Poll::Ready(other),
+        };
+        self.sending = Some(self.answers.send(message, reservations));
+        Poll::Ready(self.next_piece())
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.sending.is_none() && self.body.is_end_stream()
+    }
+}

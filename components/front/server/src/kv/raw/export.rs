@@ -1,0 +1,42 @@
+//! The service `raftyard.backup.Exports`: the pages of a backup of raw keys (K1).
+
+use std::sync::Arc;
+
+use observe::metrics::server::RequestType;
+use proto::backup::exports_server::Exports;
+use proto::backup::{ExportRequest, ExportResponse};
+use proto::kvrpcpb::Context;
+use store::Query;
+use tonic::{Request, Response, Status};
+use types::RequestError;
+
+use super::plan::{Plan, RawRequest, Target, invalid};
+use crate::kv::evaluate::Evaluator;
+
+/// Serves `raftyard.backup.Exports` for one store.
+pub struct ExportsService(pub(in crate::kv) Arc<Evaluator>);
+
+#[tonic::async_trait]
+impl Exports for ExportsService {
+    async fn export(&self, request: Request<ExportRequest>) -> Result<Response<ExportResponse>, Status> {
+        self.0.serve(request).await
+    }
+}
+
+impl RawRequest for ExportRequest {
+    type Response = ExportResponse;
+    const KIND: RequestType = RequestType::Other;
+    const WAITS_WHEN_BUSY: bool = true;
+
+    fn context(&self) -> Option<&Context> {
+        self.context.as_ref()
+    }
+
+    fn plan(self, _: &Target<'_>) -> Result<Plan<ExportResponse>, RequestError> {
+        let export = self.export.ok_or_else(|| invalid("the request names no range to export"))?;
+        Ok(Plan::read(Query::Export(export), |response| ExportResponse {
+            page: Some(response.into_found().into_page()),
+            ..ExportResponse::default()
+        }))
+    }
+}

@@ -1,0 +1,160 @@
+//! Admits a request of a transaction, and hands it to the layer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use layer::Call;
+use mvcc::{Answer, Request};
+use net::ReadOnly;
+use node::agent::Purpose;
+use proto::kvrpcpb::Context;
+use store::MemoryBudget;
+use types::{ClusterKind, Instant, RequestError, RequestHeader, Responder};
+
+use super::attachment::{Submission, Transactions};
+use super::messages;
+use super::outcome::for_client;
+use crate::kv::entry::EntryKey;
+use crate::kv::evaluate::{Evaluator, InFlight};
+use crate::kv::header::{WrongCluster, request_header};
+use crate::kv::limits::answers::Reservation;
+use crate::read_only::allows_request;
+
+/// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request for ever.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a caller says beside its request.
+#[derive(Clone)]
+pub(super) struct Conditions {
+    header: Result<RequestHeader, RequestError>,
+    pub(super) deadline: Instant,
+    pub(super) is_background: bool,
+    /// A key that must not lie before the region.
+    entry: Option<EntryKey>,
+}
+
+impl Evaluator {
+    /// Starts a request of one of TiKV's clients, which waits for the time `left`. `deliver` gets the answer once, as in
+    /// [`evaluate`](Self::evaluate). It gets an error if the client must not get an answer (T13).
+    ///
+    /// # Errors
+    /// When the request is for another cluster; `deliver` is not called then.
+    pub(in crate::kv) fn transact(
+        self: &Arc<Self>,
+        request: Request,
+        left: Option<Duration>,
+        read_only: Option<ReadOnly>,
+        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
+    ) -> Result<(), WrongCluster> {
+        let (label, context) = messages::describe(&request);
+        let region = context.map_or(0, |context| context.region_id).into();
+        let conditions = Conditions { entry: EntryKey::of_layer(&request), ..self.conditions(context, left)? };
+        self.call_as(read_only, request, conditions, move |outcome, reservation| {
+            deliver(for_client(label, region, outcome), reservation);
+        });
+        Ok(())
+    }
+
+    /// # Errors
+    /// When the context is for another cluster.
+    pub(super) fn conditions(
+        &self,
+        context: Option<&Context>,
+        left: Option<Duration>,
+    ) -> Result<Conditions, WrongCluster> {
+        self.check_cluster(context)?;
+        let deadline = self.deadline(context, left).unwrap_or_else(|| self.store().now() + DEFAULT_TIMEOUT);
+        Ok(Conditions { header: request_header(context, self.store_id()), deadline, is_background: false, entry: None })
+    }
+
+    /// [`call_layer`](Self::call_layer) with the rights of the caller's certificate.
+    pub(super) fn call_as(
+        self: &Arc<Self>,
+        read_only: Option<ReadOnly>,
+        request: Request,
+        conditions: Conditions,
+        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
+    ) {
+        match read_only {
+            None => self.call_layer(request, conditions, deliver),
+            Some(_) if allows_request(&request) => self.read(request, conditions, Box::new(deliver)),
+            Some(read_only) => {
+                let error = RequestError::Invalid { reason: read_only.refusal() };
+                InFlight::new(self, messages::describe(&request).0).fail(&error);
+                deliver(Err(error), None);
+            }
+        }
+    }
+
+    /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be large.
+    pub(super) fn call_layer(
+        self: &Arc<Self>,
+        request: Request,
+        Conditions { header, deadline, is_background, entry }: Conditions,
+        deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
+    ) {
+        let mut in_flight = InFlight::new(self, messages::describe(&request).0);
+        let admitted = header.and_then(|header| {
+            in_flight.ticket = Some(self.admission.admit(messages::write_bytes(&request))?);
+            Ok(header)
+        });
+        let header = match admitted {
+            Ok(header) => header,
+            Err(error) => {
+                in_flight.fail(&error);
+                return deliver(Err(error), None);
+            }
+        };
+        let reservation = messages::may_answer_much(&request).then(|| self.answers.reserve());
+        let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
+        let responder = Responder::new(move |outcome| deliver(finish(in_flight, &header, entry, outcome), reservation));
+        let call = Call { header, deadline: Some(deadline), is_background, request };
+        self.submit(Submission { call, budget, responder });
+    }
+
+    fn submit(self: &Arc<Self>, submission: Submission) {
+        if let Some(transactions) = self.transactions.as_ref().filter(|_| self.store().kind() == ClusterKind::TXN) {
+            return transactions.submit(submission);
+        }
+        let evaluator = Arc::clone(self);
+        let go_on = Responder::new(move |checked: Result<bool, RequestError>| {
+            match checked.and_then(|_| evaluator.attached()) {
+                Ok(transactions) => transactions.submit(submission),
+                Err(error) => submission.responder.respond(Err(error)),
+            }
+        });
+        self.kind.check(Purpose::Transaction, go_on);
+    }
+
+    /// # Errors
+    /// When the service was made without transactions.
+    pub(super) fn attached(&self) -> Result<&Transactions, RequestError> {
+        let reason = "this store's service was started without transactions";
+        self.transactions.as_ref().ok_or_else(|| RequestError::Invalid { reason: reason.to_owned() })
+    }
+
+    /// A region's range changes only with its version. So the range of now is that of the read, or the read must be repeated.
+    fn check_entry(&self, header: &RequestHeader, key: EntryKey) -> Result<(), RequestError> {
+        let view = self.store().region(header.region_id);
+        let view = view.filter(|view| view.descriptor.epoch.version == header.epoch.version);
+        key.check(&view.ok_or(RequestError::StaleCommand { region: header.region_id })?.descriptor)
+    }
+}
+
+/// Ends a request in the metrics, and gives its final outcome.
+fn finish(
+    in_flight: InFlight,
+    header: &RequestHeader,
+    entry: Option<EntryKey>,
+    outcome: Result<Answer, RequestError>,
+) -> Result<Answer, RequestError> {
+    let evaluator = &in_flight.evaluator;
+    let outcome = match (outcome, entry) {
+        (Ok(answer), Some(key)) => evaluator.check_entry(header, key).map(|()| answer),
+        (outcome, _) => outcome.map_err(|error| evaluator.send_away(header.region_id, error)),
+    };
+    if let Err(error) = &outcome {
+        in_flight.fail(error);
+    }
+    outcome
+}

@@ -1,0 +1,130 @@
+//! What a start needs of the machine: ports, files and directories. Looked at without a start, and without a change.
+
+use std::io;
+use std::path::Path;
+
+use observe::discard_logger;
+use rustix::fs::{Access, access};
+
+use super::listen::listen;
+use super::runtime::NodeRuntime;
+use crate::config::Config;
+use crate::data_dir::role::{NodeRole, is_claimed};
+use crate::error::NodeError;
+
+/// Everything that a start with this configuration would fail at here and now. The start itself uses the same functions.
+///
+/// When a process has the data directory open, the configuration is probably that process's own, and checked before a restart. Its ports are
+/// then in use by right, and are not looked at.
+pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
+    let (server, coordinator) = (&config.server, &config.coordinator);
+    let (data_dir, advertised, addresses) = match role {
+        NodeRole::Store => (&server.data_dir, server.advertised(), [&server.addr, &server.status_addr]),
+        NodeRole::Coordinator => {
+            (&coordinator.data_dir, coordinator.advertised(), [&coordinator.addr, &coordinator.status_addr])
+        }
+    };
+    let security = config.security.open(advertised, &discard_logger()).map(drop).map_err(Into::into);
+    let mut problems: Vec<NodeError> =
+        [security, self::data_dir(data_dir, role)].into_iter().filter_map(Result::err).collect();
+    if !is_running(data_dir) {
+        problems.extend(ports(addresses));
+    }
+    problems
+}
+
+/// Listens on both at a time, for they may be one port under two names.
+fn ports(addresses: [&String; 2]) -> Vec<NodeError> {
+    let runtime = match NodeRuntime::new("check", 1) {
+        Ok(runtime) => runtime,
+        Err(error) => return vec![error],
+    };
+    let listening = addresses.map(|address| runtime.block_on(listen(address, address)));
+    listening.into_iter().filter_map(Result::err).collect()
+}
+
+/// Whether a process has a data directory open.
+fn is_running(data_dir: &Path) -> bool {
+    engine_rocks::is_locked(&data_dir.join("log")).unwrap_or(false)
+}
+
+/// Checks that a data directory can be written or made, and is not for something else.
+///
+/// # Errors
+/// `DataDir`, `Role`.
+pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
+    let there = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    may_write_in(there).map_err(|source| NodeError::DataDir { data_dir: path.display().to_string(), source })?;
+    is_claimed(path, role)?;
+    Ok(())
+}
+
+/// Checks that a file can be appended to, or made.
+///
+/// # Errors
+/// The operating system's reason.
+pub fn appendable(path: &Path) -> io::Result<()> {
+    match path.parent() {
+        Some(directory) if !path.exists() => may_write_in(directory),
+        _ => std::fs::OpenOptions::new().append(true).open(path).map(drop),
+    }
+}
+
+fn may_write_in(directory: &Path) -> io::Result<()> {
+    let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
+    if !std::fs::metadata(directory)?.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::data_dir::role::claim;
+
+    fn problems(config: &Config) -> Vec<String> {
+        start(config, NodeRole::Store).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn what_a_start_would_fail_at_is_found_without_a_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::default();
+        config.server.addr = "127.0.0.1:0".to_owned();
+        config.server.status_addr = "127.0.0.1:0".to_owned();
+        config.server.data_dir = dir.path().join("deep/data");
+        assert_eq!(problems(&config), Vec::<String>::new());
+        assert!(!dir.path().join("deep").exists());
+
+        std::fs::write(dir.path().join("file"), "").unwrap();
+        config.server.data_dir = dir.path().join("file/data");
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        config.server.addr = taken.local_addr().unwrap().to_string();
+        config.server.status_addr = config.server.addr.clone();
+        config.security.ca_path = dir.path().join("none.pem");
+        let found = problems(&config);
+        let parts = ["none.pem", "file/data", "is another process using it?", "is another process using it?"];
+        assert_eq!(found.len(), parts.len(), "{found:?}");
+        assert!(found.iter().zip(parts).all(|(problem, part)| problem.contains(part)), "{found:?}");
+    }
+
+    #[test]
+    fn a_directory_of_another_role_is_found() {
+        let dir = tempfile::tempdir().unwrap();
+        claim(dir.path(), NodeRole::Coordinator, false).unwrap();
+        assert!(matches!(data_dir(dir.path(), NodeRole::Store), Err(NodeError::Role(_))));
+        assert!(data_dir(dir.path(), NodeRole::Coordinator).is_ok());
+    }
+
+    #[test]
+    fn a_log_file_is_not_made() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("log");
+        appendable(&file).unwrap();
+        assert!(!file.exists());
+        assert!(appendable(dir.path()).is_err());
+        assert!(appendable(&dir.path().join("none/log")).is_err());
+    }
+}

@@ -1,0 +1,376 @@
+//! A coordinator that serves: its region in a store of its own, its gRPC services, and status.
+
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use client::layer::TokioExecutor;
+use coordinator::{Coordinator, CoordinatorError, Leadership, Recovery, StoreJournal, home_region};
+use engine::StoreIdent;
+use futures::future::BoxFuture;
+use net::{Bounds, Port, Security, grpc};
+use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
+use region::RegionMessage;
+use runtime::clock::{MonotonicClock, SystemWallClock, WallClock, entropy_seed};
+use runtime::spawn::ThreadSpawner;
+use serde_json::{Value, json};
+use slog::{Logger, info, o, warn};
+use store::{
+    Engines, Outbox, RegionView, Store, StoreConfig, StoreError, StoreHandle, StoreObserver, StoreState, Surroundings,
+};
+use tokio::sync::watch;
+use types::{ClusterId, ClusterKind, StoreId};
+
+use super::listen::listen;
+use super::runtime::NodeRuntime;
+use super::serving::{Serving, Started};
+use super::ticker::tick_until_panic;
+use super::{check, unix_seconds};
+use crate::cluster::move_in::{MoveIn, voter_addresses};
+use crate::cluster::new_cluster_id;
+use crate::cluster::recovery::{RecoverFrom, survey_stores};
+use crate::config::Config;
+use crate::data_dir::open_engines;
+use crate::data_dir::role::{NodeRole, claim};
+use crate::error::NodeError;
+use crate::http::status::coordinator::refresh_gauges;
+use crate::http::status::health::HealthMetrics;
+use crate::http::status::{Starting, StatusPort, StatusSource, page, process, with_certificate};
+use crate::http::{self, Guard};
+use crate::pd::{Member, PdServices};
+use crate::read_only;
+
+/// The store that holds the coordinator's region is the only one of its kind.
+const STORE: StoreId = StoreId(1);
+
+/// A coordinator at work. Dropping it ends it as [`kill`](Self::kill) does.
+pub struct CoordinatorNode {
+    serving: Serving,
+    cluster: ClusterId,
+}
+
+impl CoordinatorNode {
+    /// Starts a coordinator: makes the cluster at its first start, and goes on from its data directory later. Returns
+    /// when it listens; it answers "not leader" until it has loaded its records.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub fn start(config: &Config, registry: &Registry, logger: &Logger) -> Result<Self, NodeError> {
+        Self::start_with(config, None, registry, logger)
+    }
+
+    /// Makes a coordinator anew out of the stores of a cluster whose coordinator's disk is lost, and starts it as
+    /// [`start`](Self::start) does. When this is interrupted before it returns, it can be done again, or the coordinator is made
+    /// and can be started.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub fn recover(
+        config: &Config,
+        from: &RecoverFrom,
+        registry: &Registry,
+        logger: &Logger,
+    ) -> Result<Self, NodeError> {
+        Self::start_with(config, Some(from), registry, logger)
+    }
+
+    fn start_with(
+        config: &Config,
+        from: Option<&RecoverFrom>,
+        registry: &Registry,
+        logger: &Logger,
+    ) -> Result<Self, NodeError> {
+        config.validate()?;
+        let runtime = NodeRuntime::new("coordinator", config.server.grpc_threads)?;
+        let started = runtime.block_on(start(config, from, registry, logger, &runtime))?;
+        let cluster = started.running.handle().ident().cluster;
+        Ok(Self { serving: Serving::new(runtime, started), cluster })
+    }
+
+    /// The cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// Where clients and stores reach it.
+    pub fn address(&self) -> &str {
+        self.serving.address()
+    }
+
+    /// Where its status is told.
+    pub fn status_address(&self) -> &str {
+        self.serving.status_address()
+    }
+
+    /// Lets operators change the level of this log at the status port.
+    pub fn offer_log_level(&self, control: &observe::LevelControl) {
+        self.serving.status.offer_log_level(control);
+    }
+
+    /// Why it cannot go on, if it cannot.
+    pub fn failure(&self) -> Option<String> {
+        self.serving.failure()
+    }
+
+    /// Stops the coordinator and makes what it holds durable.
+    ///
+    /// # Errors
+    /// When the last flush fails; nothing that was answered is lost by that.
+    pub fn stop(mut self) -> Result<(), NodeError> {
+        // It leads alone: no peer can take over, and it has no reason to answer meanwhile.
+        self.serving.disconnect();
+        self.serving.stop(&mut |_| {})
+    }
+
+    /// Ends the coordinator as a crash would.
+    pub fn kill(self) {
+        self.serving.kill();
+    }
+}
+
+async fn start(
+    config: &Config,
+    from: Option<&RecoverFrom>,
+    registry: &Registry,
+    logger: &Logger,
+    runtime: &NodeRuntime,
+) -> Result<Started, NodeError> {
+    let settings = &config.coordinator;
+    let started = unix_seconds();
+    let security = config.security.open(settings.advertised(), logger)?;
+    security.show_in(registry, None);
+    check::data_dir(&settings.data_dir, NodeRole::Coordinator)?;
+    let main = listen(&settings.addr, settings.advertised()).await?;
+    let side = listen(&settings.status_addr, &settings.advertised_status()).await?;
+    let logger = logger.new(o!("component" => "coordinator"));
+    let shown = serde_json::to_value(config).expect("a configuration is plain data");
+    let starting = Starting::new(registry.clone(), shown.clone(), started);
+    let guard = Guard::new([&*settings.addr, &*settings.status_addr, &*main.advertised, &*side.advertised]);
+    let own = Cluster::new(vec![main.advertised.clone()], STATUS_TIMEOUT).secured(security.clone());
+    let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
+    let page = page::routes(&own, Arc::clone(&cluster_watch));
+    let status = StatusPort::new(starting.clone(), page.clone()).guarded(guard.clone());
+    runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), &logger);
+    starting.wait_for("the coordinator opens its data");
+    let engines = open_engines(types::ClusterKind::Raw, &settings.data_dir, config, &logger)?;
+    claim(&settings.data_dir, NodeRole::Coordinator, store::bootstrapped(&engines)?.is_some())?;
+    fail_point!("role-claimed");
+    if from.is_some() {
+        starting.wait_for("the coordinator asks the stores what they know");
+    }
+    let ident = match from {
+        None => bring_up(&engines, &logger)?,
+        Some(from) => make_anew(&settings.data_dir, &engines, from, &main.advertised, &security, &logger).await?,
+    };
+
+    process::register(registry);
+    let metrics = Arc::new(CoordinatorMetrics::new(registry));
+    let inside = coordinator::Surroundings {
+        clock: Arc::new(MonotonicClock::new()),
+        wall_clock: Arc::new(SystemWallClock),
+        metrics: Arc::clone(&metrics),
+        logger: logger.clone(),
+    };
+    let (failure, failed) = watch::channel(None);
+    let observer = Arc::new(Observer { leadership: Leadership::new(), failure });
+    let around = Surroundings {
+        outbox: Arc::new(Alone),
+        carrier: Arc::new(store::NoCarrier),
+        observer: observer.clone(),
+        clock: inside.clock.clone(),
+        // Shown, this store would look like store 1 of the cluster.
+        metrics: Arc::new(StoreMetrics::new(&Registry::new(), STORE)),
+        logger: logger.clone(),
+    };
+    // Its records are few, and small: they go on in what is kept back of a full disk.
+    let reserve = config.server.reserve();
+    let store_config = StoreConfig { reserve, refuses_growth: false, ..config.raftstore.store_config(entropy_seed()) };
+    let store = Store::open(store_config, engines, around)?;
+    let handle = store.handle();
+    let journal = StoreJournal::new(handle.clone(), home_region(STORE).id);
+    let coordinator = Coordinator::new(settings.coordinator_config(ident.cluster), journal, inside.clone())?;
+    observer.leadership.attach(&coordinator);
+    let running = store.start(&ThreadSpawner)?;
+    let ticks = tick_until_panic(coordinator.clone());
+    runtime.spawn(async move {
+        ticks.await;
+        let cause = "the coordinator has failed, with the message that stands above".to_owned();
+        observer.store_failed(&StoreError::Panic { region: home_region(STORE).id, cause });
+    });
+
+    let id = NonZeroU64::new(STORE.0).expect("the store's id is above zero");
+    let scheme = if security.is_encrypted() { "https" } else { "http" };
+    let member = Member::new(id, "coordinator-1", &format!("{scheme}://{}", main.advertised))
+        .expect("the name is not empty and the address was checked");
+    let source: Arc<dyn StatusSource> = Arc::new(CoordinatorStatus {
+        store: handle,
+        coordinator: coordinator.clone(),
+        health: HealthMetrics::new(cluster_watch, registry.clone(), metrics.regions_with_leader.clone()),
+        metrics,
+        registry: registry.clone(),
+        config: shown,
+        security: security.clone(),
+        cluster: ident.cluster,
+        started,
+        has_failed: Arc::default(),
+    });
+    let move_in = MoveIn::new(coordinator.clone(), security.clone(), logger.clone());
+    let move_in_routes = move_in.routes(guard.clone());
+    runtime.spawn(Arc::clone(&move_in).deliver(TokioExecutor::new(runtime.handle().clone(), inside.clock.clone())));
+    let services = PdServices::new(coordinator, member, inside).succeeded_by(move || move_in.successor());
+    let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
+    let router = grpc::server().accept_http1(true).add_routes(read_only::guard(routes.into(), &security));
+    let metrics = ConnectionMetrics::new(registry, None);
+    let port = Port::new(main.listener, Bounds::clients(), security, metrics, logger.clone());
+    runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
+    status.show(source, page);
+    info!(logger, "coordinator serves";
+        "cluster_id" => ident.cluster.0, "address" => &main.advertised, "status_address" => &side.advertised);
+    let (address, status_address) = (main.advertised, side.advertised);
+    Ok(Started { running, address, status_address, status, failed, logger })
+}
+
+/// Makes the cluster where there is none: draws its id, and gives the coordinator a region of its own.
+fn bring_up(engines: &Engines, logger: &Logger) -> Result<StoreIdent, NodeError> {
+    if let Some(ident) = store::bootstrapped(engines)? {
+        return Ok(ident);
+    }
+    let cluster = new_cluster_id();
+    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
+    store::bootstrap(engines, ident, &[home_region(STORE)])?;
+    fail_point!("cluster-made");
+    info!(logger, "a new cluster is made"; "cluster_id" => cluster.0);
+    Ok(ident)
+}
+
+/// Makes the coordinator of a cluster that has lost its own: its region begins with records of what the stores know.
+async fn make_anew(
+    data_dir: &Path,
+    engines: &Engines,
+    from: &RecoverFrom,
+    own_address: &str,
+    security: &Security,
+    logger: &Logger,
+) -> Result<StoreIdent, NodeError> {
+    if store::bootstrapped(engines)?.is_some() {
+        return Err(NodeError::CoordinatorExists { data_dir: data_dir.display().to_string() });
+    }
+    let surveys = survey_stores(&from.addresses, security, logger).await?;
+    let Recovery { cluster, records, roll, bounds, is_halted } =
+        coordinator::recover(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
+    let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
+    store::bootstrap_holding(engines, ident, &[home_region(STORE)], &records)?;
+    info!(logger, "the coordinator is made anew"; "cluster_id" => cluster.0, "stores" => %roll,
+        "ids_above" => bounds.ids, "timestamps_above_ms" => bounds.timestamps_ms);
+    if is_halted {
+        warn!(
+            logger,
+            "scheduling is halted, because some regions have more replicas than most: set the rules and \
+            replication.max-replicas again, then clear schedule.halt-scheduling"
+        );
+    }
+    Ok(ident)
+}
+
+/// Tells the coordinator whether it leads, and the node whether it can go on.
+struct Observer {
+    leadership: Leadership,
+    failure: watch::Sender<Option<String>>,
+}
+
+impl StoreObserver for Observer {
+    fn region_changed(&self, view: &RegionView) {
+        self.leadership.region_changed(view);
+    }
+
+    fn store_failed(&self, error: &StoreError) {
+        self.leadership.store_failed(error);
+        self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
+    }
+}
+
+/// The region has no other member to send to.
+struct Alone;
+
+impl Outbox for Alone {
+    fn send(&self, _: RegionMessage) -> bool {
+        false
+    }
+
+    fn flush(&self) {}
+}
+
+struct CoordinatorStatus {
+    store: StoreHandle,
+    coordinator: Coordinator,
+    health: Arc<HealthMetrics>,
+    metrics: Arc<CoordinatorMetrics>,
+    registry: Registry,
+    config: Value,
+    security: Security,
+    cluster: ClusterId,
+    started: u64,
+    has_failed: Arc<AtomicBool>,
+}
+
+impl CoordinatorStatus {
+    /// Whether the machine refuses all requests for good. While another thread steps the machine, its answer counts for the next call.
+    fn has_failed(&self) -> bool {
+        let has_failed = Arc::clone(&self.has_failed);
+        self.coordinator.query(move |view| {
+            has_failed.store(matches!(view, Err(CoordinatorError::Failed { .. })), Ordering::Relaxed);
+        });
+        self.has_failed.load(Ordering::Relaxed)
+    }
+}
+
+impl StatusSource for CoordinatorStatus {
+    fn refresh_metrics(&self) -> BoxFuture<'static, ()> {
+        // The leader in the stores judges the cluster's health then.
+        if self.coordinator.sealed().is_some() {
+            return Box::pin(async {});
+        }
+        Box::pin(Arc::clone(&self.health).refresh())
+    }
+
+    fn metrics(&self) -> String {
+        refresh_gauges(&self.coordinator, &self.store, &self.metrics);
+        self.registry.gather_text()
+    }
+
+    fn status(&self) -> Value {
+        let sealed = self.coordinator.sealed();
+        let mut status = json!({
+            "version": env!("CARGO_PKG_VERSION"),
+            "cluster_id": self.cluster.0,
+            "leader": self.is_ready() && sealed.is_none(),
+            "start_timestamp": self.started,
+            "disk_full": self.store.disk().is_full,
+        });
+        if let Some(sealed) = sealed {
+            status["moved_to"] = voter_addresses(&sealed).into();
+        }
+        // Health asks at the port for clients, where no status port adds the certificate.
+        with_certificate(status, &self.security)
+    }
+
+    fn is_ready(&self) -> bool {
+        self.store.state() == StoreState::Serving && self.store.counts().leaders > 0 && !self.has_failed()
+    }
+
+    fn waits_for(&self) -> String {
+        // Not the error's own text: a record that cannot be read may hold keys.
+        let failed = "the coordinator has failed, and refuses all requests: `raftyard ctl health` and the log say why (RY-COORDINATOR-005)";
+        if self.has_failed() { failed } else { "the coordinator loads its records" }.to_owned()
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.store.disk().is_full
+    }
+
+    fn config(&self) -> Value {
+        self.config.clone()
+    }
+}

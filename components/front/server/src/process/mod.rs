@@ -1,0 +1,30 @@
+//! Whole processes: a store that serves, and a coordinator that serves.
+//!
+//! A node owns its tokio runtime, so that ending it ends every connection and task at once: a killed node must
+//! not answer. Starting and stopping block; call them on a thread of your own, not inside a runtime.
+//!
+//! Reading order: [`check`], `store` with `early_port` and `transactions`, `coordinator`, `serving`, then the helpers.
+
+#[cfg(feature = "jemalloc")]
+mod allocator;
+pub mod check;
+mod coordinator;
+mod early_port;
+mod listen;
+pub mod memory;
+mod observer;
+mod runtime;
+mod serving;
+mod store;
+mod ticker;
+mod transactions;
+
+use ::runtime::clock::{SystemWallClock, WallClock};
+
+pub use self::coordinator::CoordinatorNode;
+pub use self::store::StoreNode;
+
+/// Seconds since the Unix epoch.
+fn unix_seconds() -> u64 {
+    SystemWallClock.unix_ms() / 1000
+}

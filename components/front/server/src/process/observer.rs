@@ -1,0 +1,91 @@
+//! From the store's threads to the agent, the hosted coordinator, the log and the process.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use node::agent::Inbox;
+use region::Inconsistency;
+use slog::{Logger, error};
+use store::{RegionView, StoreError, StoreObserver};
+use tokio::sync::watch;
+use types::RegionId;
+
+use crate::error::NodeError;
+
+/// Passes the events of a store on.
+pub(super) struct NodeObserver {
+    inbox: Inbox,
+    hosted: Arc<dyn StoreObserver>,
+    failure: watch::Sender<Option<String>>,
+    logger: Logger,
+}
+
+impl NodeObserver {
+    /// An observer, and the failure of the store that it sees.
+    pub(super) fn new(
+        inbox: Inbox,
+        hosted: Arc<dyn StoreObserver>,
+        logger: Logger,
+    ) -> (Self, watch::Receiver<Option<String>>) {
+        let (failure, failed) = watch::channel(None);
+        (Self { inbox, hosted, failure, logger }, failed)
+    }
+
+    /// Waits for an error, and has the process end with it.
+    pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
+        let error = error.await;
+        self.failure.send_replace(Some(format!("{error} ({})", error.code())));
+    }
+
+    /// Runs one of the store's tasks. A panic there is a failure of the store, which would otherwise serve on without that work.
+    pub(super) async fn supervise(self: Arc<Self>, name: &'static str, task: impl Future<Output = ()>) {
+        if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+            let cause = format!("{name} has failed, with the message that stands above");
+            self.store_failed(&StoreError::Panic { region: RegionId(0), cause });
+        }
+    }
+}
+
+impl StoreObserver for NodeObserver {
+    fn region_changed(&self, view: &RegionView) {
+        self.hosted.region_changed(view);
+        self.inbox.region_changed(view);
+    }
+
+    fn region_gone(&self, region: RegionId) {
+        self.hosted.region_gone(region);
+        self.inbox.region_gone(region);
+    }
+
+    fn leader_missing(&self, region: RegionId) {
+        self.inbox.leader_missing(region);
+    }
+
+    fn replicas_differ(&self, found: &Inconsistency) {
+        let region = &found.descriptor;
+        error!(self.logger, "this store's replica differs from its leader's";
+            "region_id" => region.id.0, "range" => %region.range, "peer_id" => found.peer.0, "index" => found.index.0,
+            "hash" => format!("{:016x}", found.ours), "leaders_hash" => format!("{:016x}", found.leaders),
+            "stores" => ?region.peers.iter().map(|peer| peer.store_id.0).collect::<Vec<_>>());
+        self.inbox.replicas_differ(found);
+    }
+
+    fn store_failed(&self, error: &StoreError) {
+        self.hosted.store_failed(error);
+        self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_of_the_agent_fails_the_store() {
+        let inbox = Inbox::new(|| {});
+        let (observer, failed) = NodeObserver::new(inbox.clone(), Arc::new(inbox), observe::discard_logger());
+        Arc::new(observer).supervise("the agent", async { panic!("a bug") }).await;
+        assert!(failed.borrow().as_ref().is_some_and(|failure| failure.contains("RY-STORE-005")));
+    }
+}

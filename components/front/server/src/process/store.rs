@@ -1,0 +1,374 @@
+//! A store that serves: engines, peers, transport, gRPC and status, in one runtime.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use client::PdConfig;
+use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
+use coordinator::hosted::Hosted;
+use net::{Bounds, Port, grpc};
+use node::agent::{Agent, AgentConfig, Inbox, Membership};
+use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};
+use proto::metapb;
+use runtime::clock::{Clock, MonotonicClock, SystemWallClock, entropy_seed};
+use runtime::spawn::ThreadSpawner;
+use slog::{Logger, info, o};
+use store::{StopProgress, Store, StoreConfig, StoreHandle, Surroundings};
+use tokio::sync::Notify;
+use transport::{
+    AddressResolver, Collaborators, LocalStore, StoreIdentity, Transport, TransportConfig, TransportMetrics,
+};
+use types::{ClusterKind, StoreId};
+
+use super::listen::listen;
+use super::observer::NodeObserver;
+use super::runtime::NodeRuntime;
+use super::serving::{Serving, Started};
+use super::transactions::Attachment;
+use super::{check, early_port, unix_seconds};
+use crate::cluster::PROTOCOL_VERSION;
+use crate::cluster::address_cache::{AddressCache, refresh_addresses};
+use crate::cluster::agent::drive;
+use crate::cluster::hosting::{Hosting, Parts, follow_leaders};
+use crate::cluster::join::Joiner;
+use crate::cluster::peers::PdResolver;
+use crate::cluster::standing;
+use crate::cluster::survey::SurveyService;
+use crate::config::{Config, RaftstoreConfig};
+use crate::data_dir::open_engines;
+use crate::data_dir::role::{NodeRole, claim};
+use crate::error::NodeError;
+use crate::health;
+use crate::http::Guard;
+use crate::http::status;
+use crate::http::status::{
+    CollectionStatus, Readiness, Starting, StatusPort, StoreOperations, StoreStatus, Succession, page, process,
+};
+use crate::kv::moves::Splits;
+use crate::kv::{Forwarder, TikvService};
+use crate::pd::PdServices;
+use crate::read_only;
+
+/// How long a region stays in a joint configuration under pd-server, which sends a step to leave it.
+const JOINT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A store at work. Dropping it ends it as [`kill`](Self::kill) does.
+pub struct StoreNode {
+    serving: Serving,
+    store: StoreHandle,
+    hosted: Hosted,
+    services: PdServices,
+}
+
+impl StoreNode {
+    /// Starts a store: joins the cluster where it is not a member yet, replays its logs, and serves. Returns when it
+    /// listens and its peers run; they may still be replaying ([`store::StoreState::Starting`]).
+    ///
+    /// A store's first start waits, without end, for a coordinator or for `raftyard ctl init`, and for enough stores to join the
+    /// cluster. Later starts need none of these.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub fn start(config: &Config, registry: &Registry, logger: &Logger) -> Result<Self, NodeError> {
+        Self::start_through(config, registry, logger, |_, resolver| resolver)
+    }
+
+    /// Starts a store as [`start`](Self::start) does, in a network that may have faults: the store with this id finds the
+    /// others by what `through` makes of the way in which it would find them otherwise.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub fn start_through(
+        config: &Config,
+        registry: &Registry,
+        logger: &Logger,
+        through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
+    ) -> Result<Self, NodeError> {
+        config.validate()?;
+        let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
+        let (started, hosted, services) = runtime.block_on(start(config, registry, logger, &runtime, through))?;
+        let store = started.running.handle();
+        Ok(Self { serving: Serving::new(runtime, started), store, hosted, services })
+    }
+
+    /// The store.
+    pub fn handle(&self) -> &StoreHandle {
+        &self.store
+    }
+
+    /// Its part in a hosted coordinator.
+    pub fn hosted(&self) -> &Hosted {
+        &self.hosted
+    }
+
+    /// Its id.
+    pub fn store_id(&self) -> StoreId {
+        self.store.ident().store
+    }
+
+    /// Where clients and other stores reach it.
+    pub fn address(&self) -> &str {
+        self.serving.address()
+    }
+
+    /// Where its status is told.
+    pub fn status_address(&self) -> &str {
+        self.serving.status_address()
+    }
+
+    /// Lets operators change the level of this log at the status port.
+    pub fn offer_log_level(&self, control: &observe::LevelControl) {
+        self.serving.status.offer_log_level(control);
+    }
+
+    /// Why it cannot go on, if it cannot.
+    pub fn failure(&self) -> Option<String> {
+        self.serving.failure()
+    }
+
+    /// Stops the store: hands the coordinator and its leaders over, executes what is committed, makes it durable, ends every
+    /// connection.
+    ///
+    /// # Errors
+    /// When the last flush fails; nothing that was acknowledged is lost by that.
+    pub fn stop(self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
+        // First: clients find the next leaders of the other regions through the coordinator (C6).
+        self.serving.block_on(async {
+            self.hosted.hand_over().await;
+            // Before the port closes, because it forwards the requests of the clients that have just chosen this server.
+            if self.hosted.leader().is_none_or(|leader| leader.store != self.store_id()) {
+                self.services.let_clients_search().await;
+            }
+        });
+        self.serving.stop(progress)
+    }
+
+    /// Ends the store as a crash would: connections break, leaders are not handed over, nothing is flushed.
+    pub fn kill(self) {
+        self.serving.kill();
+    }
+}
+
+async fn start(
+    config: &Config,
+    registry: &Registry,
+    logger: &Logger,
+    runtime: &NodeRuntime,
+    through: impl FnOnce(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver>,
+) -> Result<(Started, Hosted, PdServices), NodeError> {
+    let server = &config.server;
+    let started = unix_seconds();
+    let security = config.security.open(server.advertised(), logger)?;
+    security.show_in(registry, None);
+    check::data_dir(&server.data_dir, NodeRole::Store)?;
+    let main = listen(&server.addr, server.advertised()).await?;
+    let side = listen(&server.status_addr, &server.advertised_status()).await?;
+    let shown = status::shown(config);
+    let starting = Starting::new(registry.clone(), shown.clone(), started);
+    let guard = Guard::new([&*server.addr, &*server.status_addr, &*main.advertised, &*side.advertised]);
+    let status = StatusPort::new(starting.clone(), Router::new()).guarded(guard.clone());
+    runtime.serve("status", status.clone().serve(side.listener, security.clone(), logger.clone()), logger);
+    starting.wait_for("the store opens its data");
+    let api = config.storage.api.kind();
+    let engines = open_engines(api.unwrap_or(ClusterKind::Open), &server.data_dir, config, logger)?;
+    let made = store::bootstrapped(&engines)?;
+    claim(&server.data_dir, NodeRole::Store, made.is_some())?;
+    fail_point!("role-claimed");
+    let description = describe(config, &main.advertised, &side.advertised, started);
+    let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
+    let own = vec![main.advertised.clone()];
+    let endpoints = if server.single { own.clone() } else { server.endpoints() };
+    let cluster = Cluster::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
+    let watch = Arc::new(Watch::new(&cluster, {
+        let addresses = Arc::clone(&addresses);
+        move || addresses.to_ask()
+    }));
+    let page = page::routes(&cluster, Arc::clone(&watch));
+    status.show(starting.clone(), page.clone());
+    let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
+    let parts = Parts {
+        config,
+        engines: &engines,
+        description: &description,
+        clock: &clock,
+        security: &security,
+        guard,
+        watch,
+        logger,
+    };
+    let Hosting { hosted, routes, services, metrics: hosted_metrics } = Hosting::open(parts).await?;
+    let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
+    let routes = routes.add_service(survey.into_server());
+    // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
+    let early = early_port::serve(routes.clone(), &main.listener, security.clone(), runtime, logger);
+    let early = early.map_err(|source| NodeError::Listen { address: main.advertised.clone(), source })?;
+    let pd_config = PdConfig { security: security.clone(), ..PdConfig::new(endpoints) };
+    let data_dir = &server.data_dir;
+    let joiner =
+        Joiner { data_dir, engines: &engines, hosted: &hosted, config: pd_config, starting: &starting, logger };
+    let (pd, membership) = joiner.join(description.clone(), api).await?;
+    drop(early);
+    let objection = standing::objection(&hosted, &pd, &membership);
+    let Membership { ident, unregistered } = membership;
+
+    // The store adds its id to its own lines.
+    let store_logger = logger.clone();
+    let logger = logger.new(o!("store_id" => ident.store.0));
+    let local = Arc::new(LocalStore::default());
+    let resolver = through(
+        ident.store,
+        Arc::new(PdResolver { hosted: hosted.clone(), pd: pd.clone(), addresses: Arc::clone(&addresses) }),
+    );
+    let transport = Arc::new(Transport::start(
+        TransportConfig { security: security.clone(), ..config.transport_config() },
+        runtime.handle().clone(),
+        StoreIdentity { cluster: ident.cluster, store: ident.store, instance: ident.instance },
+        Collaborators { receiver: local.clone(), resolver, instances: local.clone(), clock: Arc::clone(&clock) },
+        TransportMetrics::new(registry, ident.store),
+        logger.clone(),
+    ));
+    let news = Arc::new(Notify::new());
+    let inbox = Inbox::new({
+        let news = Arc::clone(&news);
+        move || news.notify_one()
+    });
+    let (observer, failed) = NodeObserver::new(inbox.clone(), hosted.observer(), logger.clone());
+    let observer = Arc::new(observer);
+    let store_metrics = Arc::new(StoreMetrics::new(registry, ident.store));
+    let around = Surroundings {
+        outbox: transport.clone(),
+        carrier: transport.clone(),
+        observer: observer.clone(),
+        clock: Arc::clone(&clock),
+        metrics: store_metrics.clone(),
+        logger: store_logger,
+    };
+    starting.wait_for("the store compares its engines");
+    let mut store_config = config.store_config(entropy_seed());
+    // Without an answer a region leaves a joint configuration at once, which is right everywhere but a little early for
+    // pd-server.
+    if unregistered.is_none() && hosted.roster().is_none() && !pd.is_coordinator().await.unwrap_or(true) {
+        store_config.region.joint_ticks = JOINT_TIMEOUT.as_millis().div_ceil(store_config.tick.as_millis()) as u32;
+    }
+    if store_config.region.lease_reads
+        && let Some(sign) = runtime::pauses::hypervisor()
+    {
+        slog::warn!(logger, "this virtual machine's clock hides pauses: if the machine is ever paused or moved while it runs, \
+            set raftstore.lease-reads = false"; "sign" => sign);
+    }
+    let agent_config = agent_config(&config.raftstore, &store_config, started);
+    let store = Store::open(store_config, engines.clone(), around)?;
+    let handle = store.handle();
+    // Before the store works: without its layer, it splits no region.
+    let transactions = (handle.kind() != ClusterKind::Raw).then(|| {
+        let (clock, observer) = (Arc::clone(&clock), Arc::clone(&observer));
+        Attachment { runtime, clock, observer, registry, logger: &logger }.attach(&handle, &pd, config.gc)
+    });
+    local.set(&handle);
+    hosted.attach(&handle);
+    // Before the store works: the first snapshot may already take keys away from a region.
+    let readiness = Readiness::new(handle.clone());
+    let own = metapb::Store { id: ident.store.0, ..description.clone() };
+    let succession =
+        Succession::watch(own, handle.regions().is_empty(), server.endpoints(), pd.clone(), hosted.clone());
+    let running = store.start(&ThreadSpawner)?;
+
+    let (metrics, differing) = (Arc::new(ServerMetrics::new(registry, ident.store)), inbox.differing().clone());
+    let around = node::agent::Surroundings {
+        store: handle.clone(),
+        inbox,
+        wall_clock: Arc::new(SystemWallClock),
+        store_metrics,
+        server_metrics: Arc::clone(&metrics),
+        logger: logger.clone(),
+    };
+    let agent = Agent::new(clock.now(), agent_config, around, unregistered).with_description(description);
+    let splits = Splits::new(handle.clone(), agent.split_requests(), logger.clone()).with_kinds(agent.kinds());
+
+    let collection = transactions.clone().map(|transactions| CollectionStatus::new(handle.clone(), transactions));
+    let page = page.merge(page::traffic_route(Arc::clone(&metrics)));
+    let kv = TikvService::new(handle.clone(), splits.clone(), transactions.clone(), config.kv_config(), metrics);
+    let forwarder = Forwarder::new(security.clone(), {
+        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        move |address| match hosted.roster() {
+            Some(roster) => roster.live().any(|(_, store)| store.address == address),
+            None => addresses.is_store(address),
+        }
+    });
+    let routes = routes
+        .add_service(kv.layers_server())
+        .add_service(kv.exports_server())
+        .add_service(kv.into_server().forwarding(forwarder))
+        .add_service(health::service(handle.clone()))
+        .add_service(transport.service())
+        .add_service(transport.snapshot_service());
+    let router = grpc::server()
+        .initial_connection_window_size(config.connection_window_bytes())
+        .initial_stream_window_size(config.connection_window_bytes() / 2)
+        .accept_http1(true)
+        .add_routes(read_only::guard(routes, &security));
+    let connections = ConnectionMetrics::new(registry, Some(ident.store));
+    let port = Port::new(main.listener, Bounds::clients(), security, connections, logger.clone());
+    let port = transport.serve(port);
+    runtime.serve("grpc", router.serve_with_incoming(port.into_stream()), &logger);
+    process::register(registry);
+    let version = env!("CARGO_PKG_VERSION");
+    let source = StoreStatus::new(handle.clone(), registry.clone(), differing, shown, version, started);
+    let source = source.with_succession(succession);
+    let operations = StoreOperations::new(handle, splits, logger.clone()).with_transactions(transactions).routes();
+    runtime.spawn(readiness.clone().watch());
+    if let Some(collection) = collection.clone() {
+        runtime.spawn(collection.watch(logger.clone()));
+    }
+    let targets = status::targets::routes({
+        let (addresses, hosted) = (Arc::clone(&addresses), hosted.clone());
+        move || match hosted.roster() {
+            Some(roster) => roster.live().map(|(_, store)| store.status_address.clone()).collect(),
+            None => addresses.to_ask().into_iter().map(|known| known.store.status_address).collect(),
+        }
+    });
+    status.show(
+        Arc::new(source.with_readiness(readiness).with_collection(collection).with_hosted(hosted_metrics)),
+        operations.merge(page).merge(targets),
+    );
+    runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
+    runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
+    runtime.spawn(Arc::clone(&observer).fail_with(objection));
+    runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, clock)));
+    info!(logger, "store serves"; "address" => &main.advertised, "status_address" => &side.advertised);
+    Ok((
+        Started { running, address: main.advertised, status_address: side.advertised, status, failed, logger },
+        hosted,
+        services,
+    ))
+}
+
+fn agent_config(config: &RaftstoreConfig, store: &StoreConfig, started_unix_s: u64) -> AgentConfig {
+    AgentConfig {
+        region_interval: Duration::from_millis(config.pd_heartbeat_interval_ms),
+        store_interval: Duration::from_millis(config.pd_store_heartbeat_interval_ms),
+        max_peer_down: Duration::from_millis(config.max_peer_down_ms),
+        consistency_interval: Duration::from_millis(config.consistency_check_interval_ms),
+        tick: store.tick,
+        election_ticks: store.region.election_ticks,
+        split: store.split,
+        started_unix_s,
+    }
+}
+
+/// The store as the coordinator shall know it, without the id.
+fn describe(config: &Config, address: &str, status_address: &str, started: u64) -> metapb::Store {
+    let labels = config.server.labels.iter();
+    let labels = labels.map(|(key, value)| metapb::StoreLabel { key: key.clone(), value: value.clone() }).collect();
+    let deploy_path = std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default();
+    metapb::Store {
+        address: address.to_owned(),
+        status_address: status_address.to_owned(),
+        version: PROTOCOL_VERSION.to_owned(),
+        start_timestamp: started as i64,
+        deploy_path,
+        labels,
+        ..metapb::Store::default()
+    }
+}
