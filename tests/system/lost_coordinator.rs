@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use client::testify;
+use client::store_report;
 
 use crate::support::process::Process;
 use crate::support::wait::until;
@@ -75,7 +75,7 @@ fn lose_coordinator(cluster: &mut Cluster) {
 async fn until_stores_answer(cluster: &Cluster) {
     for store in &cluster.stores {
         until("a store that waits answers", async || {
-            let answer = testify(&store.address, Duration::from_secs(5), &net::Security::plain()).await;
+            let answer = store_report(&store.address, Duration::from_secs(5), &net::Security::plain()).await;
             answer.map_err(|error| error.to_string())
         })
         .await;
@@ -92,7 +92,7 @@ fn a_lost_coordinator_is_made_anew_from_its_stores() {
         let (before, timestamps) = (ids(&cluster).await, cluster.timestamps().await);
         for store in &cluster.stores {
             until("the store knows how many ids were given", async || {
-                let known = testify(&store.address, Duration::from_secs(5), &net::Security::plain())
+                let known = store_report(&store.address, Duration::from_secs(5), &net::Security::plain())
                     .await
                     .map_err(|error| error.to_string())?;
                 let ids = known.bounds.map_or(0, |bounds| bounds.ids);

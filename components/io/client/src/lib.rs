@@ -7,7 +7,7 @@
 //!   the other clients find regions with it. For transactions it is the oracle.
 //! - [`http::request`] sends one HTTP request to a store's status port or to the coordinator.
 //! - [`admin`] asks a whole cluster over HTTP, for `raftyard ctl` and the status page.
-//! - [`testify`] asks a store what it knows about its cluster.
+//! - [`store_report`] asks a store what it knows about its cluster.
 //!
 //! Invariants:
 //! - A write with an unknown outcome ends with [`ClientError::Undetermined`], never with success or failure. A
@@ -31,4 +31,4 @@ const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 pub use pd::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, RegionRoute, SplitReason};
 pub use raw::{Checksum, ClientConfig, ClientError, RawClient, ScanOptions, Swap};
-pub use survey::testify;
+pub use survey::store_report;

@@ -15,7 +15,7 @@ use crate::MAX_ANSWER_BYTES;
 /// # Errors
 /// The store's refusal: `Unimplemented` from a release that does not know the question, `FailedPrecondition` where no store was
 /// made yet. `Unavailable` when no store answers, `InvalidArgument` when the address is none.
-pub async fn testify(address: &str, wait: Duration, security: &Security) -> Result<TestifyResponse, Status> {
+pub async fn store_report(address: &str, wait: Duration, security: &Security) -> Result<TestifyResponse, Status> {
     let connected = grpc::connect(address, limits::CONNECT_TIMEOUT, security).await;
     let channel = connected.map_err(|error| match error {
         DialError::Address(_) => Status::invalid_argument(error.to_string()),

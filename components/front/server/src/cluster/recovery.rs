@@ -7,7 +7,7 @@ mod earlier;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::testify;
+use client::store_report;
 use coordinator::convert::store_description;
 use coordinator::{StoreDescription, StoreSurvey};
 use engine::Told;
@@ -78,7 +78,7 @@ enum NoAnswer {
 
 /// Asks the process at an address, which may be a store's address or its status address.
 async fn ask(address: &str, security: &Security) -> Result<StoreSurvey, NoAnswer> {
-    let refused = match testify(address, SURVEY_TIMEOUT, security).await {
+    let refused = match store_report(address, SURVEY_TIMEOUT, security).await {
         Ok(answer) => return survey(answer).map_err(NoAnswer::Because),
         Err(refused) if refused.code() == HAS_COORDINATOR => return Err(NoAnswer::Hosted),
         Err(refused) => refused,

@@ -68,6 +68,7 @@ impl SurveyService {
     }
 }
 
+/// The names `Witness` and `Testify` are released. They have nothing to do with the witness replicas of TiKV.
 #[tonic::async_trait]
 impl Witness for SurveyService {
     async fn testify(&self, _: Request<TestifyRequest>) -> Result<Response<TestifyResponse>, Status> {

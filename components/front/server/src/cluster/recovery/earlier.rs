@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::http::{Method, request};
-use client::testify;
+use client::store_report;
 use coordinator::{StoreDescription, StoreSurvey};
 use net::Security;
 use serde_json::Value;
@@ -32,7 +32,7 @@ pub(super) async fn ask(
         return Some(Err(because("its configuration does not say where it listens")));
     };
     // This release's stores know more than their status says.
-    match testify(server.advertised(), timeout, security).await {
+    match store_report(server.advertised(), timeout, security).await {
         Ok(answer) => return Some(survey(answer).map_err(NoAnswer::Because)),
         Err(refused) if refused.code() == HAS_COORDINATOR => return Some(Err(NoAnswer::Hosted)),
         Err(_) => {}
