@@ -5,7 +5,7 @@ use std::io;
 use backup::BackupError;
 use client::admin::AskError;
 pub use client::admin::Whom;
-use coordinator::lost_quorum::RecoverError;
+use coordinator::recovery::RecoverError;
 use types::{ClusterKind, ErrorCode, StoreId};
 
 use super::data::DataError;

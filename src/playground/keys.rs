@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_most_regions_there_can_be_are_cut() {
-        let splits = split_keys(coordinator::config::MAX_INITIAL_REGIONS);
+        let splits = split_keys(metadata::MAX_INITIAL_REGIONS);
         assert!(splits.is_sorted_by(|left, right| left < right));
     }
 

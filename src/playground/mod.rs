@@ -62,7 +62,7 @@ pub struct PlaygroundArgs {
     stores: u16,
     /// Regions that a fresh cluster begins with.
     #[arg(long, default_value = "16",
-        value_parser = clap::value_parser!(u32).range(1..=coordinator::config::MAX_INITIAL_REGIONS as i64))]
+        value_parser = clap::value_parser!(u32).range(1..=metadata::MAX_INITIAL_REGIONS as i64))]
     regions: u32,
     /// Where the data stays; without it, in a directory that is removed at the end.
     #[arg(long, value_name = "DIR")]

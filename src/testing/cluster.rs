@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use embed::layer::Layer;
-use embed::parts::coordinator::config::MAX_REPLICAS;
 use embed::parts::node::layers::AnyLayer;
+use embed::parts::placement::config::MAX_REPLICAS;
 use embed::transactions::border;
 use sim::run::Settings;
 use sim::{Guests, Members, Profile, Report};

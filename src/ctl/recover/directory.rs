@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::admin::AskError;
 use client::http::Method;
 use client::{PdClient, PdError};
-use coordinator::lost_quorum::{Directory, Listed};
+use coordinator::recovery::{Directory, Listed};
 use futures::future::BoxFuture;
 use proto::metapb;
 use tokio::sync::OnceCell;

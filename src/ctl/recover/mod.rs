@@ -7,8 +7,8 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::layer::TokioExecutor;
-use coordinator::hosted::Destination;
-use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source, Surroundings, Timing, recover};
+use coordinator::discovery::Destination;
+use coordinator::recovery::{Loss, LostRange, RecoverError, Recovery, RecoveryEnv, Source, Timing, recover};
 use parking_lot::Mutex;
 use runtime::clock::MonotonicClock;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ fn loss(name: &str) -> Loss {
 
 pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &RecoverArgs) -> Result<(), CtlError> {
     let last_step = Mutex::new(String::new());
-    let around = Surroundings {
+    let around = RecoveryEnv {
         executor: Arc::new(TokioExecutor::new(Handle::current(), Arc::new(MonotonicClock::new()))),
         wire: Arc::new(GrpcWire::new(args.security.open()?)),
         seeds: args.pd.iter().map(Destination::at).collect(),

@@ -5,6 +5,9 @@ use bytes::Bytes;
 use crate::range::HexKey;
 use crate::{KeyRange, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
 
+/// The words by which a coordinator tells a store of its ban (U11). TiKV's protocol has no type of error for that.
+pub const WAS_BANNED: &str = "was removed and banned by a recovery";
+
 /// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ErrorCode(pub &'static str);

@@ -5,21 +5,20 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coordinator::journal::{ConfirmDone, LoadDone, WriteDone};
-use coordinator::record::RecordWrite;
 use coordinator::{
-    Admission, Coordinator, CoordinatorConfig, CoordinatorError, HandOver, Hosting, Journal, ROUTE_PATIENCE,
-    RegionReport, ReplicatedJournal, Reply, Request, Surroundings, Timestamp,
+    ConfirmDone, Coordinator, CoordinatorEnv, HandOver, Hosting, Journal, LoadDone, ROUTE_PATIENCE, ReplicatedJournal,
+    WriteDone,
 };
 use layer::{BoxFuture, Executor};
+use metadata::records::first_records::for_founding;
+use metadata::{Admission, CoordinatorConfig, CoordinatorError, RecordWrite, Reply, Request};
 use observe::{CoordinatorMetrics, Registry};
-use placement::{LEAST_LEADERSHIP, TICK};
+use placement::{LEAST_LEADERSHIP, RegionReport, TICK};
 use runtime::clock::{Clock, ManualClock, ManualWallClock};
-use types::{Instant, RegionDescriptor, RequestError, Term};
+use types::{InstanceId, Instant, RegionDescriptor, RequestError, Term, Timestamp};
 
-use crate::common::{Outcomes, config, reply};
-use crate::host::FakeJournal;
-use crate::ways_in::founded;
+use crate::common::{Outcomes, config, description, reply};
+use crate::driver::FakeJournal;
 
 /// The store around the coordinator. Its tasks run only when the test says so.
 #[derive(Clone, Default)]
@@ -83,10 +82,11 @@ impl Bench {
     /// A coordinator that serves in term 6, under a lease.
     fn serving() -> Self {
         let (store, hand_overs) = (Store::default(), Arc::new(Mutex::new(Vec::new())));
-        let (first, regions) = founded(&CoordinatorConfig { replicas: 1, ..config() });
+        let alone = CoordinatorConfig { replicas: 1, ..config() };
+        let (first, regions) = for_founding(&alone, description(1), InstanceId(11), 5).unwrap();
         let records = first.records.into_iter().map(|(key, value)| RecordWrite::Put(key, value));
         store.journal.apply(records.collect()).unwrap();
-        let around = Surroundings {
+        let around = CoordinatorEnv {
             clock: store.clock.clone(),
             wall_clock: Arc::new(ManualWallClock::new(1_700_000_000_000)),
             metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),
@@ -240,7 +240,7 @@ fn ticks_wait_for_a_confirmation_and_end_with_the_leadership() {
 fn a_stalled_store_hands_over_after_ten_seconds() {
     let bench = Bench::serving();
     let write = |bench: &Bench| {
-        bench.coordinator.request(coordinator::Change::AllocateIds { count: 5000, reply: Reply::new(drop) });
+        bench.coordinator.request(metadata::Change::AllocateIds { count: 5000, reply: Reply::new(drop) });
     };
     write(&bench);
     bench.pass(LEAST_LEADERSHIP - TICK);
@@ -260,7 +260,7 @@ fn a_stalled_store_hands_over_after_ten_seconds() {
 fn a_panic_costs_the_term_and_not_the_store() {
     let bench = Bench::serving();
     // This write ends only when another machine runs.
-    bench.coordinator.request(coordinator::Change::AllocateIds { count: 5000, reply: Reply::new(drop) });
+    bench.coordinator.request(metadata::Change::AllocateIds { count: 5000, reply: Reply::new(drop) });
     assert!(catch_unwind(AssertUnwindSafe(|| bench.coordinator.query(|_| panic!("a test")))).is_err());
     assert_eq!(served(&bench.timestamp()), Some(false));
     bench.pass(LEAST_LEADERSHIP);

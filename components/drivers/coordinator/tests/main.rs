@@ -4,14 +4,6 @@
 
 mod common;
 mod confirmations;
-mod crashes;
-mod host;
-mod hosted;
-mod kinds;
-mod machine;
+mod driver;
 mod meetings;
-mod operators;
-mod recovery;
-mod safe_points;
-mod scheduling;
-mod ways_in;
+mod on_store;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::remote::Jobs;
+use coordinator::member::Jobs;
 use crossbeam_channel::{Sender, bounded, select, unbounded};
 use runtime::spawn::{Joinable, Spawner};
 use store::StoreError;

@@ -23,7 +23,7 @@
 //!
 //! A store that stops by itself tells its program at once ([`Config::on_failure`]).
 //!
-//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::remote`]. This crate adds RocksDB, the real clock and threads.
+//! Static mode itself is in the crate [`node`], and `replicas` in [`coordinator::member`]. This crate adds RocksDB, the real clock and threads.
 //!
 //! Reading order: [`config`] with [`settings`], [`store`], [`RawKv`], [`network`], [`layer`](mod@crate::layer).
 
@@ -69,8 +69,7 @@ pub mod request {
 }
 
 pub use config::Config;
-// Under another name, because programs import this crate and `raftyard::testing` with `*`.
-pub use coordinator::remote::{Cluster as ClusterHandle, MemberInfo, MemberState, RouteInfo};
+pub use coordinator::member::{ClusterHandle, MemberInfo, MemberState, RouteInfo};
 pub use network::{LocalNetwork, Network};
 pub use node::members::{IdAllocator, Member, Sealed, agreement, ids, member, sealed};
 pub use node::route::{Feed, Operation, Reader, ScanPage, Snapshot, Timers, operation, snapshot};

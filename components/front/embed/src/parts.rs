@@ -5,6 +5,6 @@
 //! version.
 
 pub use {
-    apply, backup, bytes, coordinator, engine, engine_rocks, folders, layer, lease, node, observe, placement, proto,
-    region, routes, runtime, slog, snapshot, store, txn, types,
+    apply, backup, bytes, coordinator, engine, engine_rocks, folders, layer, lease, metadata, node, observe, placement,
+    proto, region, routes, runtime, slog, snapshot, store, txn, types,
 };

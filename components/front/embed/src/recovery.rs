@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use coordinator::lost_quorum;
-pub use coordinator::lost_quorum::{Loss, LostRange, RecoverError, Recovery, Source};
-use coordinator::remote::recovery_surroundings;
+use coordinator::member::recovery_env;
+use coordinator::recovery::recover;
+pub use coordinator::recovery::{Loss, LostRange, RecoverError, Recovery, Source};
 use txn::Pending;
 use types::StoreId;
 
@@ -41,7 +41,7 @@ impl Store {
     }
 
     fn drive_recovery(&self, failed: BTreeSet<StoreId>, accept: Option<Loss>) -> RecoveryOperation {
-        let around = recovery_surroundings(&self.0.node, self.cluster(), self.new_run().id);
-        Pending::new(lost_quorum::recover(around, failed, accept))
+        let around = recovery_env(&self.0.node, self.cluster(), self.new_run().id);
+        Pending::new(recover(around, failed, accept))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::remote::{Cluster, Replicas, open_member};
+use coordinator::member::{ClusterHandle, Replicas, open_member};
 use crossbeam_channel::never;
 use futures::channel::oneshot;
 use layer::{Host, Layer};
@@ -74,7 +74,7 @@ pub(crate) struct Inner {
     threads: Mutex<Threads>,
     /// The simulator has a share in it.
     pub(crate) node: Arc<StaticNode>,
-    cluster: Cluster,
+    cluster: ClusterHandle,
     pub(crate) transactions: Option<Transactions>,
     metrics: Registry,
     /// Ends the waits of operations that are still under way when the store is gone. An attached store has none.
@@ -197,14 +197,14 @@ impl Store {
     /// The same for a node whose driver also runs the tasks of its layer.
     #[doc(hidden)]
     pub fn of_node(node: StaticNode, metrics: Registry) -> Self {
-        Self::of_member(Arc::new(node), Cluster::default(), None, metrics)
+        Self::of_member(Arc::new(node), ClusterHandle::default(), None, metrics)
     }
 
     /// The same for the results of [`open_member`].
     #[doc(hidden)]
     pub fn of_member(
         node: Arc<StaticNode>,
-        cluster: Cluster,
+        cluster: ClusterHandle,
         transactions: Option<Transactions>,
         metrics: Registry,
     ) -> Self {
@@ -212,7 +212,7 @@ impl Store {
     }
 
     /// The members, regions and settings of a cluster with [`replicas`](Config::replicas).
-    pub fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &ClusterHandle {
         &self.0.cluster
     }
 
@@ -300,7 +300,7 @@ impl Store {
     /// Data are copied meanwhile: each region has the whole [timeout](Config::timeout) of an operation. May be repeated when it fails:
     /// what was done stays done.
     ///
-    /// Once the cluster has a coordinator, this is [`Cluster::remove`] of `from`, and the coordinator chooses the new places.
+    /// Once the cluster has a coordinator, this is [`ClusterHandle::remove`] of `from`, and the coordinator chooses the new places.
     ///
     /// # Errors
     /// `TimedOut` or `Undetermined` when a region took longer, or too few of its members run.
@@ -321,7 +321,7 @@ impl Store {
         self.0.node.writer().transfer_leader(region, to)
     }
 
-    /// The regions that this member holds, ordered by start key: in a static cluster, all. [`Cluster::routes`] lists all others too.
+    /// The regions that this member holds, ordered by start key: in a static cluster, all. [`ClusterHandle::routes`] lists all others too.
     pub fn regions(&self) -> Vec<RegionView> {
         self.0.node.store().regions()
     }

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::config::MAX_REPLICAS;
-use coordinator::remote::Cluster;
+use coordinator::member::ClusterHandle;
 use mvcc::{Chores, Mvcc};
 use node::layers::AnyLayer;
 use node::{Error, StaticNode};
 use observe::{Registry, TxnMetrics};
+use placement::config::MAX_REPLICAS;
 use slog::Logger;
 use txn::{Client, GcConfig};
 use types::StoreId;
@@ -70,7 +70,7 @@ impl Unstarted {
     }
 
     /// Starts the tasks that resolve locks and collect old versions.
-    pub fn start(self, node: &StaticNode, cluster: &Cluster, timeout: Duration, logger: &Logger) -> Transactions {
+    pub fn start(self, node: &StaticNode, cluster: &ClusterHandle, timeout: Duration, logger: &Logger) -> Transactions {
         // The tasks keep the default timeout: the program's may be too short for a walk's requests.
         let client = Client::new(node.host().expect("the member was opened with this layer"), cluster.oracle());
         let tasks = txn::start(&client, self.store, self.mvcc, self.chores, self.gc, logger);

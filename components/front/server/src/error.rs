@@ -3,9 +3,10 @@
 use std::io;
 
 use client::PdError;
-use coordinator::hosted::HostedError;
-use coordinator::{CoordinatorError, RecoveryError};
+use coordinator::discovery::HostedError;
 use engine::EngineError;
+use metadata::CoordinatorError;
+use metadata::rebuild::RebuildError;
 use net::SecurityError;
 use store::StoreError;
 use types::{ClusterKind, ErrorCode, StoreId};
@@ -61,7 +62,7 @@ pub enum NodeError {
     Hosted(#[from] HostedError),
     /// No coordinator can be made of what the stores say.
     #[error(transparent)]
-    Recovery(#[from] RecoveryError),
+    Recovery(#[from] RebuildError),
     /// A coordinator was to be made anew, and no store says anything.
     #[error("no store tells what it knows of its cluster: {causes}")]
     NoSurvey {

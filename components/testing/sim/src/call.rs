@@ -1,9 +1,8 @@
 //! What simulated clients ask of stores and of the coordinator.
 
 use bytes::Bytes;
-use coordinator::Timestamp;
 use node::serve::{Request, Response};
-use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, StoreId};
+use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, StoreId, Timestamp};
 
 /// One of the simulated clients; they are counted from zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Change, IdBatch, Reply};
+use metadata::{Change, IdBatch, Reply};
 use parking_lot::Mutex;
 use placement::Scheduler;
 use region::{Inspector, RegionStatus};

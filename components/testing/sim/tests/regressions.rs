@@ -22,7 +22,7 @@ fn a_coordinator_that_learns_of_splits_while_health_looks() {
 }
 
 /// A coordinator tried a write again at once that its stopped store refused at once, for ever;
-/// `coordinator/tests/machine.rs`.
+/// `metadata/src/tests/machine.rs`.
 #[test]
 fn a_coordinator_on_a_store_that_stops() {
     passes(Settings { regions: 2, ..Settings::new(33, Profile::Everything) });
@@ -73,7 +73,7 @@ fn a_leader_whose_machine_ends_with_a_snapshot_on_order() {
     passes(Settings::new(3_001_127, Profile::Calm));
 }
 
-/// A coordinator whose records could not be read once answered nothing any more. `coordinator/tests/machine.rs`.
+/// A coordinator whose records could not be read once answered nothing any more. `metadata/src/tests/machine.rs`.
 #[test]
 fn a_coordinator_whose_disk_fails_while_it_loads() {
     passes(Settings::new(3_000_821, Profile::Disk));
@@ -115,7 +115,7 @@ fn a_store_that_hangs_while_leaders_are_balanced() {
 }
 
 /// A barrier expired by the coordinator's wall clock. The clock was set back, and the barrier stopped all collection for as long.
-/// `coordinator/tests/safe_points.rs`.
+/// `metadata/src/tests/safe_points.rs`.
 #[test]
 fn a_barrier_whose_clock_is_set_back() {
     passes(Settings { api: Api::Txn, steps: 40_000, regions: 6, ..Settings::new(7, Profile::Everything) });

@@ -15,6 +15,7 @@ pub const DETERMINISTIC: &[&str] = &[
     "region",
     "apply",
     "placement",
+    "metadata",
     "store",
     "coordinator",
     "sim",

@@ -17,7 +17,10 @@ use tools::{DETERMINISTIC, FOLDERS, directory_of, root};
 /// the root of the workspace. An edge may point only to a lower layer, or to a lower rank of the same layer.
 const LAYERS: &[(&str, &[&[&str]])] = &[
     ("base", &[&["types"], &["proto", "observe", "engine"], &["runtime"]]),
-    ("machines", &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"]]),
+    (
+        "machines",
+        &[&["lease", "routes"], &["layer"], &["region", "apply", "placement", "overview", "mvcc"], &["metadata"]],
+    ),
     ("drivers", &[&["snapshot", "txn"], &["store", "backup"], &["node"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
     ("front", &[&["embed"], &["server"]]),
@@ -100,7 +103,7 @@ const RESERVED: &[Reserved] = &[
 const UNDETERMINED: &[&str] = &["rand", "fastrand", "getrandom", "uuid", "ahash", "chrono", "time", "tempfile"];
 
 /// The machines that perform no IO, and what would let them.
-const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview"];
+const SANS_IO: &[&str] = &["types", "routes", "region", "apply", "placement", "overview", "metadata"];
 const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "rustix", "engine_rocks"];
 
 /// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of the store's

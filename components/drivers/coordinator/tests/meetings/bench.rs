@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coordinator::hosted::{Destination, Hosted, Surroundings, Wire};
-use coordinator::{Admission, CoordinatorConfig};
+use coordinator::discovery::{Destination, DiscoveryEnv, Hosted, Wire};
 use engine::memory::MemDisk;
 use futures::FutureExt;
 use layer::{BoxFuture, Executor, Reply};
+use metadata::{Admission, CoordinatorConfig};
 use node::route::Timers;
 use observe::{CoordinatorMetrics, Registry, StoreMetrics};
 use proto::cluster::{Answer, Question};
@@ -141,11 +141,11 @@ impl Bench {
         let engines = Engines::in_memory(self.disks.entry(disk).or_default()).unwrap();
         let ahead_ms = self.ahead_ms.get(&disk).copied().unwrap_or(0);
         let machine = Arc::new(Machine { world: Arc::clone(&self.world), ahead_ms, spawned: Mutex::default() });
-        let around = Surroundings {
+        let around = DiscoveryEnv {
             executor: machine.clone(),
             wire: machine.clone(),
             jobs: Arc::new(|job: Box<dyn FnOnce() + Send>| job()),
-            machine: coordinator::Surroundings {
+            machine: coordinator::CoordinatorEnv {
                 clock: Arc::new(self.world.clock.clone()),
                 wall_clock: machine.clone(),
                 metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),

@@ -1,6 +1,6 @@
 //! Addresses that are used again (C14), and copies of a data directory (C15).
 
-use coordinator::hosted::HostedError;
+use coordinator::discovery::HostedError;
 use engine::StoreIdent;
 use futures::FutureExt;
 use proto::cluster::{Answer, Meet, Question, answer, question};

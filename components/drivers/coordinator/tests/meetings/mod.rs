@@ -3,13 +3,13 @@
 mod bench;
 mod identity;
 
-use coordinator::first_records::{Member, for_members};
-use coordinator::hosted::{Decision, Founding, HostedError, Leader};
-use coordinator::{Change, CoordinatorConfig, Reply, Request, StoreDescription};
+use coordinator::discovery::{Decision, Founding, HostedError, Leader};
 use engine::StoreIdent;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use layer::BoxFuture;
+use metadata::records::first_records::for_members;
+use metadata::{Change, CoordinatorConfig, Member, Reply, Request, StoreDescription};
 use proto::cluster::refusal::Code;
 use proto::cluster::{Answer, Question, answer, question};
 use types::{ClusterId, ClusterKind, InstanceId, MemberChange, PeerId, Responder, StoreId};

@@ -96,9 +96,6 @@ impl Answer {
     }
 }
 
-/// The words by which a coordinator tells a store of its ban (U11). TiKV's protocol has no type of error for that.
-pub const WAS_BANNED: &str = "was removed and banned by a recovery";
-
 /// Why a call has failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{cause}")]

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use proto::metapb;
+use types::error::WAS_BANNED;
 use types::{Instant, StoreId};
 
-use super::call::{CallId, Caller, Outcome, WAS_BANNED};
+use super::call::{CallId, Caller, Outcome};
 use super::config::AgentConfig;
 use super::consistency::ConsistencyChecks;
 use super::contract::{Input, Output, Surroundings};

@@ -34,7 +34,7 @@ mod splits;
 mod tests;
 mod timer;
 
-pub use call::{Answer, Call, CallError, CallErrorKind, CallId, Outcome, WAS_BANNED};
+pub use call::{Answer, Call, CallError, CallErrorKind, CallId, Outcome};
 pub use config::AgentConfig;
 pub use contract::{Input, Job, Output, Surroundings};
 pub use differing::Differing;

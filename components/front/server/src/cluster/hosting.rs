@@ -5,9 +5,9 @@ use std::sync::Arc;
 use client::PdClient;
 use client::admin::Watch;
 use client::layer::TokioExecutor;
-use coordinator::Admission;
-use coordinator::convert::store_description;
-use coordinator::hosted::{Destination, Hosted, Surroundings};
+use coordinator::api::convert::store_description;
+use coordinator::discovery::{Destination, DiscoveryEnv, Hosted};
+use metadata::Admission;
 use net::Security;
 use observe::{CoordinatorMetrics, Registry};
 use proto::metapb;
@@ -58,7 +58,7 @@ impl Hosting {
     pub(crate) async fn open(parts: Parts<'_>) -> Result<Self, NodeError> {
         let Parts { config, engines, description, clock, security, guard, watch, logger } = parts;
         let (server, runtime, registry) = (&config.server, Handle::current(), Registry::new());
-        let machine = coordinator::Surroundings {
+        let machine = coordinator::CoordinatorEnv {
             clock: Arc::clone(clock),
             wall_clock: Arc::new(SystemWallClock),
             metrics: Arc::new(CoordinatorMetrics::new(&registry)),
@@ -67,7 +67,7 @@ impl Hosting {
         let settings = config.hosted_coordinator(new_cluster_id());
         let (kind, replicas) = (settings.kind, settings.replicas);
         let seeds = if server.single { Vec::new() } else { server.endpoints() };
-        let around = Surroundings {
+        let around = DiscoveryEnv {
             executor: Arc::new(TokioExecutor::new(runtime.clone(), Arc::clone(clock))),
             wire: Arc::new(GrpcWire::new(security.clone())),
             jobs: Arc::new(move |job| drop(runtime.spawn_blocking(job))),

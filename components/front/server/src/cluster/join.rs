@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::admin::{Cluster, STATUS_TIMEOUT};
 use client::{PdClient, PdConfig, PdError};
-use coordinator::hosted::{Hosted, HostedError};
+use coordinator::discovery::{Hosted, HostedError};
 use node::agent::{Answer, Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
 use overview::hosting::Mode;
 use proto::metapb;

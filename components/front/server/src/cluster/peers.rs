@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{PdClient, PdError};
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use proto::pdpb::ErrorType;

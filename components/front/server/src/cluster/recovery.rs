@@ -1,6 +1,6 @@
 //! Surveys the stores for a new coordinator, after the disk of the last one is lost.
 //!
-//! [`coordinator::recovery`] judges their answers.
+//! [`metadata::rebuild`] judges their answers.
 
 mod earlier;
 
@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::store_report;
-use coordinator::convert::store_description;
-use coordinator::{StoreDescription, StoreSurvey};
+use coordinator::api::convert::store_description;
 use engine::Told;
 use futures::future::join_all;
+use metadata::StoreDescription;
+use metadata::rebuild::StoreSurvey;
 use net::Security;
 use proto::coordinator::TestifyResponse;
 use slog::{Logger, info, warn};

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use client::PdClient;
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use node::agent::Membership;
 use proto::metapb::StoreState;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use proto::coordinator::witness_server::{Witness, WitnessServer};
 use proto::coordinator::{TestifyRequest, TestifyResponse};
 use proto::metapb;

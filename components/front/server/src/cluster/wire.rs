@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::hosted::{Destination, Hosted, MAX_MESSAGE_BYTES, Wire};
+use coordinator::discovery::{Destination, Hosted, MAX_MESSAGE_BYTES, Wire};
 use layer::Reply;
 use net::{DialError, Security, grpc, limits};
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use coordinator::CoordinatorError;
+use metadata::CoordinatorError;
 use serde::{Deserialize, Serialize};
 use types::ClusterKind;
 
@@ -36,7 +36,7 @@ pub struct CoordinatorConfig {
     pub initial_regions: u32,
     /// Where a fresh cluster's regions are cut: ascending keys as text.
     pub split_keys: Vec<String>,
-    /// Whether the borders are the [encoded](coordinator::kind) forms of `split_keys` in every kind. For programs that choose the keys
+    /// Whether the borders are the [encoded](metadata::contract::kind) forms of `split_keys` in every kind. For programs that choose the keys
     /// by themselves; no setting.
     #[serde(skip)]
     pub encodes_split_keys: bool,
@@ -79,37 +79,37 @@ impl CoordinatorConfig {
     }
 
     /// The settings as the coordinator takes them, for a cluster that would get the id `fresh`.
-    pub fn coordinator_config(&self, fresh: types::ClusterId) -> coordinator::CoordinatorConfig {
+    pub fn coordinator_config(&self, fresh: types::ClusterId) -> metadata::CoordinatorConfig {
         let (replicas, kind) = (self.replicas as usize, self.kind());
         let split_keys = if self.split_keys.is_empty() {
-            coordinator::even_split_keys(self.initial_regions as usize)
+            metadata::even_split_keys(self.initial_regions as usize)
         } else if self.encodes_split_keys || kind == ClusterKind::TXN {
             self.split_keys.iter().map(|key| mvcc::key::encode(key.as_bytes())).collect()
         } else {
             self.split_keys.iter().map(|key| bytes::Bytes::copy_from_slice(key.as_bytes())).collect()
         };
         let expected_stores = if self.initial_stores == 0 { replicas } else { self.initial_stores as usize };
-        coordinator::CoordinatorConfig {
+        metadata::CoordinatorConfig {
             kind,
             replicas,
             split_keys,
             expected_stores,
-            ..coordinator::CoordinatorConfig::new(fresh)
+            ..metadata::CoordinatorConfig::new(fresh)
         }
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         address::check("coordinator", [&self.addr, self.advertised(), &self.status_addr, &self.advertised_status()])?;
         paths::check_required("coordinator.data-dir", &self.data_dir)?;
-        let most = coordinator::config::MAX_INITIAL_REGIONS as u32;
+        let most = metadata::MAX_INITIAL_REGIONS as u32;
         if !(1..=most).contains(&self.initial_regions) {
             let problem = format!("is {}, must be 1 to {most}", self.initial_regions);
             return Err(ConfigError::Value { key: "coordinator.initial-regions".to_owned(), problem });
         }
         let whole = self.coordinator_config(types::ClusterId(1));
         // One setting more at a time, so that the wrong one has a name.
-        let uncut = coordinator::CoordinatorConfig { split_keys: Vec::new(), ..whole.clone() };
-        let least = coordinator::CoordinatorConfig { expected_stores: uncut.replicas, ..uncut.clone() };
+        let uncut = metadata::CoordinatorConfig { split_keys: Vec::new(), ..whole.clone() };
+        let least = metadata::CoordinatorConfig { expected_stores: uncut.replicas, ..uncut.clone() };
         for (key, config) in [("replicas", least), ("initial-stores", uncut), ("split-keys", whole)] {
             let Err(error) = config.validate() else { continue };
             let reason = match error {

@@ -101,7 +101,7 @@ impl Config {
     }
 
     /// The settings of the coordinator that a store hosts, for a cluster that would get the id `fresh`.
-    pub(crate) fn hosted_coordinator(&self, fresh: ClusterId) -> ::coordinator::CoordinatorConfig {
+    pub(crate) fn hosted_coordinator(&self, fresh: ClusterId) -> metadata::CoordinatorConfig {
         let mut settings = self.coordinator.clone();
         // A founder must fit its own cluster.
         if self.storage.api != Api::Auto {

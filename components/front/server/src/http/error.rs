@@ -8,7 +8,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use coordinator::CoordinatorError;
+use metadata::CoordinatorError;
 use serde_json::{Map, Value};
 use types::{RequestError, hex};
 

@@ -6,7 +6,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coordinator::{Coordinator, CoordinatorError, ROUTE_PATIENCE, Reply, Request, Surroundings, View};
+use coordinator::{Coordinator, CoordinatorEnv, ROUTE_PATIENCE};
+use metadata::{CoordinatorError, Reply, Request, View};
 use observe::CoordinatorMetrics;
 use observe::metrics::coordinator::CoordinatorRequest;
 use parking_lot::Mutex;
@@ -36,7 +37,7 @@ struct Shared {
     /// A store gets its coordinator with its roster.
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
-    around: Surroundings,
+    around: CoordinatorEnv,
     /// When a client may last have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
     /// Becomes true when the streams must end.
@@ -44,7 +45,7 @@ struct Shared {
 }
 
 impl Bridge {
-    pub(crate) fn new(home: Home, around: Surroundings) -> Self {
+    pub(crate) fn new(home: Home, around: CoordinatorEnv) -> Self {
         let (coordinator, commands, named_at) = Default::default();
         let bridge = Self(Arc::new(Shared {
             home,

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::CommandSink;
+use coordinator::api::convert;
 use parking_lot::Mutex;
 use placement::RegionCommand;
 use proto::pdpb::RegionHeartbeatResponse;
 use tokio::sync::mpsc;
 use types::StoreId;
-
-use coordinator::convert;
 
 /// Most commands that wait for one store to read them.
 pub const COMMANDS_CAPACITY: usize = 1024;

@@ -1,7 +1,7 @@
 //! Small services that TiKV's clients ask at their start.
 
 use bytes::Bytes;
-use coordinator::View;
+use metadata::View;
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::kv_server::Kv;

@@ -8,7 +8,8 @@
 
 use std::time::Duration;
 
-use coordinator::{CoordinatorError, Request, View};
+use coordinator::api::convert;
+use metadata::{CoordinatorError, Request, View};
 use observe::metrics::coordinator::CoordinatorRequest;
 use placement::RegionCommand;
 use proto::pdpb;
@@ -23,7 +24,6 @@ use super::call::{answer, check_cluster, header};
 use super::commands::{Binding, CommandStreams};
 use super::exchange::Exchange;
 use super::refusal::{Refusal, status};
-use coordinator::convert;
 
 /// How often a stream carries an answer without a command, so that both ends notice when the other is gone.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);

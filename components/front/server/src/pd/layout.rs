@@ -1,6 +1,6 @@
 //! How our stores are born (D14), and how they learn the kind of their cluster (T21).
 
-use coordinator::{Change, LayoutAnswer};
+use metadata::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::coordinator::coordinator_server::Coordinator;
 use proto::coordinator::{

@@ -16,7 +16,7 @@
 //! What must never happen here: a wait on a thread of the runtime, a queue without a bound, a change of the
 //! coordinator's answers. Nothing is remembered but which heartbeat stream belongs to which store. `wrong_kind` is the one exception.
 //!
-//! Reading order: `services`, `bridge`, `refusal`, `call`, `relay` with `forward`, then the calls by subject. The conversions are in [`coordinator::convert`].
+//! Reading order: `services`, `bridge`, `refusal`, `call`, `relay` with `forward`, then the calls by subject. The conversions are in [`coordinator::api::convert`].
 
 pub(crate) mod bridge;
 mod call;

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::kind::is_plain;
-use coordinator::{Change, CoordinatorError, Request, View};
+use coordinator::api::convert::detached;
+use metadata::contract::kind::is_plain;
+use metadata::{Change, CoordinatorError, Request, View};
 use placement::{AdminRequest, Ending, Operator, Origin, PlacementError, SplitPolicy, Step};
 use proto::metapb;
 use proto::pdpb::*;
@@ -16,7 +17,6 @@ use types::{ClusterKind, NewRegionIds, RegionDescriptor, RegionId, limits};
 use super::bridge::Bridge;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
-use coordinator::convert::detached;
 
 /// Most keys of one call; each may cost an operator.
 pub(super) const MAX_SPLIT_KEYS: usize = 4096;

@@ -1,10 +1,12 @@
 //! Which region holds which keys, and what may be done with regions.
 
 use bytes::Bytes;
-use coordinator::routing::PAGE_REGIONS;
-use coordinator::{CoordinatorError, RegionInfo, View};
+use coordinator::api::convert;
 use futures::FutureExt;
+use metadata::routing::PAGE_REGIONS;
+use metadata::{CoordinatorError, View};
 use observe::metrics::coordinator::CoordinatorRequest;
+use placement::RegionInfo;
 use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::*;
 use tonic::{Status, Streaming};
@@ -16,7 +18,6 @@ use super::exchange::Exchange;
 use super::forward::Conversation;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
-use coordinator::convert;
 
 /// A look-up waits for the routes of so many keys. The coordinator checks them again and again.
 const MAX_AWAITED_KEYS: usize = 16;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use coordinator::hosted::{Hosted, Leader};
+use coordinator::discovery::{Hosted, Leader};
 use futures::future::BoxFuture;
 use net::{Security, grpc, limits};
 use parking_lot::Mutex;

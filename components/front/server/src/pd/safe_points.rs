@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::convert::{self, detached};
-use coordinator::safe_point::COLLECTOR;
-use coordinator::{Barrier, Change, View};
+use coordinator::api::convert::{self, detached};
+use metadata::contract::safe_point::COLLECTOR;
+use metadata::{Barrier, Change, View};
 use proto::pdpb::*;
 use types::{ClusterKind, Timestamp};
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use client::PdClient;
-use coordinator::hosted::Hosted;
-use coordinator::{Coordinator, CoordinatorError, Surroundings};
+use coordinator::discovery::Hosted;
+use coordinator::{Coordinator, CoordinatorEnv};
 use futures::FutureExt;
+use metadata::CoordinatorError;
 use net::Security;
 use proto::coordinator::coordinator_server::CoordinatorServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
@@ -17,8 +18,6 @@ use proto::keyspacepb::keyspace_server::KeyspaceServer;
 use proto::meta_storagepb::meta_storage_server::MetaStorageServer;
 use proto::pdpb::pd_server::PdServer;
 use tonic::service::Routes;
-
-use crate::health::HealthService;
 
 use super::bridge::{Bridge, Home};
 use super::commands::CommandStreams;
@@ -30,6 +29,7 @@ use super::member::Member;
 use super::pd_service::{PdService, Successor};
 use super::relay::Relay;
 use super::wrong_kind::{self, Misled};
+use crate::health::HealthService;
 
 /// Largest request that is decoded. The largest in use are look-ups of many regions at once.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
@@ -46,17 +46,17 @@ impl PdServices {
     ///
     /// # Panics
     /// When there are services over it already.
-    pub fn new(coordinator: Coordinator, member: Member, around: Surroundings) -> Self {
+    pub fn new(coordinator: Coordinator, member: Member, around: CoordinatorEnv) -> Self {
         Self::at(Home::Single(coordinator, member), around)
     }
 
     /// The services for the port of a store, which has its own health service. They forward requests to the leader of the hosted
     /// coordinator (C9). `seeds` are the addresses of `--join`.
-    pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, around: Surroundings) -> Self {
+    pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, around: CoordinatorEnv) -> Self {
         Self::at(Home::Store(Relay::new(hosted, seeds, security)), around)
     }
 
-    fn at(home: Home, around: Surroundings) -> Self {
+    fn at(home: Home, around: CoordinatorEnv) -> Self {
         let bridge = Bridge::new(home, around);
         Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, successor: Arc::new(|| None) }
     }

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-use coordinator::{Change, CoordinatorError, Request, View};
+use coordinator::api::convert;
+use metadata::{Change, CoordinatorError, Request, View};
 use proto::metapb;
 use proto::pdpb::*;
 use slog::info;
@@ -10,7 +11,6 @@ use types::StoreId;
 
 use super::bridge::Bridge;
 use super::refusal::Refusal;
-use coordinator::convert;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
     let mut members = bridge.members()?;

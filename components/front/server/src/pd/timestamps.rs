@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use coordinator::{CoordinatorError, Request, Timestamp};
+use coordinator::api::convert;
+use metadata::{CoordinatorError, Request};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
+use types::Timestamp;
 
 use super::bridge::Bridge;
 use super::call::{check_cluster, header};
@@ -15,7 +17,6 @@ use super::exchange::Exchange;
 use super::forward::Conversation;
 use super::refusal::{Refusal, status};
 use super::wrong_kind::Watched;
-use coordinator::convert;
 
 /// A reader gets so many timestamps at once, and waits so long for each one of a larger batch.
 const READERS_FREE_BATCH: u32 = 64;

@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
 use client::layer::TokioExecutor;
-use coordinator::{Coordinator, CoordinatorError, Leadership, Recovery, StoreJournal, home_region};
+use coordinator::{Coordinator, Leadership, StoreJournal, home_region};
 use engine::StoreIdent;
 use futures::future::BoxFuture;
+use metadata::CoordinatorError;
+use metadata::rebuild::Rebuilt;
 use net::{Bounds, Port, Security, grpc};
 use observe::{ConnectionMetrics, CoordinatorMetrics, Registry, StoreMetrics};
 use region::RegionMessage;
@@ -167,7 +169,7 @@ async fn start(
 
     process::register(registry);
     let metrics = Arc::new(CoordinatorMetrics::new(registry));
-    let inside = coordinator::Surroundings {
+    let inside = coordinator::CoordinatorEnv {
         clock: Arc::new(MonotonicClock::new()),
         wall_clock: Arc::new(SystemWallClock),
         metrics: Arc::clone(&metrics),
@@ -258,8 +260,8 @@ async fn make_anew(
         return Err(NodeError::CoordinatorExists { data_dir: data_dir.display().to_string() });
     }
     let surveys = survey_stores(&from.addresses, security, logger).await?;
-    let Recovery { cluster, records, roll, bounds, is_halted } =
-        coordinator::recover(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
+    let Rebuilt { cluster, records, roll, bounds, is_halted } =
+        metadata::rebuild::rebuild(surveys, own_address, SystemWallClock.unix_ms(), from.incomplete)?;
     let ident = StoreIdent { cluster, store: STORE, instance: entropy_seed().into(), kind: ClusterKind::Raw };
     store::bootstrap_holding(engines, ident, &[home_region(STORE)], &records)?;
     info!(logger, "the coordinator is made anew"; "cluster_id" => cluster.0, "stores" => %roll,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use client::PdConfig;
 use client::admin::{Cluster, STATUS_TIMEOUT, Watch};
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use net::{Bounds, Port, grpc};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::{ConnectionMetrics, Registry, ServerMetrics, StoreMetrics};

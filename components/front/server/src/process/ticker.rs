@@ -23,9 +23,8 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use coordinator::journal::{LoadDone, WriteDone};
-    use coordinator::record::RecordWrite;
-    use coordinator::{CoordinatorConfig, Journal, Surroundings};
+    use coordinator::{CoordinatorEnv, Journal, LoadDone, WriteDone};
+    use metadata::{CoordinatorConfig, RecordWrite};
     use observe::{CoordinatorMetrics, Registry};
     use runtime::clock::{Clock, ManualClock, ManualWallClock};
     use types::{ClusterId, Instant, Term};
@@ -52,7 +51,7 @@ mod tests {
     }
 
     fn coordinator(clock: Arc<dyn Clock>) -> Coordinator {
-        let around = Surroundings {
+        let around = CoordinatorEnv {
             clock,
             wall_clock: Arc::new(ManualWallClock::new(1)),
             metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),

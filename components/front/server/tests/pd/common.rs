@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::journal::{LoadDone, WriteDone};
-use coordinator::record::RecordWrite;
-use coordinator::{Coordinator, CoordinatorConfig, Journal, Surroundings};
+use coordinator::{Coordinator, CoordinatorEnv, Journal, LoadDone, WriteDone};
+use metadata::{CoordinatorConfig, RecordWrite};
 use observe::{CoordinatorMetrics, Registry, discard_logger};
 use parking_lot::Mutex;
 use proto::coordinator::coordinator_client::CoordinatorClient;
@@ -179,7 +178,7 @@ impl Port {
 
     /// A cluster of this kind, with three stores and two regions. The border is the encoded key `80`.
     pub async fn of_kind(kind: ClusterKind) -> Self {
-        let config = CoordinatorConfig { kind, split_keys: coordinator::even_split_keys(2), ..config() };
+        let config = CoordinatorConfig { kind, split_keys: metadata::even_split_keys(2), ..config() };
         let port = Self::configured(config, MemJournal::default(), |services| services).await;
         port.elect();
         port.lay_out().await;
@@ -197,7 +196,7 @@ impl Port {
         adjust: impl FnOnce(PdServices) -> PdServices,
     ) -> Self {
         let (clock, wall, registry) = (ManualClock::new(), ManualWallClock::new(START_MS), Registry::new());
-        let around = Surroundings {
+        let around = CoordinatorEnv {
             clock: Arc::new(clock.clone()),
             wall_clock: Arc::new(wall.clone()),
             metrics: Arc::new(CoordinatorMetrics::new(&registry)),

@@ -1,7 +1,7 @@
 //! Regions by key, by id, by ranges, and many at once.
 
 use bytes::Bytes;
-use coordinator::routing::MAX_SCAN_REGIONS;
+use metadata::routing::MAX_SCAN_REGIONS;
 use proto::pdpb::*;
 use proto::{metapb, pdpb};
 use tonic::transport::Channel;

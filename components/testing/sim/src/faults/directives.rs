@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Change, CoordinatorError, Reply, View};
+use metadata::{Change, CoordinatorError, Reply, View};
 use parking_lot::Mutex;
 use placement::{Rule, Scheduler};
 use types::StoreId;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coordinator::{Reply, Request};
+use metadata::{Reply, Request};
 use placement::{AdminRequest, SplitPolicy};
 use store::RegionView;
 use types::limits::MAX_SPLIT_REGIONS;

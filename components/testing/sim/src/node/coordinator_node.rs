@@ -4,12 +4,9 @@
 
 use std::sync::Arc;
 
-use coordinator::journal::{LoadDone, WriteDone};
-use coordinator::record::{Record, RecordWrite};
-use coordinator::{
-    Change, CommandSink, Coordinator, CoordinatorError, IdBatch, Journal, ROUTE_PATIENCE, Reply, Request, StoreJournal,
-    View, convert,
-};
+use coordinator::api::convert;
+use coordinator::{CommandSink, Coordinator, Journal, LoadDone, ROUTE_PATIENCE, StoreJournal, WriteDone};
+use metadata::{Change, CoordinatorError, IdBatch, Record, RecordWrite, Reply, Request, View};
 use node::agent::{self, Answer, Outcome};
 use placement::RegionCommand;
 use proto::log::Command;
@@ -186,7 +183,7 @@ pub(crate) fn take(coordinator: &Coordinator, life: &Life, store: StoreId, what:
     let stream_to = move |view: View<'_>| if view.is_hosted() { stream_of(view.term()) } else { number };
     let open = coordinator.peek(|view| view.ok().map(stream_to));
     match what {
-        ToCoordinator::Call { number, call } => coordinator::serve(coordinator, call, move |outcome| {
+        ToCoordinator::Call { number, call } => coordinator::api::serve(coordinator, call, move |outcome| {
             if let Ok(Answer::SplitIds(ids)) = &outcome {
                 note_split(&life, ids);
             }

@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coordinator::{Change, Coordinator, IdBatch, Reply};
+use coordinator::Coordinator;
+use metadata::{Change, IdBatch, Reply};
 use store::StoreHandle;
 use types::{
     ClusterKind, ColumnFamily, MemberChange, MemberChangeKind, NewRegion, NewRegionIds, Peer, PeerId, RegionDescriptor,

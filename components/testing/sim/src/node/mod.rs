@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use coordinator::{Coordinator, Leadership, StoreJournal, home_region};
 use engine::StoreIdent;
 use engine::memory::MemDisk;
@@ -216,7 +216,7 @@ impl Node {
         engines: Engines,
         life: &Life,
         mut config: StoreConfig,
-        coordinator: Option<coordinator::CoordinatorConfig>,
+        coordinator: Option<metadata::CoordinatorConfig>,
     ) -> Result<Running, StoreError> {
         config.region.seed = Seed(self.dice.number());
         // Without the coordinator nothing is made room for.
@@ -240,7 +240,7 @@ impl Node {
         let single = coordinator.map(|config| {
             let journal = StoreJournal::new(store.handle(), home_region(HOME).id);
             let journal = WatchedJournal { inner: journal, life: life.clone() };
-            let around = coordinator::Surroundings {
+            let around = coordinator::CoordinatorEnv {
                 clock,
                 wall_clock: Arc::new(self.cell.wall_clock.clone()),
                 metrics: Arc::new(CoordinatorMetrics::new(&registry)),

@@ -5,14 +5,13 @@
 //! number: a seed runs the same with and without it.
 
 use std::collections::BTreeMap;
-
 use std::time::Duration;
 
-use coordinator::{RegionInfo, StoreHealth, StoreView, View};
+use metadata::{StoreHealth, StoreView, View};
 use overview::answers::{HexBytes, Peer, Region, Store, StoreIdentity, StoreNow, Vitals};
 use overview::problem::Kind;
 use overview::{Overview, PendingFindings, Poll};
-
+use placement::RegionInfo;
 use region::Role;
 use store::{StoreHandle, StoreState, Trouble};
 use types::{Instant, LogIndex, RegionId};

@@ -1,11 +1,9 @@
 //! The coordinator's tick, on which its schedulers run, and the store that joins to give them work (B1 to B10).
 
 use std::collections::BTreeSet;
-
 use std::time::Duration;
 
-use coordinator::View;
-
+use metadata::View;
 use placement::{Ending, OperatorId, Origin, Scheduler, Slowness, TICK};
 use types::{StoreId, Term};
 

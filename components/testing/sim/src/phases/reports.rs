@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use coordinator::RegionInfo;
-
+use placement::RegionInfo;
 use store::RegionView;
 
 use crate::simulation::{Simulation, Wrong};

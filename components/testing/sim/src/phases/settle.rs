@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Change, Reply};
+use metadata::{Change, Reply};
 use parking_lot::Mutex;
 use region::{Inspector, RegionStatus, Role};
 use snapshot::MemoryFiles;

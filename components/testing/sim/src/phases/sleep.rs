@@ -154,7 +154,7 @@ impl Simulation {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use coordinator::{Change, Reply};
+    use metadata::{Change, Reply};
 
     use super::*;
     use crate::chance::Dice;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::lost_quorum::{Loss, Timing};
+use coordinator::recovery::{Loss, Timing};
 use mvcc::key;
 use proto::recovery::request::Kind;
 use region::RegionMessage;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::{Reply, Request};
+use metadata::{Reply, Request};
 use placement::AdminRequest;
 use routes::Seek;
 use types::StoreId;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::{Change, IdBatch, Reply};
+use metadata::{Change, IdBatch, Reply};
 use proto::recovery::request::Kind;
 use types::MemberChange;
 

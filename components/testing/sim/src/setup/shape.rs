@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::CoordinatorConfig;
 use engine::memory::MemOptions;
+use metadata::CoordinatorConfig;
 use node::agent::AgentConfig;
 use placement::PlacementConfig;
 use store::{SplitConfig, StoreConfig};
@@ -68,7 +68,7 @@ impl Shape {
     /// A shape with given borders; `lone` says whether some regions shall have a single voter.
     pub(crate) fn with_split_keys(stores: usize, split_keys: Vec<Bytes>, lone: bool, dice: &mut Dice) -> Self {
         let (regions, wants_lone) = (split_keys.len() + 1, lone);
-        let replicas = if stores > 3 && dice.one_in(2) { 3 } else { stores.min(coordinator::config::MAX_REPLICAS) };
+        let replicas = if stores > 3 && dice.one_in(2) { 3 } else { stores.min(placement::config::MAX_REPLICAS) };
         let mut lone = BTreeSet::new();
         if wants_lone && replicas > 1 {
             // One for certain, each other one seldom.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::Timestamp;
 use node::serve::{Request, Response};
 use proto::log::{Command, command, operation};
 use sim::call::{Call, CallId, ClientId, Pair, Reply, Route, Wires};
@@ -16,7 +15,7 @@ use store::{Found, Query, ReadAnswer, Scan};
 use types::seed::Rng;
 use types::{
     ColumnFamily, CommandOutput, Instant, KeyRange, Peer, PeerId, RegionDescriptor, RegionEpoch, RegionId,
-    RequestError, RequestHeader, StoreId,
+    RequestError, RequestHeader, StoreId, Timestamp,
 };
 
 /// A mistake that a store could make. Each is made now and then, not always.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use client::http::{Method, request};
 use client::store_report;
-use coordinator::{StoreDescription, StoreSurvey};
+use metadata::StoreDescription;
+use metadata::rebuild::StoreSurvey;
 use net::Security;
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
-use coordinator::{Change, Pause, StoreView, View};
+use metadata::{Change, Pause, StoreView, View};
 use overview::balance::{Balance, SchedulerNow, Scores, StoreBalance};
 use placement::{Scheduler, SchedulerState};
 use serde::Deserialize;

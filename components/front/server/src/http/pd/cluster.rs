@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use coordinator::{CoordinatorError, StoreHealth, View};
+use metadata::{CoordinatorError, StoreHealth, View};
 use serde_json::{Value, json};
 use types::StoreId;
 

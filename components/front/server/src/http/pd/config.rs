@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
-use coordinator::{Change, View};
+use metadata::{Change, View};
 use placement::PlacementConfig;
 use placement::config::SETTINGS;
 use serde_json::{Map, Value, json};

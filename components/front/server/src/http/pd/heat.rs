@@ -7,9 +7,9 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use client::admin::Borders;
-use coordinator::{CoordinatorError, RegionInfo};
+use metadata::CoordinatorError;
 use overview::heat::{Band, Column, ColumnBuilder};
-use placement::{Rates, Sample};
+use placement::{Rates, RegionInfo, Sample};
 use tokio::sync::Mutex;
 use types::Instant;
 

@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use coordinator::hosted::{Hosted, Roster};
-use coordinator::{Request, View};
+use coordinator::discovery::{Hosted, Roster};
+use metadata::{Request, View};
 use overview::hosting::{Address, Clock, Hosting, Mode, Serving};
 use placement::AdminRequest;
 use types::StoreId;

@@ -31,7 +31,7 @@
 //!
 //! Outside of that prefix are `/health`, `/ping`, `/version`, `/raftyard/coordinator`, the process's `/status` and Prometheus' `/metrics`.
 //!
-//! A cluster for transactions takes plain keys too, and answers with [encoded borders](coordinator::kind::border).
+//! A cluster for transactions takes plain keys too, and answers with [encoded borders](metadata::contract::kind::border).
 //!
 //! Keys are upper-case hex in answers. Errors are a JSON string that says what is wrong.
 

@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
-use coordinator::kind::border;
-use coordinator::{Change, View};
+use metadata::contract::kind::border;
+use metadata::{Change, View};
 use overview::answers::HexBytes;
 use overview::balance::{self, Constraint, Op};
 use placement::{LabelConstraint, LabelOp, Rule};

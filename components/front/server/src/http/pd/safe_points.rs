@@ -5,7 +5,7 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
-use coordinator::{Barrier, Change, View};
+use metadata::{Barrier, Change, View};
 use serde_json::json;
 use slog::info;
 

@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use coordinator::{Change, View};
+use metadata::{Change, View};
 use placement::Scheduler;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use coordinator::{Change, CoordinatorError, StoreHealth, StoreState, StoreView, View};
+use metadata::{Change, CoordinatorError, StoreHealth, StoreView, View};
 use placement::{Drain, Obstacle};
 use serde_json::{Value, json};
 use slog::{info, warn};
-use types::StoreId;
+use types::{StoreId, StoreState};
 
 use super::{Answer, HttpError, bad};
 use crate::pd::bridge::Bridge;

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use client::admin::Watch;
 use coordinator::Coordinator;
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use observe::metrics::coordinator::DiskPart;
 use observe::{CoordinatorMetrics, Registry};
 use prometheus::IntGauge;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::PdClient;
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use net::host_and_port;
 use parking_lot::Mutex;
 use proto::metapb::{Store, StoreState};

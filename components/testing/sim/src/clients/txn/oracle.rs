@@ -1,15 +1,16 @@
 //! The answers to questions for routes, timestamps and safe points: the coordinator's, and the simulator's own in a static cluster.
 
-use crate::check::oracle::Given;
-use crate::node::coordinator_node::route;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use coordinator::{Change, Coordinator, CoordinatorError, Reply, Request, View};
+use coordinator::Coordinator;
+use metadata::{Change, CoordinatorError, Reply, Request, View};
 use routes::Seek;
 use types::{Instant, RequestError, SafePoints, Timestamp};
 
 use super::message::{Question, Told, WayBack};
+use crate::check::oracle::Given;
+use crate::node::coordinator_node::route;
 
 pub(super) const NO_REGION: RequestError = RequestError::ServerIsBusy { reason: "no region is known to hold the key" };
 pub(super) const NO_COORDINATOR: RequestError = RequestError::ServerIsBusy { reason: "the coordinator does not serve" };
@@ -53,7 +54,7 @@ pub(super) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
 }
 
 fn locate(view: View<'_>, key: &Bytes, is_end: bool) -> Option<Told> {
-    let fits = |info: &&coordinator::RegionInfo| seek(key, is_end).fits(&info.descriptor().range);
+    let fits = |info: &&placement::RegionInfo| seek(key, is_end).fits(&info.descriptor().range);
     if !is_end {
         return route(view, key).map(|route| Told::Located(route.region, route.leader));
     }

@@ -1,4 +1,4 @@
-//! Servers with a hosted coordinator: each store's process runs a [`Hosted`](coordinator::hosted::Hosted), as `server` does.
+//! Servers with a hosted coordinator: each store's process runs a [`Hosted`](coordinator::discovery::Hosted), as `server` does.
 //!
 //! Invariants:
 //! - Nothing here plans an event or draws a number in a run with the single coordinator.

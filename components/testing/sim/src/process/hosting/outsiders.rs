@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 
-use coordinator::hosted::{Destination, Hosted, Surroundings, Wire};
-use coordinator::{Admission, CoordinatorConfig};
+use coordinator::discovery::{Destination, DiscoveryEnv, Hosted, Wire};
 use engine::memory::MemDisk;
 use futures::FutureExt;
 use layer::Reply;
+use metadata::{Admission, CoordinatorConfig};
 use observe::{CoordinatorMetrics, Registry};
 use proto::cluster::{Answer, Question};
 use store::Engines;
@@ -76,11 +76,11 @@ impl Outsider {
     fn new(address: &str, seeds: Vec<String>) -> Self {
         let clock = NodeClock::default();
         let tasks = Runner::new(clock.clone(), Dice::fork(0, "outsider", 0));
-        let around = Surroundings {
+        let around = DiscoveryEnv {
             executor: tasks.executor.clone(),
             wire: Arc::new(Unplugged),
             jobs: Arc::new(drop),
-            machine: coordinator::Surroundings {
+            machine: coordinator::CoordinatorEnv {
                 clock: Arc::new(clock),
                 wall_clock: Arc::new(NodeWallClock::default()),
                 metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),

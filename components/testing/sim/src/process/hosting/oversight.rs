@@ -1,6 +1,6 @@
 //! The looks at a hosted coordinator between its events, and what a settled cluster owes to C4 and C7.
 
-use coordinator::View;
+use metadata::View;
 use placement::{Step, TICK};
 use types::{PeerRole, StoreId};
 

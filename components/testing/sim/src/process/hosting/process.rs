@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::hosted::{Destination, Hosted, Jobs, Surroundings, Wire};
-use coordinator::{Admission, CoordinatorConfig};
+use coordinator::discovery::{Destination, DiscoveryEnv, Hosted, Jobs, Wire};
 use layer::Executor;
+use metadata::{Admission, CoordinatorConfig};
 use observe::{CoordinatorMetrics, Registry};
-
 use types::Instant;
 
 use super::wire::Packets;
@@ -87,11 +86,11 @@ impl Simulation {
         // A founder takes so many ids for stores, and the ids number the machines.
         let config = CoordinatorConfig { expected_stores: self.shape.machines, ..self.shape.coordinator_config() };
         let node = &self.nodes[at];
-        let around = Surroundings {
+        let around = DiscoveryEnv {
             executor: tasks.executor(),
             wire: tasks.wire(),
             jobs: tasks.jobs(),
-            machine: coordinator::Surroundings {
+            machine: coordinator::CoordinatorEnv {
                 clock: Arc::new(node.cell.clock.clone()),
                 wall_clock: Arc::new(node.cell.wall_clock.clone()),
                 metrics: Arc::new(CoordinatorMetrics::new(&Registry::new())),

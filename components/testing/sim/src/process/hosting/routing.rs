@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::hosted::Hosted;
+use coordinator::discovery::Hosted;
 use types::Term;
 
 use super::WayIn;

@@ -4,10 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use coordinator::hosted::{Decision, Founding, HostedError, deliver};
-use coordinator::{Change, FirstRecords, Reply, convert};
+use coordinator::api::convert;
+use coordinator::discovery::{Decision, Founding, HostedError, deliver};
 use engine::StoreIdent;
-
+use metadata::{Change, FirstRecords, Reply};
 use parking_lot::Mutex;
 use placement::TICK;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::hosted::{Destination, Wire};
+use coordinator::discovery::{Destination, Wire};
 use futures::channel::oneshot;
 use layer::Reply;
 use parking_lot::Mutex;

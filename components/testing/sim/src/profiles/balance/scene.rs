@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use coordinator::{Change, Reply};
+use metadata::{Change, Reply};
 
 use super::Balance;
 use super::model::Model;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coordinator::View;
+use metadata::View;
 use placement::{Operator, OperatorId, Origin, Placement, Step, StoreState};
 use proto::pdpb::StoreStats;
 use types::{Instant, RegionId, StoreId, Term};

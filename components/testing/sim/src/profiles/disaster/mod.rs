@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::hosted::Roster;
+use coordinator::discovery::Roster;
 use types::{Instant, RegionDescriptor, StoreId};
 
 pub(crate) use self::person::Person;

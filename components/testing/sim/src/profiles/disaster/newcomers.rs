@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::{Change, Reply};
+use metadata::{Change, Reply};
 use types::StoreId;
 
 use super::INTERVAL;

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use coordinator::hosted::Destination;
-use coordinator::lost_quorum::{Directory, Loss, RecoverError, Recovery, Surroundings, Timing, recover};
+use coordinator::discovery::Destination;
+use coordinator::recovery::{Directory, Loss, RecoverError, Recovery, RecoveryEnv, Timing, recover};
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, abortable};
 use layer::Executor;
@@ -153,7 +153,7 @@ impl Simulation {
         let at = *self.person().dice.pick(&survivors);
         let seed = self.person().dice.number();
         let Some(around) = (match self.static_cluster {
-            Some(_) => self.recovery_surroundings(at, seed),
+            Some(_) => self.recovery_env(at, seed),
             None => Some(self.surroundings_of_ctl(at)),
         }) else {
             return Ok(());
@@ -169,7 +169,7 @@ impl Simulation {
         });
         let (sender, outcome) = oneshot::channel();
         let (driver, abort) =
-            abortable(recover(Surroundings { wire, tell, timing: person.timing, ..around }, failed, accept));
+            abortable(recover(RecoveryEnv { wire, tell, timing: person.timing, ..around }, failed, accept));
         person.runs.push(Run { outcome, abort, is_dry: accept.is_none(), counts });
         let task = async move {
             if let Ok(outcome) = driver.await {
@@ -184,12 +184,12 @@ impl Simulation {
     }
 
     /// The person gives the address of one survivor, or those of all first stores.
-    fn surroundings_of_ctl(&mut self, at: usize) -> Surroundings {
+    fn surroundings_of_ctl(&mut self, at: usize) -> RecoveryEnv {
         let seeds = if self.person().dice.one_in(2) { at..at + 1 } else { 0..self.shape.stores };
         let seeds = seeds.map(|at| Destination::at(&self.nodes[at].address)).collect();
         let (is_single, person) = (self.hosting.way == WayIn::Single, self.person());
         let carrier = Arc::new(Carrier { post: person.post.clone(), executor: person.runner.executor.clone() });
-        Surroundings {
+        RecoveryEnv {
             executor: person.runner.executor.clone(),
             wire: carrier.clone(),
             seeds,

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::hosted::{Destination, Wire, within};
-use coordinator::lost_quorum::{Directory, Listed};
-use coordinator::{Change, Coordinator, IdBatch, Reply};
+use coordinator::Coordinator;
+use coordinator::discovery::{Destination, Wire, within};
+use coordinator::recovery::{Directory, Listed};
 use futures::channel::oneshot;
 use layer::{BoxFuture, Executor};
+use metadata::{Change, IdBatch, Reply};
 use parking_lot::Mutex;
 use proto::cluster::{Answer, Question, answer, question};
 use proto::recovery::request::Kind;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coordinator::lost_quorum;
-use coordinator::remote::{Cluster, Replicas, open_member, recovery_surroundings};
+use coordinator::member::{ClusterHandle, Replicas, open_member, recovery_env};
+use coordinator::recovery::RecoveryEnv;
 use futures::executor::LocalPool;
 use futures::task::SpawnExt;
 use node::members::MemberConfig;
@@ -33,7 +33,7 @@ use crate::simulation::{Simulation, Wrong};
 #[derive(Clone)]
 pub(super) struct MemberProcess {
     pub(super) node: Arc<StaticNode>,
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterHandle,
     pub(super) network: Arc<MemberNetwork>,
 }
 
@@ -179,10 +179,10 @@ impl Simulation {
     }
 
     /// What a member that runs gives to the driver of a recovery.
-    pub(crate) fn recovery_surroundings(&mut self, at: usize, seed: u64) -> Option<lost_quorum::Surroundings> {
+    pub(crate) fn recovery_env(&mut self, at: usize, seed: u64) -> Option<RecoveryEnv> {
         let node = Some(&self.nodes[at]).filter(|node| !node.is_paused(self.now))?;
         let process = self.static_cluster.as_ref()?.processes.get(node.store)?;
-        Some(recovery_surroundings(&process.node, &process.cluster, seed))
+        Some(recovery_env(&process.node, &process.cluster, seed))
     }
 
     /// Runs a task in the process of a member.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::remote::Cluster;
+use coordinator::member::ClusterHandle;
 use futures::executor::LocalSpawner;
 use node::StaticNode;
 use node::layers::AnyLayer;
@@ -43,7 +43,7 @@ pub struct OpenMember {
     /// Its operations.
     pub node: Arc<StaticNode>,
     /// Its way to the coordinator.
-    pub cluster: Cluster,
+    pub cluster: ClusterHandle,
     /// The timers of its process.
     pub timers: Timers,
     /// The clock of its process.

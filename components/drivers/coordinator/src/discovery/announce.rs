@@ -1,0 +1,152 @@
+//! The work of the store that leads the system region: it tells the other stores (C7), and hands the leadership over (C6).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::channel::oneshot;
+use futures::future::join3;
+use futures::stream::FuturesUnordered;
+use metadata::{CoordinatorError, View};
+use slog::{info, warn};
+use types::{PeerRole, Responder, StoreId, Term};
+
+use super::clock::{self, ClusterClock};
+use super::meeting::{in_turn, meet};
+use super::roster::{Entry, Roster};
+use super::shared::Discovery;
+use super::wire::{Destination, unless, within};
+use crate::Coordinator;
+
+/// The time between two rounds of the leader's meetings.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Most stores that one round meets only because they have another roster.
+const OUTDATED_PER_ROUND: usize = 64;
+/// How long a hand-over may take, and how long one voter has to take over.
+const HAND_OVER_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(1));
+
+/// Tells the coordinator of each leadership of its store, and does the leader's work meanwhile. Never ends.
+pub(super) async fn lead(shared: &Discovery, coordinator: &Coordinator, clock: &ClusterClock) {
+    loop {
+        let term = shared.until(&|state| state.known.leads()).await;
+        let work =
+            join3(clock::keep(shared, coordinator, clock, term), announce(shared, coordinator), give_way(shared));
+        unless(deposed(shared, term), work).await;
+        coordinator.deposed();
+        shared.change(|state| (state.clocks_off_ms, state.must_hand_over) = (None, false));
+    }
+}
+
+async fn deposed(shared: &Discovery, term: Term) {
+    shared.until(&|state| (state.known.leads() != Some(term)).then_some(())).await;
+}
+
+/// The coordinator's records of the stores.
+#[derive(Default)]
+struct Recorded {
+    entries: BTreeMap<StoreId, Entry>,
+    /// The stores that have reported in this term.
+    reported: BTreeSet<StoreId>,
+}
+
+/// Meets the stores that may not know this leader or its roster. Runs until it is dropped.
+async fn announce(shared: &Discovery, coordinator: &Coordinator) {
+    let (mut recorded, mut digests, mut cursor) = (Recorded::default(), BTreeMap::new(), StoreId(0));
+    let mut meetings = FuturesUnordered::new();
+    loop {
+        let (id, roster, digest) = shared
+            .until(&|state| Some((state.known.id()?, state.known.roster().cloned()?, state.known.digest())))
+            .await;
+        let others = roster.live().map(|(store, _)| store).filter(|store| *store != id);
+        let (mut outdated, mut due): (Vec<_>, Vec<_>) = others.partition(|store| recorded.reported.contains(store));
+        outdated.retain(|store| digests.get(store) != Some(&digest));
+        due.extend(in_turn(outdated, &mut cursor, OUTDATED_PER_ROUND));
+        meetings.extend(due.into_iter().map(|store| meet(shared, recorded.destination(&roster, store))));
+
+        // A meeting with a silent store goes on in the next round, and delays no other store.
+        let hear_all = async {
+            while let Some(met) = meetings.next().await {
+                digests.extend(met.map(|met| (met.store, met.digest)));
+            }
+            pending::<()>().await;
+        };
+        within(shared.executor(), INTERVAL, hear_all).await;
+
+        if let Some(Ok(Some(newer))) = within(shared.executor(), INTERVAL, read_records(shared, coordinator)).await {
+            recorded = newer;
+            let roster = Roster { stores: recorded.entries.clone(), ..Roster::clone(&roster) };
+            shared.change(|state| state.known.merge(&roster));
+        }
+    }
+}
+
+impl Recorded {
+    /// A store that has never had the roster tells a new address only to the coordinator.
+    fn destination(&self, roster: &Roster, store: StoreId) -> Destination {
+        match self.entries.get(&store) {
+            Some(entry) if roster.stores.get(&store).is_some_and(|known| known.start == 0) => {
+                Destination { store: Some(store), address: entry.address.clone() }
+            }
+            _ => Destination::in_roster(roster, store),
+        }
+    }
+}
+
+/// Gives `None` while the coordinator does not serve.
+fn read_records(shared: &Discovery, coordinator: &Coordinator) -> oneshot::Receiver<Option<Recorded>> {
+    let (done, recorded) = oneshot::channel();
+    let look = move |view: Result<View<'_>, CoordinatorError>| {
+        let recorded = view.ok().map(|view| {
+            let mut recorded = Recorded::default();
+            for store in view.stores(false) {
+                let id = store.record.description.id;
+                recorded.entries.insert(id, Entry::of_record(store.record));
+                recorded.reported.extend(store.stats.map(|_| id));
+            }
+            recorded
+        });
+        drop(done.send(recorded));
+    };
+    // A query may step the machine. A panic there must not end this task, which then has to hand over (C6).
+    let coordinator = coordinator.clone();
+    shared.executor().spawn(Box::pin(async move { coordinator.query(look) }));
+    recorded
+}
+
+/// Hands over each time that the coordinator asks for that. Runs until it is dropped.
+async fn give_way(shared: &Discovery) {
+    loop {
+        shared.until(&|state| state.must_hand_over.then_some(())).await;
+        hand_over(shared).await;
+        shared.change(|state| state.must_hand_over = false);
+    }
+}
+
+/// Gives the leadership to another voter, if the store leads and a voter answers.
+pub(super) async fn hand_over(shared: &Discovery) {
+    let Some(term) = shared.read(|state| state.known.leads()) else { return };
+    let transfers = unless(deposed(shared, term), transfer(shared));
+    if within(shared.executor(), HAND_OVER_TIMEOUTS.0, transfers).await.is_none() {
+        warn!(shared.logger(), "no other voter has taken the coordinator over");
+    }
+}
+
+/// Offers the leadership to the voters that answer, first to the one with the longest log.
+async fn transfer(shared: &Discovery) -> Option<()> {
+    let store = shared.store()?;
+    let region = store.system_region()?.descriptor.id;
+    let (done, status) = oneshot::channel();
+    store.inspect(region, Responder::new(move |status| drop(done.send(status))));
+    let status = status.await.ok()??;
+    let mut members = status.members;
+    members.retain(|member| member.active && member.peer.role == PeerRole::Voter && member.peer.id != status.peer.id);
+    members.sort_by_key(|member| Reverse(member.matched));
+    for to in members.into_iter().map(|member| member.peer.store_id) {
+        info!(shared.logger(), "the store hands the coordinator over"; "to" => to.0);
+        store.transfer_leader_when_caught_up(region, to, Responder::new(drop));
+        shared.sleep(HAND_OVER_TIMEOUTS.1).await;
+    }
+    Some(())
+}

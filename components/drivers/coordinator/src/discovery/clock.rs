@@ -1,0 +1,126 @@
+//! The cluster's clock, as a leader learns it from the voters (C13).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use placement::Members;
+use runtime::clock::{Clock, WallClock};
+use slog::warn;
+use types::backoff::Backoff;
+use types::{Instant, Peer, RegionDescriptor, StoreId, Term};
+
+use super::meeting::meet;
+use super::roster::Roster;
+use super::shared::Discovery;
+use super::wire::Destination;
+use crate::Coordinator;
+
+/// How far a store's clock may differ from the cluster's clock.
+pub(super) const MAX_OFFSET_MS: u64 = 5000;
+/// The time between two readings of the voters' clocks.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The first and the longest pause while no quorum answers.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+/// The wall clock of a hosted coordinator: the store's own clock while that is near the voters' median, and else the median. The
+/// median runs on by the monotonic clock, so a jump of the store's clock between two readings is not believed either.
+pub(super) struct ClusterClock {
+    clock: Arc<dyn Clock>,
+    own: Arc<dyn WallClock>,
+    /// The median minus the monotonic clock, in milliseconds and modulo 2⁶⁴.
+    origin_ms: AtomicU64,
+}
+
+impl ClusterClock {
+    /// The store's own clock is the median until the first reading.
+    pub(super) fn new(clock: Arc<dyn Clock>, own: Arc<dyn WallClock>) -> Self {
+        let cluster_clock = Self { clock, own, origin_ms: AtomicU64::default() };
+        cluster_clock.set(cluster_clock.own.unix_ms(), cluster_clock.clock.now());
+        cluster_clock
+    }
+
+    pub(super) fn set(&self, median: u64, at: Instant) {
+        self.origin_ms.store(median.wrapping_sub(at.0 / 1_000_000), Ordering::Relaxed);
+    }
+}
+
+impl WallClock for ClusterClock {
+    fn unix_ms(&self) -> u64 {
+        let own = self.own.unix_ms();
+        let median = self.origin_ms.load(Ordering::Relaxed).wrapping_add(self.clock.now().0 / 1_000_000);
+        if own.abs_diff(median) <= MAX_OFFSET_MS { own } else { median }
+    }
+}
+
+/// The wall clocks of stores at one moment, in milliseconds since the Unix epoch.
+pub(super) type Clocks = BTreeMap<StoreId, u64>;
+
+/// The latest time that the clocks of a quorum have reached: the median if all voters have answered, and never a later time.
+pub(super) fn median(system: &RegionDescriptor, clocks: &Clocks) -> Option<u64> {
+    let members = Members::of(system);
+    let has_reached = |peer: &Peer, time: u64| clocks.get(&peer.store_id).is_some_and(|clock| *clock >= time);
+    clocks.values().copied().filter(|time| members.has_quorum(|peer| has_reached(peer, *time))).max()
+}
+
+/// The clocks that differ too much from the median, and how far each is ahead.
+pub(super) fn differing(clocks: &Clocks, median: u64) -> BTreeMap<StoreId, i64> {
+    let ahead = |clock: u64| (i128::from(clock) - i128::from(median)).clamp(i64::MIN.into(), i64::MAX.into()) as i64;
+    let off = clocks.iter().filter(|(_, clock)| clock.abs_diff(median) > MAX_OFFSET_MS);
+    off.map(|(store, clock)| (*store, ahead(*clock))).collect()
+}
+
+/// Sets the cluster's clock again and again. The coordinator hears of its election after the first time. Runs until it is dropped.
+pub(super) async fn keep(shared: &Discovery, coordinator: &Coordinator, clock: &ClusterClock, term: Term) {
+    let set = |median, at| {
+        clock.set(median, at);
+        coordinator.elected(term);
+    };
+    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, shared.executor().seed());
+    loop {
+        let (id, roster) = shared.until(&|state| state.known.id().zip(state.known.roster().cloned())).await;
+        let has_read = read(shared, id, &roster, &set).await;
+        shared.sleep(if has_read { INTERVAL } else { pauses.pause() }).await;
+    }
+}
+
+/// Meets the voters, and calls `set` as soon as a quorum agrees. Clocks that differ make it wait for the other voters, which show
+/// which clock is wrong. False if no quorum has answered.
+async fn read(shared: &Discovery, id: StoreId, roster: &Roster, set: &(dyn Fn(u64, Instant) + Sync)) -> bool {
+    let machine = &shared.around.machine;
+    // The wall clock first: a pause between both readings must not put the cluster's clock ahead.
+    let (own, now) = (machine.wall_clock.unix_ms(), machine.clock.now());
+    let at_start = |(unix_ms, at): (u64, Instant)| unix_ms.saturating_sub(at.since(now).as_millis() as u64);
+    let mut clocks = Clocks::from([(id, own)]);
+    let others = roster.voters().filter(|voter| *voter != id);
+    let mut meetings: FuturesUnordered<_> =
+        others.map(|voter| meet(shared, Destination::in_roster(roster, voter))).collect();
+    loop {
+        if let Some(unix_ms) = median(&roster.system, &clocks) {
+            let off = differing(&clocks, unix_ms);
+            if off.is_empty() || meetings.is_empty() {
+                set(unix_ms, now);
+                show(shared, off, meetings.is_empty());
+            }
+        }
+        match meetings.next().await {
+            Some(met) => clocks.extend(met.map(|met| (met.store, at_start(met.clock)))),
+            None => return median(&roster.system, &clocks).is_some(),
+        }
+    }
+}
+
+/// Notes the clocks that differ. Only a complete reading replaces an earlier one.
+fn show(shared: &Discovery, off: BTreeMap<StoreId, i64>, is_complete: bool) {
+    let before = shared.read(|state| state.clocks_off_ms.clone());
+    for (store, ahead_ms) in off.iter().filter(|(store, _)| !before.iter().any(|known| known.contains_key(*store))) {
+        warn!(shared.logger(), "the clock of a voter differs from the cluster's clock: synchronize the clocks";
+            "voter" => store.0, "ahead_ms" => ahead_ms);
+    }
+    if is_complete || before.is_none() {
+        shared.change(|state| state.clocks_off_ms = Some(off));
+    }
+}

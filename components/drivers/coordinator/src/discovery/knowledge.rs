@@ -1,0 +1,245 @@
+//! What one store knows of its cluster, and how meetings and its own system peer change that (C7). No IO and no clock.
+
+use std::sync::Arc;
+
+use engine::StoreIdent;
+use proto::cluster::{self, Meet};
+use store::RegionView;
+use types::{ClusterId, StoreId, Term, planted};
+
+use super::error::HostedError;
+use super::roster::{Entry, Roster};
+use super::wire::Destination;
+
+/// The leader of the system region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leader {
+    /// Its store.
+    pub store: StoreId,
+    /// Its term.
+    pub term: Term,
+    /// The store's address; empty if the roster has none.
+    pub address: String,
+}
+
+impl Leader {
+    pub(super) fn destination(&self) -> Destination {
+        Destination { store: Some(self.store), address: self.address.clone() }
+    }
+}
+
+/// How far a store is on its way into a cluster.
+#[derive(Clone, Debug)]
+pub(super) enum JoinState {
+    /// It has no ident and no intent. It may hold the roster of a member that has met it.
+    Empty,
+    /// It asks its seeds whether it may found a cluster.
+    Asking,
+    /// It writes its bootstrap as a founder.
+    Founding,
+    /// That write has failed, and may still become durable. So the store is never empty again in this process.
+    Broken(HostedError),
+    /// It has no ident yet, and joins this cluster.
+    Joining(ClusterId),
+    /// It has an ident.
+    Member(StoreIdent),
+}
+
+pub(super) struct Knowledge {
+    pub(super) stage: JoinState,
+    /// Whether this process has founded the cluster.
+    pub(super) has_founded: bool,
+    /// Whether the store was told that its cluster has a hosted coordinator.
+    pub(super) searches: bool,
+    /// The store's own addresses. The start number is 0 until this process has written the entry into the roster.
+    own: Entry,
+    /// Another address that the store's entry has had, until it is checked (C15).
+    pub(super) other_address: Option<String>,
+    /// With its digest.
+    roster: Option<(Arc<Roster>, u32)>,
+    /// The leader with the highest term.
+    newest: Option<cluster::Leader>,
+    /// The store of the last leader before that one.
+    pub(super) former: Option<StoreId>,
+    /// The term in which the store's own peer leads.
+    leads: Option<Term>,
+}
+
+impl Knowledge {
+    pub(super) fn new(stage: JoinState, address: String, status_address: String) -> Self {
+        let own = Entry { address, status_address, ..Entry::default() };
+        Self {
+            stage,
+            has_founded: false,
+            searches: false,
+            own,
+            other_address: None,
+            roster: None,
+            newest: None,
+            former: None,
+            leads: None,
+        }
+    }
+
+    pub(super) fn ident(&self) -> Option<StoreIdent> {
+        match self.stage {
+            JoinState::Member(ident) => Some(ident),
+            _ => None,
+        }
+    }
+
+    pub(super) fn id(&self) -> Option<StoreId> {
+        self.ident().map(|ident| ident.store)
+    }
+
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        match self.stage {
+            JoinState::Member(StoreIdent { cluster, .. }) | JoinState::Joining(cluster) => Some(cluster),
+            _ => self.roster().map(|roster| roster.cluster),
+        }
+    }
+
+    pub(super) fn roster(&self) -> Option<&Arc<Roster>> {
+        self.roster.as_ref().map(|(roster, _)| roster)
+    }
+
+    pub(super) fn digest(&self) -> Option<u32> {
+        self.roster.as_ref().map(|(_, digest)| *digest)
+    }
+
+    pub(super) fn leads(&self) -> Option<Term> {
+        self.leads
+    }
+
+    pub(super) fn newest_term(&self) -> Term {
+        Term(self.newest.map_or(0, |newest| newest.term))
+    }
+
+    pub(super) fn leader(&self) -> Option<Leader> {
+        let newest = self.newest.filter(|newest| !newest.is_doubted)?;
+        let store = StoreId(newest.store_id);
+        let address = self.roster()?.address_of(store).unwrap_or_default().to_owned();
+        Some(Leader { store, term: Term(newest.term), address })
+    }
+
+    /// Whether a roster has this store with its disk.
+    pub(super) fn is_in(&self, roster: &Roster) -> bool {
+        self.ident().is_some_and(|ident| ident.cluster == roster.cluster && roster.names(ident.store, ident.instance))
+    }
+
+    /// Goes on to a stage in a cluster, and forgets what members of another cluster have told.
+    pub(super) fn enter(&mut self, stage: JoinState) {
+        self.stage = stage;
+        match self.roster().cloned() {
+            Some(roster) if Some(roster.cluster) == self.cluster() => self.merge(&roster),
+            _ => (self.roster, self.newest) = (None, None),
+        }
+    }
+
+    /// Takes all that is newer in a roster of the store's cluster.
+    pub(super) fn merge(&mut self, other: &Roster) {
+        let mut merged = Roster::clone(self.roster().map_or(other, |known| &**known));
+        merged.merge(other);
+        self.write_own_entry(&mut merged);
+        if self.roster().is_none_or(|known| **known != merged) {
+            let digest = merged.digest();
+            self.roster = Some((Arc::new(merged), digest));
+        }
+    }
+
+    /// A store never adds itself: only the coordinator's records do (C8). The start number need not be durable, because the
+    /// store raises the number each time that it finds an entry that this process has not written.
+    fn write_own_entry(&mut self, roster: &mut Roster) {
+        let Some(ident) = self.ident().filter(|_| self.is_in(roster)) else { return };
+        let entry = roster.stores.get_mut(&ident.store).expect("the roster names the store");
+        if entry.address != self.own.address && !entry.address.is_empty() {
+            self.other_address = Some(entry.address.clone());
+        }
+        if *entry != self.own || self.own.start == 0 {
+            (self.own.instance, self.own.start) = (ident.instance, entry.start.saturating_add(1));
+            *entry = self.own.clone();
+        }
+    }
+
+    /// The store's side of a meeting, without its clock and its roster.
+    pub(super) fn tell(&self) -> Meet {
+        Meet {
+            cluster_id: self.cluster().unwrap_or_default().0,
+            store_id: self.id().unwrap_or_default().0,
+            leader: self.newest,
+            digest: self.digest(),
+            ..Meet::default()
+        }
+    }
+
+    /// Takes the other side of a meeting, with its roster if it has sent one. Returns whether that side is known to be of the same
+    /// cluster: by a roster that fits, or by the same digest. Only then does its leader count.
+    pub(super) fn hear(&mut self, meet: &Meet, roster: Option<&Roster>) -> bool {
+        if let Some(roster) = roster.filter(|roster| self.takes(roster, meet)) {
+            self.merge(roster);
+        }
+        let is_ours = self.roster.as_ref().is_some_and(|(own, digest)| match roster {
+            Some(roster) => own.fits(roster),
+            None => own.cluster == ClusterId(meet.cluster_id) && meet.digest == Some(*digest),
+        });
+        if let Some(leader) = meet.leader.filter(|_| is_ours) {
+            self.hear_leader(leader, leader.store_id == meet.store_id);
+        }
+        is_ours
+    }
+
+    fn takes(&self, roster: &Roster, meet: &Meet) -> bool {
+        match self.stage {
+            _ if self.cluster().is_some_and(|cluster| cluster != roster.cluster) => false,
+            _ if self.roster().is_some_and(|own| !own.fits(roster)) => false,
+            JoinState::Founding | JoinState::Broken(_) => false,
+            _ if self.roster.is_some() || self.searches => true,
+            JoinState::Empty | JoinState::Asking if planted!("met-seed-is-empty") => false,
+            // The address of any other store may have passed to a server that is meant for another cluster. And empty
+            // seeds must not keep the roster of a cluster without members alive among themselves.
+            JoinState::Empty | JoinState::Asking => meet.is_for_seed && meet.store_id != 0,
+            JoinState::Joining(_) => true,
+            JoinState::Member(_) => self.is_in(roster),
+        }
+    }
+
+    /// Only a witness ends the doubt about a known leader. Hearsay would bring a dead leader back.
+    fn hear_leader(&mut self, mut leader: cluster::Leader, is_witness: bool) {
+        if self.id() == Some(StoreId(leader.store_id)) {
+            leader.is_doubted = self.leads != Some(Term(leader.term));
+        }
+        let term = self.newest_term().0;
+        if leader.store_id != 0 && (leader.term > term || leader.term == term && is_witness) {
+            let replaced = self.newest.replace(leader).filter(|replaced| replaced.store_id != leader.store_id);
+            self.former = replaced.map(|replaced| StoreId(replaced.store_id)).or(self.former);
+        }
+    }
+
+    /// A call to the leader of this term has failed.
+    pub(super) fn doubt(&mut self, term: Term) {
+        if let Some(newest) = self.newest.as_mut().filter(|newest| newest.term <= term.0) {
+            newest.is_doubted = self.leads != Some(Term(newest.term));
+        }
+    }
+
+    /// Takes a change of the store's own peer of the system region.
+    pub(super) fn see(&mut self, view: &RegionView) {
+        let Some(ident) = self.ident() else { return };
+        self.merge(&Roster { cluster: ident.cluster, system: (*view.descriptor).clone(), stores: [].into() });
+        self.leads = (view.role == region::Role::Leader).then_some(view.term);
+        match self.leads.map(|_| view.peer).or(view.leader) {
+            Some(leader) => {
+                let leader = cluster::Leader { store_id: leader.store_id.0, term: view.term.0, is_doubted: false };
+                self.hear_leader(leader, true);
+            }
+            None => self.doubt(view.term),
+        }
+    }
+
+    /// The store's own peer is gone, or the store has failed.
+    pub(super) fn lose_peer(&mut self) {
+        if let Some(term) = self.leads.take() {
+            self.doubt(term);
+        }
+    }
+}

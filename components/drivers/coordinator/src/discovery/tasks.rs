@@ -1,0 +1,159 @@
+//! The one task that a store runs for the hosted coordinator, and the observer that feeds it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::{join, join5};
+use layer::BoxFuture;
+use metadata::Record;
+use slog::{error, warn};
+use store::{RegionView, StoreError, StoreHandle, StoreObserver};
+use types::{InstanceId, RegionDescriptor, RegionId, StoreId};
+
+use super::announce::lead;
+use super::clock::ClusterClock;
+use super::meeting::keep_in_touch;
+use super::roster::{Entry, Roster};
+use super::shared::Discovery;
+use super::{copies, decision};
+use crate::{Coordinator, HandOver, Hosting, SystemJournal};
+
+/// The shortest time between two reads of the store's own records.
+const READ_PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs until the executor drops it.
+pub(super) fn run(shared: Arc<Discovery>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let shared = &shared;
+        let meetings = async {
+            // A copy must not spread its address (C15).
+            shared.until(&|state| state.original.clone()?.ok()).await;
+            keep_in_touch(shared).await;
+        };
+        let meetings = join(copies::watch(shared), meetings);
+        join5(meetings, complete_roster(shared), keep_on_disk(shared), host(shared), decision::pass_on(shared)).await;
+    })
+}
+
+/// Adds the stores in the records of the store's own system peer, while the roster lacks a member of that region (C8).
+/// This must not need a coordinator, because a coordinator serves only after it has met its voters (C13).
+async fn complete_roster(shared: &Discovery) {
+    loop {
+        shared
+            .until(&|state| {
+                let roster = state.store.as_ref().and(state.known.roster())?;
+                let lacks_one = roster.system.peers.iter().any(|peer| !roster.stores.contains_key(&peer.store_id));
+                lacks_one.then_some(())
+            })
+            .await;
+        let Some(store) = shared.store() else { return };
+        if let Some(Some(roster)) = shared.job(move || recorded_roster(&store)).await {
+            shared.change(|state| state.known.merge(&roster));
+        }
+        shared.sleep(READ_PAUSE).await;
+    }
+}
+
+/// All applied records are committed. A store's record comes before its peer in the log.
+/// The roster has the peer's own descriptor, because the peer may be of a region that a recovery has replaced (U11).
+fn recorded_roster(store: &StoreHandle) -> Option<Roster> {
+    let system = RegionDescriptor::clone(&store.system_region()?.descriptor);
+    let mut stores = BTreeMap::new();
+    for (key, value) in engine::meta::read_records(&*store.engines().state, system.id).ok()? {
+        if let Ok(Record::Store(record)) = Record::decode(&key, &value) {
+            stores.insert(record.description.id, Entry::of_record(&record));
+        }
+    }
+    Some(Roster { cluster: store.ident().cluster, system, stores })
+}
+
+/// Writes each new roster to the log engine, with its instances (C8) and bans (U11). A roster on disk makes its store a member at
+/// the next start, so only a roster that names the store's disk is written.
+async fn keep_on_disk(shared: &Discovery) {
+    let mut written: Option<Arc<Roster>> = None;
+    loop {
+        let is_new = |roster: &Arc<Roster>| !written.as_ref().is_some_and(|written| Arc::ptr_eq(written, roster));
+        let roster = shared
+            .until(&|state| {
+                let roster = state.known.roster().filter(|roster| is_new(roster) && state.known.is_in(roster));
+                state.store.as_ref().and(roster).cloned()
+            })
+            .await;
+        let Some(store) = shared.store() else { return };
+        written = Some(Arc::clone(&roster));
+        if let Some(Err(failure)) = shared.job(move || write(&store, &roster)).await {
+            error!(shared.logger(), "the roster is not written"; "code" => %failure.code(), "error" => %failure);
+        }
+    }
+}
+
+fn write(store: &StoreHandle, roster: &Roster) -> Result<(), StoreError> {
+    let others = roster.live().filter(|(id, entry)| *id != store.ident().store && entry.instance != InstanceId(0));
+    store.remember_instances(&others.map(|(id, entry)| (id, entry.instance)).collect::<Vec<_>>())?;
+    let new_bans: Vec<StoreId> = roster.banned().filter(|other| !store.is_banned(*other)).collect();
+    if !new_bans.is_empty() {
+        store.adopt_bans(&new_bans)?;
+    }
+    store.remember_roster(roster.encode())
+}
+
+/// Makes the coordinator as soon as the store is open and has a roster.
+async fn host(shared: &Arc<Discovery>) {
+    shared.until(&|state| state.store.as_ref().and(state.known.roster()).map(drop)).await;
+    let Some(journal) = shared.store().map(SystemJournal::new) else { return };
+    let (around, weak) = (&shared.around, Arc::downgrade(shared));
+    let hand_over = Box::new(move |cause: HandOver| {
+        if let Some(shared) = weak.upgrade() {
+            warn!(shared.logger(), "the coordinator asks for another leader"; "cause" => %cause);
+            shared.change(|state| state.must_hand_over = true);
+        }
+    });
+    let hosting = Hosting { executor: Arc::clone(&around.executor), admission: around.admission, hand_over };
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&around.machine.clock), Arc::clone(&around.machine.wall_clock)));
+    let machine = crate::CoordinatorEnv { wall_clock: clock.clone(), ..around.machine.clone() };
+    let coordinator = Coordinator::hosted(around.config.clone(), journal, machine, hosting);
+    let coordinator = coordinator.expect("the settings were checked at the start");
+    if let Some(commands) = &around.commands {
+        coordinator.send_commands_by(Arc::clone(commands));
+    }
+    let _release = Release(shared);
+    shared.change(|state| state.coordinator = Some(coordinator.clone()));
+    lead(shared, &coordinator, &clock).await;
+}
+
+/// Lets go of the coordinator when the task is dropped. The coordinator keeps the store open, whose network may hold the state.
+struct Release<'a>(&'a Discovery);
+
+impl Drop for Release<'_> {
+    fn drop(&mut self) {
+        drop(self.0.change(|state| state.coordinator.take()));
+    }
+}
+
+/// Notes the changes of the store's system peer. The store's threads do no more than that (C6).
+pub(super) struct Observer(pub(super) Weak<Discovery>);
+
+impl StoreObserver for Observer {
+    fn region_changed(&self, view: &RegionView) {
+        if let Some(shared) = view.descriptor.is_system().then(|| self.0.upgrade()).flatten() {
+            shared.change(|state| {
+                state.has_seen_peer = state.store.is_some();
+                state.known.see(view);
+            });
+        }
+    }
+
+    fn region_gone(&self, region: RegionId) {
+        let Some(shared) = self.0.upgrade() else { return };
+        if shared.read(|state| state.known.roster().is_some_and(|roster| roster.system.id == region)) {
+            shared.change(|state| state.known.lose_peer());
+        }
+    }
+
+    fn store_failed(&self, _: &StoreError) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.change(|state| state.known.lose_peer());
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Drives a member's [`Agent`], and carries the coordinator's orders to the other members.
+
+use std::future::{poll_fn, ready};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::channel::mpsc;
+use futures::future::{BoxFuture, Either, select};
+use futures::{FutureExt, StreamExt};
+use node::agent::{Agent, Answer, Call, CallError, CallErrorKind, Input, Outcome, Output};
+use placement::RegionCommand;
+use proto::remote::request::Kind as Asked;
+use proto::remote::response::Kind as Told;
+use proto::{pdpb, remote};
+use types::NewRegionIds;
+use types::backoff::Backoff;
+
+use super::link::{Link, regions, senseless};
+use super::mailbox::Mailbox;
+use super::wire::MemberWire;
+use crate::CommandSink;
+use crate::api::convert;
+use crate::api::member_requests::MAX_REPORTS;
+use crate::discovery::Jobs;
+
+/// Most reports that wait for the coordinator. Further reports are dropped, and the regions' next ones make up for them.
+const MAX_WAITING_REPORTS: usize = 16 << 10;
+
+/// The first and the longest pause while the coordinator does not serve.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+
+/// The time between two updates of the coordinator's gauges.
+const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped. The agent's inbox wakes the link's mailbox.
+pub(super) async fn drive(mut agent: Agent, link: Arc<Link>, jobs: Jobs) {
+    let (mut reports, waiting) = mpsc::channel(MAX_WAITING_REPORTS);
+    link.executor.spawn(Box::pin(report(Arc::clone(&link), waiting)));
+    let (mut input, mut out) = (Input::Wake, Vec::new());
+    loop {
+        agent.step(link.executor.now(), input, &mut out);
+        for output in out.drain(..) {
+            match output {
+                Output::RegionHeartbeat(heartbeat) => _ = reports.try_send(*heartbeat),
+                Output::Call(id, request) => {
+                    let mailbox = Arc::clone(&link.mailbox);
+                    let answered = call(&link, request).map(move |outcome| mailbox.post(Input::Answer(id, outcome)));
+                    link.executor.spawn(Box::pin(answered));
+                }
+                Output::Job(job) => jobs(Box::new(move || job.run())),
+            }
+        }
+        let mut due = agent.deadline().map(|deadline| link.executor.sleep_until(deadline));
+        input = poll_fn(|context| match link.mailbox.take(context) {
+            Some(input) => Poll::Ready(input),
+            None => due.as_mut().map_or(Poll::Pending, |due| due.poll_unpin(context).map(|()| Input::Wake)),
+        })
+        .await;
+    }
+}
+
+/// Takes the place of a server's stream of region heartbeats. One request is under way at a time, so reports keep their order.
+async fn report(link: Arc<Link>, waiting: mpsc::Receiver<pdpb::RegionHeartbeatRequest>) {
+    let send = |reports| link.call(Asked::Reports(remote::Reports { reports }));
+    let mut pauses = Backoff::new(PAUSES.0, PAUSES.1, link.executor.seed());
+    let mut batches = waiting.ready_chunks(MAX_REPORTS);
+    loop {
+        let leader = link.hosted.next_leader(None).await;
+        if send(Vec::new()).await.is_ok() {
+            // The agent reports all regions anew.
+            while let Some(Some(_)) = batches.next().now_or_never() {}
+            link.mailbox.post(Input::StreamOpened);
+            let mut successor = link.hosted.next_leader(Some(leader.clone()));
+            while let Either::Right((Some(reports), _)) = select(&mut successor, batches.next()).await {
+                let Ok(Told::Orders(orders)) = send(reports).await else { break };
+                link.take_orders(leader.store, orders.orders);
+                pauses.reset();
+            }
+        }
+        link.sleep(pauses.pause()).await;
+    }
+}
+
+fn call(link: &Link, call: Call) -> BoxFuture<'static, Outcome> {
+    let (asked, read): (Asked, fn(Told) -> Outcome) = match call {
+        Call::StoreHeartbeat { stats, .. } => (Asked::StoreHeartbeat(*stats), |told| match told {
+            Told::StoreHeartbeat(answer) => Ok(Answer::StoreHeartbeat(Box::new(answer))),
+            _ => Err(senseless()),
+        }),
+        Call::GetRegionById(region) => {
+            (Asked::RegionById(region.0), |told| Ok(Answer::Region(regions(told)?.pop().map(|(region, _)| region))))
+        }
+        Call::AskSplit { region, count, .. } => {
+            (Asked::AskSplit(remote::AskSplit { region: Some((&region).into()), count }), split_ids)
+        }
+        Call::CancelOperator(region) => (Asked::CancelOperator(region.0), |_| Ok(Answer::Done)),
+        // A member has its kind from the start, and registers before its agent runs.
+        other => {
+            let error = CallError::new(CallErrorKind::Failed, format!("an embedded member does not call {other:?}"));
+            return Box::pin(ready(Err(error)));
+        }
+    };
+    Box::pin(link.call(asked).map(move |told| told.and_then(read)))
+}
+
+fn split_ids(told: Told) -> Outcome {
+    let Told::SplitIds(remote::SplitIds { ids }) = told else { return Err(senseless()) };
+    let read = |ids: pdpb::SplitId| NewRegionIds {
+        region: ids.new_region_id.into(),
+        peers: ids.new_peer_ids.into_iter().map(Into::into).collect(),
+    };
+    Ok(Answer::SplitIds(ids.into_iter().map(read).collect()))
+}
+
+/// Updates the gauges of the member's own coordinator, once there is one.
+pub(super) async fn refresh_gauges(link: Arc<Link>) {
+    let coordinator = link.hosted.next_coordinator().await;
+    loop {
+        link.sleep(GAUGE_INTERVAL).await;
+        coordinator.refresh_gauges();
+    }
+}
+
+/// Takes the orders of the member's own coordinator to the agents.
+pub(super) struct Orders {
+    pub(super) wire: Arc<MemberWire>,
+    pub(super) mailbox: Arc<Mailbox>,
+}
+
+impl CommandSink for Orders {
+    fn command(&self, command: RegionCommand) {
+        let (to, orders) = (command.leader.store_id, vec![convert::region_command(command)]);
+        if to == self.wire.ident.store {
+            self.mailbox.post_orders(orders);
+        } else {
+            // A lost order is given again when its region reports.
+            drop(self.wire.request(to, Asked::Orders(remote::Orders { orders })));
+        }
+    }
+}

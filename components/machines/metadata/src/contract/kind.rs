@@ -1,0 +1,37 @@
+//! Borders of regions in each kind of cluster (T21).
+//!
+//! A transactional client decodes each border that the coordinator tells it. With a border that does not decode, the client
+//! never reaches a store, and some clients then report a commit that has written nothing. For a raw client an encoded border is
+//! a key like any other. So a cluster has only encoded borders until it is raw.
+
+use bytes::Bytes;
+use types::ClusterKind;
+use types::range::HexKey;
+
+use crate::contract::error::CoordinatorError;
+
+/// Whether only a raw cluster can have this border. The empty key is an end of all keys, and no border.
+pub fn is_plain(border: &[u8]) -> bool {
+    !border.is_empty() && mvcc::key::decode(border).is_none()
+}
+
+/// The border for a key that people give. A cluster for transactions encodes a plain key. It takes an encoded key as it is,
+/// because answers show borders, and tools send them back.
+pub fn border(kind: ClusterKind, key: Bytes) -> Bytes {
+    if kind == ClusterKind::TXN && is_plain(&key) { mvcc::key::encode(&key) } else { key }
+}
+
+/// Refuses plain borders in a cluster that is open or for transactions. The rows of other layers are not known here.
+pub(crate) fn check_borders<'a>(
+    kind: ClusterKind,
+    borders: impl IntoIterator<Item = &'a Bytes>,
+) -> Result<(), CoordinatorError> {
+    let is_encoded = kind == ClusterKind::TXN || kind == ClusterKind::Open;
+    match borders.into_iter().find(|border| is_encoded && is_plain(border)) {
+        Some(plain) => {
+            let reason = format!("its borders are encoded keys, and {} is none: encode the key", HexKey(plain));
+            Err(CoordinatorError::WrongKind { kind, reason })
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,83 @@
+//! Changes in scheduling, of the kind and of the time that belong in the log.
+
+use std::time::Duration;
+
+use placement::{Rule, Scheduler, Slowness};
+use slog::{Logger, info, warn};
+use types::{ClusterKind, StoreId};
+
+use crate::contract::pause::Pause;
+
+/// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and rules that it has loaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// A store has become slow, or less so (B7).
+    Slowness(StoreId, Slowness),
+    /// A scheduler is paused.
+    Paused(Scheduler, Pause),
+    /// A scheduler was resumed, or its pause is over.
+    Resumed(Scheduler),
+    /// A store is to lead no region.
+    Evicted(StoreId),
+    /// A store was unevicted or removed.
+    Unevicted(StoreId),
+    /// A rule is new or has changed.
+    RuleSet(Box<Rule>),
+    /// The rule with this id was removed.
+    RuleRemoved(String),
+    /// All regions of a new cluster have had their voters.
+    Founded,
+    /// The timestamps are far ahead of the clock, by this time (T17).
+    TimestampsAhead(Duration),
+    /// The open cluster has got its kind (T21).
+    KindDecided(ClusterKind),
+    /// The configuration asks for another kind than the cluster has.
+    KindKept {
+        /// The cluster's kind.
+        kind: ClusterKind,
+        /// The configured kind.
+        configured: ClusterKind,
+    },
+}
+
+impl Notice {
+    /// Writes the notice to the log.
+    pub fn log(&self, logger: &Logger) {
+        match self {
+            Self::Slowness(store, Slowness::Slow) => {
+                warn!(logger, "store is slow, and loses its leaders"; "store_id" => store.0);
+            }
+            Self::Slowness(store, Slowness::Overloaded) => {
+                warn!(logger, "store is slow, as too many others are: it keeps its leaders"; "store_id" => store.0);
+            }
+            Self::Slowness(store, Slowness::Recovering) => {
+                info!(logger, "store is no longer slow, and is not trusted yet"; "store_id" => store.0);
+            }
+            Self::Slowness(store, Slowness::Normal) => info!(logger, "store is trusted again"; "store_id" => store.0),
+            Self::Paused(scheduler, pause) => {
+                let duration = match pause {
+                    Pause::UntilResumed => "until resumed".to_owned(),
+                    Pause::For(duration) => format!("{duration:?}"),
+                };
+                info!(logger, "scheduler is paused"; "scheduler" => scheduler.name(), "duration" => duration);
+            }
+            Self::Resumed(scheduler) => info!(logger, "scheduler is no longer paused"; "scheduler" => scheduler.name()),
+            Self::Evicted(store) => info!(logger, "store is evicted"; "store_id" => store.0),
+            Self::Unevicted(store) => info!(logger, "store is no longer evicted"; "store_id" => store.0),
+            Self::RuleSet(rule) => {
+                info!(logger, "rule is set"; "rule" => &rule.id, "range" => %rule.range, "replicas" => rule.replicas);
+            }
+            Self::RuleRemoved(id) => info!(logger, "rule is removed"; "rule" => id),
+            Self::Founded => info!(logger, "all regions have their voters: the new cluster serves clients"),
+            Self::TimestampsAhead(lead) => {
+                warn!(logger, "timestamps are far ahead of the clock, and never go back: a clock was ahead, or is behind now";
+                    "ahead_seconds" => lead.as_secs());
+            }
+            Self::KindDecided(kind) => info!(logger, "the cluster has got its kind, for life"; "kind" => %kind),
+            Self::KindKept { kind, configured } => {
+                warn!(logger, "the cluster keeps its kind: coordinator.api counts only for a new or open cluster";
+                    "kind" => %kind, "configured" => %configured);
+            }
+        }
+    }
+}

@@ -1,0 +1,578 @@
+//! The state that exists only while the coordinator leads: the loaded records, the reports of heartbeats, and the
+//! waiting callers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use placement::{
+    AdminRequest, Drain, Obstacle, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
+    Slowness, SplitPolicy, StoreLoad, StoreMerges,
+};
+use types::cordon::CORDON_STEP;
+use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
+
+use crate::allocate::ids::{self, IdAllocator};
+use crate::allocate::timestamp::{FAR_AHEAD, MAX_TIMESTAMPS, TimestampOracle, believed};
+use crate::contract::config::{Admission, CoordinatorConfig};
+use crate::contract::error::CoordinatorError;
+use crate::contract::kind::check_borders;
+use crate::contract::notice::Notice;
+use crate::contract::request::{Answer, Change, Held, IdBatch, Moment, Reply, Request, StoreAnswer};
+use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, SplitSize, StoreRecord, StoreStats};
+use crate::contract::totals::Totals;
+use crate::meta_update::{MetaUpdate, check_id_count};
+use crate::records::meta::Meta;
+use crate::records::record::{ClusterRecord, Record, RecordWrite};
+use crate::records::scheduling::Scheduling;
+
+/// Most timestamp requests that wait for the bound to be moved.
+const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
+
+/// How often it is said that a store cannot be emptied, or that repairs find no store.
+const STALL_TOLD_EVERY: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct WaitingTimestamps {
+    at: Moment,
+    count: u32,
+    reply: Reply<Timestamp>,
+}
+
+/// A write that is worked out: what to write, the state after it, and the answers that wait for it.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) writes: Vec<RecordWrite>,
+    pub(crate) meta: Meta,
+    pub(crate) held: Vec<Held>,
+}
+
+/// A leadership's state.
+#[derive(Debug)]
+pub(crate) struct Leader {
+    pub(crate) term: Term,
+    /// `None` for the single coordinator.
+    pub(crate) admission: Option<Admission>,
+    pub(crate) meta: Meta,
+    /// The routes of a cluster that is being founded: none.
+    pub(crate) no_routes: RegionTable,
+    /// Whether the last tick found that the founding can end.
+    is_founded: bool,
+    pub(crate) heard: BTreeMap<StoreId, Heard>,
+    /// When it began: stores that have not reported since count as heard of then.
+    pub(crate) since: Instant,
+    /// What was given away and not counted yet.
+    pub(crate) totals: Totals,
+    pub(crate) placement: Placement,
+    /// Commands that are not the answer to a heartbeat.
+    pub(crate) commands: Vec<RegionCommand>,
+    /// Stores that leave and cannot be emptied just now, to be told of.
+    pub(crate) stalled: Vec<(StoreId, Drain)>,
+    /// How many regions find no store for a new peer, by the reason, to be told of.
+    pub(crate) unplaced: BTreeMap<Obstacle, u64>,
+    /// When that was told last.
+    unplaced_told: Option<Instant>,
+    /// Changes in scheduling and of the kind, to be told of.
+    pub(crate) notices: Vec<Notice>,
+    /// What was told last of each store that is not trusted.
+    slowness_told: BTreeMap<StoreId, Slowness>,
+    /// Empty stores that the write under way removes. Placement takes them as leaving.
+    closed: Vec<StoreId>,
+    /// Why it must not go on: a store knows of more than was ever given away here.
+    pub(crate) outdated: Option<CoordinatorError>,
+    /// What the stores say of merges.
+    merges: StoreMerges,
+    /// When that was told last of each store that leaves.
+    stall_told: BTreeMap<StoreId, Instant>,
+    pub(crate) oracle: TimestampOracle,
+    /// Whether the timestamps were far ahead of the clock at the last tick.
+    is_far_ahead: bool,
+    ids: IdAllocator,
+    changes: VecDeque<(Moment, Change)>,
+    most_changes: usize,
+    waiting: VecDeque<WaitingTimestamps>,
+}
+
+impl Leader {
+    /// Continues from the loaded records, or begins a new cluster. Returns the write that must be durable before the
+    /// coordinator serves: the bound for timestamps and, for a new cluster, its identity. An open cluster takes the
+    /// configured kind with it.
+    ///
+    /// # Errors
+    /// `Failed` when its settings cannot be read, or a hosted coordinator finds no cluster (C3).
+    pub(crate) fn open(
+        config: &CoordinatorConfig,
+        admission: Option<Admission>,
+        loaded: Option<Meta>,
+        term: Term,
+        at: Moment,
+    ) -> Result<(Self, Plan), CoordinatorError> {
+        let is_fresh = loaded.is_none();
+        if is_fresh && admission.is_some() {
+            return Err(CoordinatorError::Failed { cause: "the system region has no record of a cluster".to_owned() });
+        }
+        let meta = loaded.unwrap_or_else(|| {
+            Meta::fresh(ClusterRecord {
+                id: config.cluster_id,
+                replicas: config.replicas as u32,
+                created_unix_ms: at.unix_ms,
+                kind: config.kind,
+            })
+        });
+        let table = RegionTable::with_stale_routes(config.capacities.stale_routes);
+        let mut leader = Self {
+            term,
+            admission,
+            no_routes: RegionTable::default(),
+            is_founded: false,
+            heard: BTreeMap::new(),
+            since: at.now,
+            totals: Totals::default(),
+            placement: Placement::with_table(meta.placement(config)?, at.now, table),
+            commands: Vec::new(),
+            stalled: Vec::new(),
+            unplaced: BTreeMap::new(),
+            unplaced_told: None,
+            notices: Vec::new(),
+            slowness_told: BTreeMap::new(),
+            closed: Vec::new(),
+            outdated: None,
+            merges: StoreMerges::default(),
+            stall_told: BTreeMap::new(),
+            oracle: TimestampOracle::resume(meta.timestamp_bound_ms),
+            is_far_ahead: false,
+            ids: IdAllocator::resume(meta.id_bound),
+            changes: VecDeque::new(),
+            most_changes: config.capacities.coordinator_queue,
+            waiting: VecDeque::new(),
+            meta,
+        };
+        let kind = leader.meta.cluster.kind;
+        leader.follow_clock(at);
+        if !kind.fits(config.kind) {
+            leader.notices.push(Notice::KindKept { kind, configured: config.kind });
+        }
+        if admission.is_some() {
+            leader.placement.set_hosted(leader.meta.is_founding);
+        }
+        if let Some(layout) = &leader.meta.layout {
+            leader.placement.seed(&layout.regions);
+        }
+        for store in leader.meta.live_stores() {
+            leader.placement.set_store(at.now, store.description.id, &store.description.labels, store.is_leaving());
+        }
+        leader.meta.scheduling.put_into_force(&Scheduling::default(), &mut leader.placement, &mut leader.notices);
+        let nothing = Plan { writes: Vec::new(), meta: leader.meta.clone(), held: Vec::new() };
+        let mut plan = leader.plan_write(config, at).unwrap_or(nothing);
+        if planted!("ids-given-again") {
+            leader.ids = IdAllocator::resume(leader.meta.id_bound.saturating_sub(crate::allocate::ids::RESERVE_STEP));
+        }
+        if planted!("timestamps-from-clock") {
+            leader.oracle = TimestampOracle::resume(0);
+        }
+        if is_fresh || (kind == ClusterKind::Open && config.kind != kind) {
+            plan.meta.cluster.kind = config.kind;
+            plan.writes.push(Record::Cluster(plan.meta.cluster).put());
+        }
+        Ok((leader, plan))
+    }
+
+    /// Takes a request: answers it at once, or lets it wait for [`plan_write`](Self::plan_write).
+    pub(crate) fn take(&mut self, config: &CoordinatorConfig, at: Moment, request: Request) -> Option<Answer> {
+        match request {
+            Request::Timestamps { count, reply } => self.take_timestamps(at, count, reply),
+            Request::SafePoints { reply } => Some(reply.answer(Ok(self.meta.safe_points))),
+            Request::StoreHeartbeat { stats, reply } => Some(reply.answer(self.store_heartbeat(at, *stats))),
+            Request::RegionHeartbeat { report, reply } => {
+                Some(reply.answer(self.region_heartbeat(config, at, *report)))
+            }
+            Request::Admin { region, admin_request, reply } => {
+                Some(reply.answer(self.admin_request(config, at, region, &admin_request)))
+            }
+            Request::CancelOperator { region, reply } => {
+                Some(reply.answer(self.placement.cancel(at.now, region).map_err(CoordinatorError::from)))
+            }
+            Request::Change(Change::AllocateIds { count, reply })
+                if check_id_count(count).is_ok() && self.ids.fits(count.into(), self.meta.id_bound) =>
+            {
+                self.totals.ids += u64::from(count);
+                let last = self.ids.take(u64::from(count));
+                Some(reply.answer(last.map(|last| IdBatch { last, count })))
+            }
+            Request::Change(Change::DecideKind { wish, reply })
+                if wish == ClusterKind::Open || self.meta.cluster.kind != ClusterKind::Open =>
+            {
+                Some(reply.answer(Ok(self.meta.cluster.kind)))
+            }
+            Request::Change(change) if self.changes.len() >= self.most_changes => {
+                Some(change.refuse(CoordinatorError::Busy { queue: "the queue of changes" }))
+            }
+            Request::Change(change) => {
+                self.changes.push_back((at, change));
+                None
+            }
+        }
+    }
+
+    /// Lets the schedulers work. Pauses end in [`plan_write`](Self::plan_write).
+    pub(crate) fn tick(&mut self, now: Instant) {
+        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
+        let mut take = || ids.take_reserved(bound).map(PeerId);
+        self.placement.tick(now, &mut take, &mut self.commands);
+        self.is_founded = self.meta.is_founding && self.placement.is_replicated();
+        let distrusted: Vec<StoreId> = self.slowness_told.keys().copied().collect();
+        for store in distrusted {
+            self.follow_slowness(now, store);
+        }
+    }
+
+    /// Sets the pace of the timestamps, and tells when they have come far ahead of the clock (T17).
+    pub(crate) fn follow_clock(&mut self, at: Moment) {
+        if self.meta.cluster.kind != ClusterKind::Raw {
+            self.oracle.keep_pace(at);
+        }
+        let lead = self.oracle.lead(at);
+        if lead > FAR_AHEAD && !self.is_far_ahead {
+            self.notices.push(Notice::TimestampsAhead(lead));
+        }
+        self.is_far_ahead = lead > FAR_AHEAD;
+    }
+
+    /// Notes a change in how far a store is trusted (B7).
+    fn follow_slowness(&mut self, now: Instant, store: StoreId) {
+        let slowness = self.placement.slowness(now, store);
+        let told = match slowness {
+            Slowness::Normal => self.slowness_told.remove(&store),
+            _ => self.slowness_told.insert(store, slowness),
+        };
+        if told.unwrap_or(Slowness::Normal) != slowness {
+            self.notices.push(Notice::Slowness(store, slowness));
+        }
+    }
+
+    /// Requests that wait are served first: their order is the order of their timestamps.
+    fn take_timestamps(&mut self, at: Moment, count: u32, reply: Reply<Timestamp>) -> Option<Answer> {
+        if !(1..=MAX_TIMESTAMPS).contains(&count) {
+            let error = CoordinatorError::Count { what: "timestamps", count, limit: MAX_TIMESTAMPS };
+            return Some(reply.answer(Err(error)));
+        }
+        if self.waiting.is_empty()
+            && let Some(outcome) = self.next_timestamps(count, at)
+        {
+            return Some(reply.answer(outcome));
+        }
+        if self.waiting.len() >= MAX_WAITING_TIMESTAMPS {
+            return Some(reply.answer(Err(CoordinatorError::Busy { queue: "the queue of timestamp requests" })));
+        }
+        self.waiting.push_back(WaitingTimestamps { at, count, reply });
+        None
+    }
+
+    /// A batch, or `None` when it must wait for a larger bound.
+    fn next_timestamps(&mut self, count: u32, at: Moment) -> Option<Result<Timestamp, CoordinatorError>> {
+        let outcome = self.oracle.take(count, at, self.meta.timestamp_bound_ms).transpose()?;
+        if outcome.is_ok() {
+            self.totals.timestamps += u64::from(count);
+        }
+        Some(outcome)
+    }
+
+    fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
+        let (store, load) = (stats.store, load(&stats));
+        // Only members report, so after a recovery a store without a record was lost. Rosters stop such a store where there are any (U11).
+        let is_lost = || self.admission.is_none() && self.meta.has_bans();
+        if self.meta.stores.get(&store).map_or_else(is_lost, |record| record.is_banned()) {
+            return Err(CoordinatorError::StoreBanned { store });
+        }
+        let StoreRecord { state, instance: known, .. } = **self.meta.live_store(store)?;
+        if let (Some(_), Some(known), Some(instance)) = (self.admission, known, stats.instance)
+            && known != instance
+        {
+            return Err(CoordinatorError::InstanceMismatch { store, known, instance });
+        }
+        let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
+        let higher = stats.known.filter(|known| known.max(bounds) != bounds);
+        if let Some(known) = higher.filter(|known| self.is_recovered() && known.ids <= bounds.ids) {
+            // U7: the lost coordinator has given later timestamps than the recovery knew of.
+            self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
+        } else if let Some(known) = higher {
+            let cause = format!(
+                "store {store} was told of ids up to {}, this coordinator has given none above {}: its directory is an old \
+                 copy, or the cluster has a newer coordinator",
+                known.ids, bounds.ids
+            );
+            self.outdated = Some(CoordinatorError::Failed { cause });
+        }
+        self.placement.hear_neighbours(at.now, store, &stats.silent_stores);
+        self.heard.insert(store, Heard { now: at.now, unix_ms: at.unix_ms, stats });
+        self.follow_merges(at.now);
+        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
+        let mut take = || ids.take_reserved(bound).map(PeerId);
+        self.placement.store_heartbeat(at.now, store, load, &mut take, &mut self.commands);
+        self.follow_slowness(at.now, store);
+        self.bury(at);
+        self.look_for_stalls(at.now);
+        self.look_for_unplaced(at.now);
+        let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
+        Ok(StoreAnswer { state, cluster_version, bounds })
+    }
+
+    /// The terms of a system region's successor begin at its version (U7).
+    fn is_recovered(&self) -> bool {
+        self.admission.is_some() && self.term.0 >= CORDON_STEP
+    }
+
+    /// Regions merge while every store of the cluster has said that it understands merges.
+    fn follow_merges(&mut self, now: Instant) {
+        let said =
+            |record: &Arc<StoreRecord>| self.heard.get(&record.description.id).and_then(|heard| heard.stats.merges);
+        let said: Option<Vec<SplitSize>> = self.meta.live_stores().map(said).collect();
+        let smallest = |size: fn(&SplitSize) -> u64| {
+            said.iter().flatten().map(size).filter(|size| *size > 0).min().unwrap_or_default()
+        };
+        let merges = StoreMerges {
+            are_understood: said.is_some(),
+            max_region_bytes: smallest(|size| size.bytes),
+            max_region_keys: smallest(|size| size.keys),
+            busy: RegionLoad {
+                requests_per_second: smallest(|size| size.load.requests_per_second),
+                bytes_per_second: smallest(|size| size.load.bytes_per_second),
+            },
+        };
+        if self.merges != merges {
+            self.merges = merges;
+            self.placement.set_merges(now, merges);
+        }
+    }
+
+    /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and do
+    /// not count. If there are no other stores, the coordinator waits for none.
+    fn known_ids(&self, now: Instant) -> u64 {
+        let is_connected = |heard: &&Heard| now.since(heard.now) <= DISCONNECTED_AFTER;
+        let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known).peekable();
+        if connected.peek().is_none() {
+            return 0;
+        }
+        connected.flatten().map(|known| known.ids).min().unwrap_or(u64::MAX)
+    }
+
+    fn region_heartbeat(
+        &mut self,
+        config: &CoordinatorConfig,
+        at: Moment,
+        report: RegionReport,
+    ) -> Result<Option<RegionCommand>, CoordinatorError> {
+        if self.meta.layout.is_none() {
+            return Err(self.meta.not_bootstrapped(config));
+        }
+        self.meta.live_store(report.leader.store_id)?;
+        let region = report.id();
+        // A late report of an earlier leader may lack a voter, whose store would then look empty (C11).
+        if report.is_system() && self.admission.is_some() && report.term < self.term {
+            let (reported, known) = (report.term.0, self.term.0);
+            return Err(CoordinatorError::StaleRegion { region, holder: region, what: "term", reported, known });
+        }
+        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
+        let mut take = || ids.take_reserved(bound).map(PeerId);
+        let command = self.placement.region_heartbeat(at.now, report, &mut take, &mut self.commands);
+        command.map_err(|error| CoordinatorError::of_report(region, error))
+    }
+
+    fn admin_request(
+        &mut self,
+        config: &CoordinatorConfig,
+        at: Moment,
+        region: RegionId,
+        admin_request: &AdminRequest,
+    ) -> Result<OperatorId, CoordinatorError> {
+        if self.meta.layout.is_none() {
+            return Err(self.meta.not_bootstrapped(config));
+        }
+        if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = admin_request {
+            check_borders(self.meta.cluster.kind, keys)?;
+        }
+        let (ids, bound) = (&mut self.ids, self.meta.id_bound);
+        let mut take = || ids.take_reserved(bound).map(PeerId);
+        Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
+    }
+
+    /// Asks for the end of stores that leave and are empty (C11).
+    fn bury(&mut self, at: Moment) {
+        let leaving = self.meta.live_stores().filter(|record| record.is_leaving());
+        let leaving: Vec<StoreId> = leaving.map(|record| record.description.id).collect();
+        for store in leaving {
+            if self.placement.is_empty(at.now, store)
+                && !self.is_being_buried(store)
+                && self.changes.len() < self.most_changes
+            {
+                self.changes.push_back((at, Change::BuryStore { store, reply: Reply::new(drop) }));
+            }
+        }
+    }
+
+    /// Notes which stores should be emptied and are not, of those of which that was not said lately.
+    fn look_for_stalls(&mut self, now: Instant) {
+        let meta = &self.meta;
+        self.stall_told.retain(|store, _| meta.stores.get(store).is_some_and(|known| known.is_leaving()));
+        for store in meta.live_stores().filter(|record| record.is_leaving()).map(|record| record.description.id) {
+            let told = self.stall_told.get(&store);
+            if told.is_some_and(|told| now.since(*told) < STALL_TOLD_EVERY) {
+                continue;
+            }
+            let drain = self.placement.drain(now, store);
+            if drain.is_stalled() {
+                self.stall_told.insert(store, now);
+                self.stalled.push((store, drain));
+            }
+        }
+    }
+
+    /// Notes the repairs that find no store, unless that was said lately.
+    fn look_for_unplaced(&mut self, now: Instant) {
+        // The other stores of a new cluster are about to join.
+        let is_early = self.meta.is_founding && now.since(self.since) < STALL_TOLD_EVERY;
+        if !is_early && self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
+            self.unplaced = self.placement.unplaced();
+            self.unplaced_told = (!self.unplaced.is_empty()).then_some(now);
+        }
+    }
+
+    fn is_being_buried(&self, id: StoreId) -> bool {
+        let asks = |change: &Change| matches!(change, Change::BuryStore { store, .. } if *store == id);
+        self.changes.iter().any(|(_, change)| asks(change))
+    }
+
+    /// Works out the next write, if something waits for one, a bound is near, or the record of a pause is due.
+    pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
+        let bound_ms = self.meta.timestamp_bound_ms;
+        let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(latest, bound_ms);
+        let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
+        let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
+        let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
+        let ends_founding = std::mem::take(&mut self.is_founded) && self.meta.is_founding;
+        let is_due = needs_bound || needs_ids || ends_founding || self.meta.scheduling.is_due(latest.now);
+        if self.changes.is_empty() && !is_due {
+            return None;
+        }
+        let bounds = self.waiting.iter().map(|waiting| self.oracle.bound_ahead(waiting.at));
+        let bound = bounds.fold(self.oracle.bound_ahead(latest), u64::max);
+        let mut meta_update = MetaUpdate {
+            config,
+            admission: self.admission,
+            is_recovered: self.is_recovered(),
+            heard: &self.heard,
+            ids: &mut self.ids,
+            id_ceiling,
+            oracle: &mut self.oracle,
+            placement: &self.placement,
+            meta: self.meta.clone(),
+            writes: Vec::new(),
+            totals: Totals::default(),
+        };
+        if needs_bound {
+            meta_update.set_timestamp_bound(bound);
+        }
+        if needs_ids {
+            meta_update.reserve_ids();
+        }
+        if ends_founding {
+            meta_update.end_founding();
+        }
+        meta_update.meta.scheduling.count_down(latest.now, &mut meta_update.writes);
+        // A seal is the last change of its write: a later one could remove a store that the seal has made a voter.
+        let batch = self.changes.len().min(config.capacities.coordinator_batch);
+        let seal = self.changes.iter().take(batch).position(|(_, change)| matches!(change, Change::Seal { .. }));
+        let count = seal.map_or(batch, |seal| seal + 1);
+        let held = self.changes.drain(..count).map(|(at, change)| meta_update.execute(at, change)).collect();
+        let MetaUpdate { meta, writes, totals, .. } = meta_update;
+        self.totals.ids += totals.ids;
+        self.close_removed(latest.now, &meta);
+        Some(Plan { writes, meta, held })
+    }
+
+    /// An empty store is removed by one write, without a time in which it leaves. The store is also the first choice
+    /// of the schedulers, and must get no peer while the write is under way (C11).
+    fn close_removed(&mut self, now: Instant, after: &Meta) {
+        for record in self.meta.live_stores().filter(|record| !record.is_leaving()) {
+            let store = record.description.id;
+            if after.live_store(store).is_err() && self.placement.is_empty(now, store) {
+                self.placement.set_store(now, store, &record.description.labels, true);
+                self.closed.push(store);
+            }
+        }
+    }
+
+    /// The planned write was refused: the stores that it would have removed take peers again.
+    pub(crate) fn abandon_plan(&mut self, now: Instant) {
+        for store in self.closed.drain(..) {
+            self.placement.set_store(now, store, &self.meta.stores[&store].description.labels, false);
+        }
+    }
+
+    /// Shows what was written, and serves the timestamp requests that waited for it.
+    pub(crate) fn adopt(&mut self, config: &CoordinatorConfig, now: Instant, meta: Meta, answers: &mut Vec<Answer>) {
+        assert!(meta.timestamp_bound_ms >= self.meta.timestamp_bound_ms, "the bound of the timestamps only grows");
+        assert!(meta.id_bound >= self.meta.id_bound, "the bound of the ids only grows");
+        if let (None, Some(layout)) = (&self.meta.layout, &meta.layout) {
+            self.placement.seed(&layout.regions);
+        }
+        self.totals.timestamp_windows += u64::from(meta.timestamp_bound_ms > self.meta.timestamp_bound_ms);
+        if meta.cluster.kind != self.meta.cluster.kind {
+            self.notices.push(Notice::KindDecided(meta.cluster.kind));
+        }
+        if self.meta.is_founding && !meta.is_founding {
+            self.placement.set_hosted(false);
+            self.notices.push(Notice::Founded);
+        }
+        self.tell_placement(config, now, &meta);
+        self.meta = meta;
+        self.closed.clear();
+        while let Some(first) = self.waiting.front() {
+            let Some(outcome) = self.next_timestamps(first.count, first.at) else { break };
+            let first = self.waiting.pop_front().expect("it was just looked at");
+            answers.push(first.reply.answer(outcome));
+        }
+    }
+
+    /// Tells placement of the stores, settings, pauses, evictions and rules that changed.
+    fn tell_placement(&mut self, config: &CoordinatorConfig, now: Instant, meta: &Meta) {
+        if meta.settings != self.meta.settings {
+            let changed = meta.placement(config).expect("settings are checked before they are written");
+            self.placement.set_config(changed);
+        }
+        let before = &self.meta.stores;
+        let is_changed = |store: StoreId, record: &Arc<StoreRecord>| {
+            !before.get(&store).is_some_and(|known| Arc::ptr_eq(known, record))
+        };
+        for (store, record) in meta.stores.iter().filter(|(store, record)| is_changed(**store, record)) {
+            if record.is_live() {
+                self.placement.set_store(now, *store, &record.description.labels, record.is_leaving());
+            } else {
+                self.placement.forget_store(now, *store);
+                self.slowness_told.remove(store);
+            }
+        }
+        meta.scheduling.put_into_force(&self.meta.scheduling, &mut self.placement, &mut self.notices);
+    }
+
+    /// Refuses all callers that wait for a write.
+    pub(crate) fn refuse_waiting(&mut self, error: &CoordinatorError, answers: &mut Vec<Answer>) {
+        answers.extend(self.waiting.drain(..).map(|waiting| waiting.reply.answer(Err(error.clone()))));
+        answers.extend(self.changes.drain(..).map(|(_, change)| change.refuse(error.clone())));
+    }
+}
+
+/// A store's statistics as placement takes them.
+fn load(stats: &StoreStats) -> StoreLoad {
+    StoreLoad {
+        capacity_bytes: stats.capacity_bytes,
+        available_bytes: stats.available_bytes,
+        region_count: u64::from(stats.region_count),
+        sending_snapshots: u64::from(stats.sending_snapshots),
+        receiving_snapshots: u64::from(stats.receiving_snapshots) + u64::from(stats.applying_snapshots),
+        is_busy: stats.is_busy,
+        is_stopping: stats.is_stopping,
+        is_slow: stats.is_slow,
+        since_restart: stats.since_restart_ms.map(Duration::from_millis),
+    }
+}

@@ -1,0 +1,68 @@
+//! The coordinator's state machine: the cluster's identity and stores, ids, timestamps, safe points and routes.
+//!
+//! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick carries its
+//! [`Moment`]), starts no thread, draws no random number and does no IO. The crate `coordinator` drives it, and keeps its records
+//! in a region.
+//!
+//! | durable | learned again from heartbeats |
+//! |---|---|
+//! | the cluster's identity and kind, its stores, its first layout, safe points, barriers, changed settings, pauses, evictions, rules, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
+//!
+//! Invariants:
+//! - **D16.** A new leader first writes an entry of its own term. After that entry is applied, the leader reads the
+//!   whole state with a linearizable read. A leader that loses the leadership forgets its state and answers "not
+//!   leader".
+//! - A change is written before it is visible in memory and before its answer leaves. Only one write is under way at a
+//!   time, and a new leadership begins only after that write has its answer. So the state in memory is the state in the
+//!   region.
+//! - Every given timestamp lies below a durable bound, and every given id at or below one. A new leader continues above
+//!   both bounds. So no timestamp or id repeats or goes back, after any crash and with any clock. The stores
+//!   also know both bounds. So a new coordinator that replaces one with a lost disk continues above them too.
+//! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
+//!   has confirmed its bootstrap.
+//! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
+//! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
+//! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
+//! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings at
+//!   their defaults, a release without schedulers can read all records.
+//! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
+//! - **C3.** A hosted coordinator never founds a cluster. A sealed coordinator never serves again.
+//! - A founded cluster gives no route until all of its regions have had their voters.
+//!
+//! Each part imports only parts below it in this table. Begin to read at [`contract::request`], then [`machine`] and `leader`.
+//!
+//! | part | holds |
+//! |---|---|
+//! | [`machine`] | the phases of a leadership, and the one write that is under way |
+//! | [`view`] with [`routing`] | the reads |
+//! | `leader` | the state in memory while the machine serves: timestamps, heartbeats and waiting callers |
+//! | `meta_update` | the requests that change records |
+//! | [`rebuild`] | new records from the stores' reports, after the loss of the coordinator's disk |
+//! | [`records`] | the durable state |
+//! | [`allocate`] | ids and timestamps |
+//! | [`contract`] | settings, requests, errors and notices |
+
+pub mod allocate;
+pub mod contract;
+mod leader;
+pub mod machine;
+mod meta_update;
+pub mod rebuild;
+pub mod records;
+pub mod routing;
+#[cfg(test)]
+mod tests;
+pub mod view;
+
+pub use contract::config::{Admission, CoordinatorConfig, MAX_INITIAL_REGIONS, even_split_keys};
+pub use contract::error::CoordinatorError;
+pub use contract::notice::Notice;
+pub use contract::pause::{MAX_PAUSE, Pause};
+pub use contract::request::{Change, IdBatch, LayoutAnswer, Moment, Reply, Request, StoreAnswer};
+pub use contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
+pub use contract::store_info::{SplitSize, StoreDescription, StoreHealth, StoreRecord, StoreStats, StoreView};
+pub use contract::totals::Totals;
+pub use machine::{Effect, Input, LoadError, Machine};
+pub use records::first_records::{FirstRecords, Member};
+pub use records::record::{RawRecord, Record, RecordWrite};
+pub use view::View;

@@ -1,0 +1,141 @@
+//! Changes that belong to the system region: who may join (C8), the bound of its records (C1), and the seal of a move-in.
+
+use placement::table::store::is_for_coordinator;
+use types::system::MAX_RECORDS_BYTES;
+use types::{InstanceId, Instant, StoreId, planted};
+
+use super::MetaUpdate;
+use crate::contract::config::Admission;
+use crate::contract::error::CoordinatorError;
+use crate::contract::store_info::{DISCONNECTED_AFTER, StoreDescription, StoreRecord};
+use crate::records::first_records::{MAX_FIRST_VOTERS, system_region};
+use crate::records::record::Record;
+
+/// A known store must be able to register at a new address when no new record fits. A snapshot has twice this space.
+const SPARE_BYTES: usize = 512 << 10;
+
+impl MetaUpdate<'_> {
+    /// The instance that a store's record has after the store has registered. A hosted coordinator commits it with the id.
+    pub(super) fn admit(&self, description: &StoreDescription) -> Result<Option<InstanceId>, CoordinatorError> {
+        let StoreDescription { id: store, instance, has_joined, .. } = *description;
+        let refuse = |reason: &str| Err(CoordinatorError::InvalidStore { store, reason: reason.to_owned() });
+        let known = self.meta.stores.get(&store);
+        planted!("unknown-store-admitted", has_joined = false);
+        match (self.admission, known) {
+            (Some(Admission::Closed), None) => {
+                return refuse("the cluster's only server runs with --single: restart that server with --join");
+            }
+            (_, None) if has_joined && self.had_recovery() => {
+                return Err(CoordinatorError::StoreBanned { store });
+            }
+            (Some(Admission::Members), None) if store.0 == 0 => return refuse("its id must not be 0"),
+            (None | Some(Admission::Servers), None) if !self.ids.knows(store.0) => {
+                return refuse("its id was not allocated by this coordinator: allocate one");
+            }
+            _ => {}
+        }
+        match (known.and_then(|known| known.instance), instance) {
+            (known, _) if self.admission.is_none() => Ok(known),
+            (_, None) => refuse("the coordinator lives in the stores, and its release cannot host one: upgrade it"),
+            (Some(known), Some(instance)) if known != instance => {
+                Err(CoordinatorError::InstanceMismatch { store, known, instance })
+            }
+            (_, instance) => Ok(instance),
+        }
+    }
+
+    /// Each store that ran at a recovery has a record, so a member without a record was lost (U11).
+    fn had_recovery(&self) -> bool {
+        self.is_recovered || self.meta.has_bans()
+    }
+
+    /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may return.
+    pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
+        let (address, holder) = (holder.description.address.clone(), holder.description.id);
+        if self.admission.is_none() {
+            return Err(CoordinatorError::DuplicateAddress { address, holder });
+        }
+        if self.placement.cluster().store(holder).is_some_and(|known| known.is_connected(now)) {
+            return Err(CoordinatorError::AddressInUse { address, holder });
+        }
+        Ok(())
+    }
+
+    /// Refuses a change that adds so many bytes to the records of a full system region.
+    pub(super) fn check_space(&self, more_bytes: usize) -> Result<(), CoordinatorError> {
+        self.check_space_within(more_bytes, MAX_RECORDS_BYTES)
+    }
+
+    /// The same for a store's record.
+    pub(super) fn check_space_for_store(&self, store: &StoreRecord) -> Result<(), CoordinatorError> {
+        let bytes = |store: &StoreRecord| Record::Store(store.clone()).bytes();
+        match self.meta.stores.get(&store.description.id) {
+            Some(known) => {
+                self.check_space_within(bytes(store).saturating_sub(bytes(known)), MAX_RECORDS_BYTES + SPARE_BYTES)
+            }
+            None => self.check_space(bytes(store)),
+        }
+    }
+
+    fn check_space_within(&self, more_bytes: usize, limit: usize) -> Result<(), CoordinatorError> {
+        if self.admission.is_none() || more_bytes == 0 {
+            return Ok(());
+        }
+        match self.meta.record_bytes() + more_bytes {
+            bytes if bytes > limit => Err(CoordinatorError::RecordsFull { bytes, limit }),
+            _ => Ok(()),
+        }
+    }
+
+    /// All regions have had their voters, so clients get routes from now on.
+    pub(crate) fn end_founding(&mut self) {
+        self.meta.is_founding = false;
+        self.writes.push(Record::Founding.delete());
+    }
+
+    /// Decides the first voters of the system region. The machine serves no more once this is written.
+    pub(super) fn seal(&mut self, now: Instant) -> Result<(), CoordinatorError> {
+        let refuse = |reason: String| CoordinatorError::CannotMoveIn { reason };
+        if self.admission.is_some() {
+            return Err(refuse("it lives in the stores already".to_owned()));
+        }
+        if self.meta.layout.is_none() {
+            return Err(self.meta.not_bootstrapped(self.config));
+        }
+        let bytes = self.meta.record_bytes();
+        if bytes > MAX_RECORDS_BYTES {
+            return Err(refuse(CoordinatorError::RecordsFull { bytes, limit: MAX_RECORDS_BYTES }.to_string()));
+        }
+        let stores = self.meta.live_stores().map(|store| self.ready_to_host(now, store));
+        let stores = stores.collect::<Result<Vec<_>, _>>().map_err(refuse)?;
+        let mut staying: Vec<&StoreRecord> = stores.iter().filter(|store| !store.is_leaving()).collect();
+        staying.sort_by_key(|store| {
+            let known = self.placement.cluster().store(store.description.id);
+            (!is_for_coordinator(&store.description.labels), known.is_none_or(|known| known.is_exclusive()))
+        });
+        let voters: Vec<StoreId> = staying.iter().take(MAX_FIRST_VOTERS).map(|store| store.description.id).collect();
+        if voters.is_empty() {
+            return Err(refuse("all stores are leaving: add a store".to_owned()));
+        }
+        let peers = voters.len() as u64;
+        let system = system_region(&voters, self.take_ids(1 + peers)? - peers);
+        stores.into_iter().for_each(|store| self.set_store(store));
+        self.write(&Record::Sealed(system.clone()));
+        self.meta.sealed = Some(system);
+        Ok(())
+    }
+
+    /// The store's record with the instance of its heartbeats, which a coordinator that was made anew may lack.
+    fn ready_to_host(&self, now: Instant, record: &StoreRecord) -> Result<StoreRecord, String> {
+        let store = record.description.id;
+        let heard = self.heard.get(&store).filter(|heard| now.since(heard.now) <= DISCONNECTED_AFTER);
+        let heard = heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))?;
+        match heard.stats.instance {
+            None => Err(format!("store {store} runs a release that cannot host a coordinator: upgrade it")),
+            Some(instance) if record.instance.is_some_and(|known| known != instance) => {
+                Err(format!("store {store} reports from another disk than it has joined with: remove it"))
+            }
+            instance => Ok(StoreRecord { instance, bootstrapped: true, ..record.clone() }),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The decision of an open cluster's kind: one write of the cluster record (T21).
+
+use types::{ClusterKind, StoreId};
+
+use super::MetaUpdate;
+use crate::contract::error::CoordinatorError;
+use crate::records::record::Record;
+
+impl MetaUpdate<'_> {
+    /// The kind that the cluster would have after a wish.
+    pub(super) fn kind_after(&self, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+        match (self.meta.cluster.kind, wish) {
+            (kind @ ClusterKind::Open, ClusterKind::Layer(_)) if wish != ClusterKind::TXN => {
+                Err(CoordinatorError::WrongKind { kind, reason: format!("it can become raw or txn, but not {wish}") })
+            }
+            (ClusterKind::Open, wish) => Ok(wish),
+            (kind, _) => Ok(kind),
+        }
+    }
+
+    /// Takes a result of [`kind_after`](Self::kind_after).
+    pub(super) fn set_kind(&mut self, kind: ClusterKind) -> ClusterKind {
+        if kind != self.meta.cluster.kind {
+            assert_eq!(self.meta.cluster.kind, ClusterKind::Open, "T21: a cluster has one kind for life");
+            self.meta.cluster.kind = kind;
+            self.write(&Record::Cluster(self.meta.cluster));
+        }
+        kind
+    }
+
+    /// The kind that the cluster would have with a store that needs `wish`.
+    pub(super) fn kind_with(&self, store: StoreId, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+        let kind = self.kind_after(wish)?;
+        if kind.fits(wish) {
+            return Ok(kind);
+        }
+        // A release without transactions tells no kind, which counts as raw.
+        let or_upgrade = if wish == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
+        let reason = format!(
+            "store {store} asks for kind {wish}, and a cluster keeps its kind for life: start the store without --api \
+             (storage.api){or_upgrade}"
+        );
+        Err(CoordinatorError::WrongKind { kind, reason })
+    }
+}

@@ -1,0 +1,162 @@
+//! Changes of the safe points and of the barriers that hold them back (T18, T19).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use types::{ClusterKind, SafePoints, Timestamp};
+
+use super::MetaUpdate;
+use crate::contract::error::CoordinatorError;
+use crate::contract::request::Moment;
+use crate::contract::safe_point::{
+    Barrier, COLLECTOR, MAX_BARRIER_NAME_BYTES, MAX_BARRIERS, ServiceAnswer, TxnAdvance,
+};
+use crate::records::record::{Record, RecordWrite, barrier_key};
+
+/// Most expired barriers that one change deletes, so that a write stays small.
+const EXPIRE_AT_ONCE: usize = 64;
+
+impl MetaUpdate<'_> {
+    /// Versions that may be collected must not be read, so the transaction safe point comes along.
+    pub(super) fn advance_gc(&mut self, at: Moment, target: Timestamp) -> Result<Timestamp, CoordinatorError> {
+        let txn = if self.is_raw() { self.meta.safe_points.txn.max(target) } else { self.plan_txn(at, target)?.new };
+        let gc = self.meta.safe_points.gc.max(target.min(txn));
+        self.set_safe_points(at, SafePoints { gc, txn });
+        Ok(gc)
+    }
+
+    pub(super) fn advance_txn(&mut self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
+        let current = self.meta.safe_points.txn;
+        // In other clusters the stores advance the safe points too, so an application cannot know where they stand (T19).
+        if target < current && self.is_raw() {
+            return Err(CoordinatorError::SafePointBehind { target, current });
+        }
+        let advance = self.plan_txn(at, target)?;
+        self.set_safe_points(at, SafePoints { txn: advance.new, ..self.meta.safe_points });
+        Ok(advance)
+    }
+
+    /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be timestamps of the oracle.
+    fn is_raw(&self) -> bool {
+        self.meta.cluster.kind == ClusterKind::Raw
+    }
+
+    /// How far the transaction safe point can go towards a target.
+    fn plan_txn(&self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
+        let (old, present) = (self.meta.safe_points.txn, self.oracle.present(at));
+        if target > present.max(old) && !self.is_raw() {
+            return Err(CoordinatorError::SafePointAhead { target, present });
+        }
+        // A transaction at the safe point may not lock (T18), and programs set a barrier at their own start.
+        let limit = |barrier: &Barrier| Timestamp(barrier.at.get().saturating_sub(u64::from(!self.is_raw())));
+        let blocker = self
+            .meta
+            .oldest_barrier(self.barrier_time_ms(at))
+            .filter(|(_, barrier)| limit(barrier) < target && old < target);
+        let new = blocker.map_or(target, |(_, barrier)| limit(barrier)).max(old);
+        Ok(TxnAdvance { old, new, blocker: blocker.map(|(name, _)| name.clone()) })
+    }
+
+    fn set_safe_points(&mut self, at: Moment, points: SafePoints) {
+        if points == self.meta.safe_points {
+            return;
+        }
+        // In the same write: the safe point may be newer than every given timestamp, and later timestamps must lie above it,
+        // also after a restart with a clock that was set back.
+        if points.txn > self.meta.safe_points.txn && !self.is_raw() {
+            self.oracle.pass(points.txn);
+            if points.txn.physical_ms() >= self.meta.timestamp_bound_ms {
+                self.set_timestamp_bound(self.oracle.bound_ahead(at));
+            }
+        }
+        self.meta.safe_points = points;
+        self.write(&Record::SafePoints(points));
+    }
+
+    /// A barrier behind the transaction safe point is set at that point, and so holds the point where it is.
+    pub(super) fn set_barrier(
+        &mut self,
+        at: Moment,
+        name: Bytes,
+        timestamp: Timestamp,
+        ttl: Duration,
+    ) -> Result<Barrier, CoordinatorError> {
+        check_name(&name)?;
+        self.forget_expired(at);
+        if self.meta.barriers.len() >= MAX_BARRIERS && !self.meta.barriers.contains_key(&name) {
+            return Err(CoordinatorError::Busy { queue: "the list of barriers" });
+        }
+        let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
+        let record = Record::Barrier(name.clone(), barrier);
+        if !self.meta.barriers.contains_key(&name) {
+            self.check_space(record.bytes())?;
+        }
+        self.write(&record);
+        Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
+        Ok(barrier)
+    }
+
+    pub(super) fn delete_barrier(&mut self, name: &[u8]) -> Option<Barrier> {
+        self.meta.barriers.get(name)?;
+        self.writes.push(RecordWrite::Delete(barrier_key(name)));
+        Arc::make_mut(&mut self.meta.barriers).remove(name)
+    }
+
+    /// A service's safe point behind the transaction safe point is not taken. The service sees that in the answer and gives
+    /// up, so it would never remove its barrier.
+    pub(super) fn update_service(
+        &mut self,
+        at: Moment,
+        service: Bytes,
+        ttl_seconds: i64,
+        safe_point: Timestamp,
+    ) -> Result<ServiceAnswer, CoordinatorError> {
+        check_name(&service)?;
+        self.forget_expired(at);
+        let is_collector = service == COLLECTOR && !self.is_raw();
+        // The collector of a raw cluster acts by the oldest service, and does not move the transaction safe point.
+        let oldest =
+            self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| self.is_raw()).map(|(_, barrier)| barrier.at);
+        if ttl_seconds <= 0 {
+            self.delete_barrier(&service);
+        } else if is_collector {
+            // An application's collector announces its target so. As a barrier it would stop all walks after the collector's last run.
+            self.advance_txn(at, safe_point)?;
+        } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
+            self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;
+        }
+        Ok(match self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| !is_collector) {
+            Some((service, barrier)) => ServiceAnswer {
+                service: service.clone(),
+                ttl_seconds: barrier.ttl_seconds(self.barrier_time_ms(at)),
+                min_safe_point: barrier.at,
+            },
+            None => ServiceAnswer {
+                service: Bytes::from_static(COLLECTOR),
+                ttl_seconds: i64::MAX,
+                min_safe_point: self.meta.safe_points.txn,
+            },
+        })
+    }
+
+    fn barrier_time_ms(&self, at: Moment) -> u64 {
+        self.meta.barrier_time_ms(at.unix_ms, self.oracle.present(at))
+    }
+
+    fn forget_expired(&mut self, at: Moment) {
+        let expired = self.meta.barriers.iter().filter(|(_, barrier)| barrier.is_expired(self.barrier_time_ms(at)));
+        let expired: Vec<Bytes> = expired.map(|(name, _)| name.clone()).take(EXPIRE_AT_ONCE).collect();
+        for name in expired {
+            self.delete_barrier(&name);
+        }
+    }
+}
+
+fn check_name(name: &[u8]) -> Result<(), CoordinatorError> {
+    if (1..=MAX_BARRIER_NAME_BYTES).contains(&name.len()) {
+        return Ok(());
+    }
+    let reason = format!("the id of a service or a barrier must have 1 to {MAX_BARRIER_NAME_BYTES} bytes");
+    Err(CoordinatorError::Invalid { reason })
+}

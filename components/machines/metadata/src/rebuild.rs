@@ -1,0 +1,405 @@
+//! Makes a new coordinator from what the stores know, after the coordinator's disk was lost.
+//!
+//! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
+//! report the regions. Data that the stores do not have are lost: barriers, changed settings, pauses, evictions and
+//! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the new
+//! coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
+//!
+//! An id that is given twice destroys data. So the new ids begin above every id that the lost coordinator can have
+//! given:
+//! - Each store has the last bound on disk that it was told. The last given ids are at most one block above the bound
+//!   of any store that was in touch at that time (`ids`). So the new ids begin two blocks above the largest bound.
+//! - A store of an earlier release has no bound, and the bound of a store that does not answer is unknown. In these
+//!   cases the new ids begin a thousand blocks above the largest id that any store has met or was told.
+//!
+//! New timestamps begin above the clock, above the time at which most stores started, and above every known bound, with a
+//! margin that is longer than the interval between two heartbeats.
+//!
+//! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the new
+//! timestamps: a lost store may have swept further than any other store knows (T18).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+use engine::Told;
+use placement::{Members, RegionTable};
+use types::range::HexKey;
+use types::{
+    Bounds, ClusterId, ClusterKind, ErrorCode, InstanceId, RegionDescriptor, RegionEpoch, RegionId, SafePoints,
+    StoreId, Timestamp,
+};
+
+use crate::allocate::ids::{LAST_BOUND, blocks_behind};
+use crate::allocate::timestamp::{believed, bound_behind};
+use crate::contract::config::MAX_INITIAL_REGIONS;
+use crate::contract::store_info::{StoreDescription, StoreRecord};
+use crate::records::record::{ClusterRecord, RawRecord, Record};
+
+/// Blocks between a bound that every store knows of and the ids that follow the loss.
+const BLOCKS_BEHIND_TOLD: u64 = 2;
+
+/// The same where some stores do not say what they were told.
+const BLOCKS_BEHIND_MET: u64 = 1000;
+
+/// How far ahead of the clock and of every bound that was told the timestamps go on, in milliseconds.
+pub const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
+
+/// A clock that is so far behind a known timestamp was never set.
+const UNSET_CLOCK_MS: u64 = 24 * 3_600_000;
+
+/// The latest time that most of these clocks have reached; 0 without one. `known_ms` is a bound of earlier timestamps.
+pub fn agreed_time_ms(clocks_ms: impl Iterator<Item = u64>, known_ms: u64) -> u64 {
+    let mut times: Vec<u64> = clocks_ms.collect();
+    times.sort_unstable();
+    let unset = times.partition_point(|time| *time < known_ms.saturating_sub(UNSET_CLOCK_MS));
+    // Most clocks may also be right, and the timestamps ahead.
+    let times = if 2 * unset > times.len() { &times[..] } else { &times[unset..] };
+    times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+}
+
+/// What one store says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreSurvey {
+    /// The cluster that it belongs to.
+    pub cluster: ClusterId,
+    /// The kind of that cluster, as far as it knows.
+    pub kind: ClusterKind,
+    /// Who it is, as it registers.
+    pub description: StoreDescription,
+    /// Its disk; `None` for a release that does not say.
+    pub instance: Option<InstanceId>,
+    /// What the lost coordinator told it last; `None` when nothing is known of that.
+    pub told: Option<Told>,
+    /// The largest id of a store, a region or a peer that it ever met.
+    pub largest_id: u64,
+    /// The regions that it has a peer of.
+    pub regions: Vec<RegionDescriptor>,
+    /// Other stores, as the lost coordinator described them to it. The stores that it has banned have the banned instance.
+    pub others: Vec<StoreDescription>,
+}
+
+/// A coordinator that is made anew.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rebuilt {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// All that the coordinator's region shall hold.
+    pub records: Vec<RawRecord>,
+    /// Which stores were found, and which were not.
+    pub roll: Roll,
+    /// Where ids and timestamps go on.
+    pub bounds: Bounds,
+    /// Whether the records set `schedule.halt-scheduling`, because some regions have more voters than most.
+    pub is_halted: bool,
+}
+
+/// Which stores of a cluster answered, and which did not; by id, each with its address, empty where no store knows the address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roll {
+    /// Those that answered.
+    pub found: BTreeMap<StoreId, String>,
+    /// Those that are named by regions of the others.
+    pub missing: BTreeMap<StoreId, String>,
+}
+
+impl fmt::Display for Roll {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |stores: &BTreeMap<StoreId, String>| {
+            let shown =
+                |address: &str| if address.is_empty() { "address unknown".to_owned() } else { address.to_owned() };
+            let stores = stores.iter().map(|(store, address)| format!("{store} ({})", shown(address)));
+            Some(stores.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty()).unwrap_or("none".to_owned())
+        };
+        write!(f, "found stores: {}; missing stores: {}", list(&self.found), list(&self.missing))
+    }
+}
+
+/// Why no coordinator can be made of what the stores say.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RebuildError {
+    /// There is no region.
+    #[error("no store that answered holds a region: give the addresses of the cluster's stores")]
+    Nothing,
+    /// The stores belong to different clusters.
+    #[error(
+        "the store at {address} is of cluster {cluster}, the one at {other_address} of cluster {other}: \
+         give the addresses of one cluster's stores"
+    )]
+    OtherCluster {
+        /// Where one of them is.
+        address: String,
+        /// Its cluster.
+        cluster: ClusterId,
+        /// Where another one is.
+        other_address: String,
+        /// The other one's cluster.
+        other: ClusterId,
+    },
+    /// The stores are of different kinds.
+    #[error(
+        "the store at {address} is of kind {kind}, the one at {other_address} of kind {other}: end the one that does not \
+         belong to the cluster, for good"
+    )]
+    TwoKinds {
+        /// Where one of them is.
+        address: String,
+        /// Its kind.
+        kind: String,
+        /// Where another one is.
+        other_address: String,
+        /// The other one's kind.
+        other: String,
+    },
+    /// Two stores have the same id.
+    #[error(
+        "two stores say that they are store {store}, at {address} and at {other_address}: end the one that runs on a copy \
+         of the other's directory, for good"
+    )]
+    TwoDisks {
+        /// The id.
+        store: StoreId,
+        /// Where one of them is.
+        address: String,
+        /// Where the other one is.
+        other_address: String,
+    },
+    /// Too many stores are missing.
+    #[error(
+        "too little of the cluster was found to know what was given away: {roll}; {lack}. Start the missing stores and give \
+         their addresses, or, when they are lost for good, add --recover-incomplete"
+    )]
+    Incomplete {
+        /// Which stores were found, and which were not.
+        roll: Roll,
+        /// What is not there because of that.
+        lack: String,
+    },
+}
+
+impl RebuildError {
+    /// The error's stable code.
+    pub const fn code(&self) -> ErrorCode {
+        ErrorCode(match self {
+            Self::Nothing => "RY-RECOVERY-001",
+            Self::OtherCluster { .. } => "RY-RECOVERY-002",
+            Self::TwoDisks { .. } => "RY-RECOVERY-003",
+            Self::Incomplete { .. } => "RY-RECOVERY-004",
+            Self::TwoKinds { .. } => "RY-RECOVERY-005",
+        })
+    }
+}
+
+/// Makes a coordinator's records out of what the stores say, at a moment of the wall clock.
+///
+/// Goes on without stores that are missing as long as most replicas of each region were found; with `incomplete`, in any case.
+/// `own_address` is where clients reach the new coordinator. It stands for the unknown addresses of missing stores:
+/// clients give a region up whose store has none, and a made-up name would have each of them ask others for it again and again.
+///
+/// # Errors
+/// See [`RebuildError`].
+pub fn rebuild(
+    surveys: Vec<StoreSurvey>,
+    own_address: &str,
+    unix_ms: u64,
+    incomplete: bool,
+) -> Result<Rebuilt, RebuildError> {
+    let mut surveys = by_store(surveys)?;
+    let others = surveys.values().flat_map(|survey| &survey.others);
+    let banned: BTreeSet<StoreId> =
+        others.filter(|other| other.instance == Some(InstanceId::BANNED)).map(|other| other.id).collect();
+    surveys.retain(|store, _| !banned.contains(store));
+    let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
+    let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RebuildError::Nothing)?;
+    let (cluster, kind) = (first.cluster, kind(&surveys)?);
+    let mut missing = missing(&surveys, &regions);
+    let address = |description: &StoreDescription| (description.id, description.address.clone());
+    let roll = Roll {
+        found: surveys.values().map(|survey| address(&survey.description)).collect(),
+        missing: missing.iter().map(address).collect(),
+    };
+    if let Some(lack) = lack(&roll, &regions).filter(|_| !incomplete) {
+        return Err(RebuildError::Incomplete { roll, lack });
+    }
+    let bounds = bounds(&surveys, missing.is_empty(), unix_ms);
+    let found = surveys.into_values().map(|survey| StoreRecord {
+        state: survey.told.unwrap_or_default().state,
+        instance: survey.instance,
+        description: survey.description,
+        bootstrapped: true,
+    });
+    missing.retain(|store| !banned.contains(&store.id));
+    let banned = banned.into_iter().map(|id| {
+        let description = StoreDescription { id, ..StoreDescription::default() };
+        StoreRecord { description, ..StoreRecord::default() }.banned()
+    });
+    for unknown in missing.iter_mut().filter(|store| store.address.is_empty()) {
+        own_address.clone_into(&mut unknown.address);
+    }
+    // A disk that comes under one of these ids is not a fresh one either.
+    let missing = missing.into_iter().map(|description| StoreRecord {
+        description,
+        bootstrapped: true,
+        ..StoreRecord::default()
+    });
+    let layout = layout(&regions);
+    let replicas = replicas(&regions);
+    let is_halted = regions.regions().any(|info| voters(info.descriptor()) > replicas);
+    let mut records = vec![
+        Record::Cluster(ClusterRecord { id: cluster, replicas, created_unix_ms: unix_ms, kind }),
+        Record::TimestampBound(bounds.timestamps_ms),
+        Record::IdBound(bounds.ids),
+        Record::Layout { members: BTreeMap::new(), regions: layout.len() as u32 },
+    ];
+    let safe_points = SafePoints { gc: Timestamp::ZERO, txn: Timestamp::from_parts(bounds.timestamps_ms, 0) };
+    records.extend((kind != ClusterKind::Raw).then_some(Record::SafePoints(safe_points)));
+    records.extend(is_halted.then(|| Record::Setting("schedule.halt-scheduling".to_owned(), "true".to_owned())));
+    records.extend(found.chain(missing).chain(banned).map(Record::Store));
+    records.extend(layout.into_iter().map(Record::LayoutRegion));
+    let records = records.iter().map(|record| (record.key(), record.encode())).collect();
+    Ok(Rebuilt { cluster, records, roll, bounds, is_halted })
+}
+
+/// The stores by their ids. One that was asked at two addresses has said the same twice.
+fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>, RebuildError> {
+    let mut stores: BTreeMap<StoreId, StoreSurvey> = BTreeMap::new();
+    for survey in surveys {
+        let address = survey.description.address.clone();
+        if let Some(other) = stores.values().next().filter(|other| other.cluster != survey.cluster) {
+            let (other_address, other) = (other.description.address.clone(), other.cluster);
+            return Err(RebuildError::OtherCluster { address, cluster: survey.cluster, other_address, other });
+        }
+        let store = survey.description.id;
+        if let Some(known) = stores.get(&store) {
+            let other_address = known.description.address.clone();
+            if known.instance != survey.instance || other_address != address {
+                return Err(RebuildError::TwoDisks { store, address, other_address });
+            }
+        }
+        stores.insert(store, survey);
+    }
+    Ok(stores)
+}
+
+/// The kind that stores have learned; open if none has.
+fn kind(surveys: &BTreeMap<StoreId, StoreSurvey>) -> Result<ClusterKind, RebuildError> {
+    let mut decided = surveys.values().filter(|survey| survey.kind != ClusterKind::Open);
+    let Some(first) = decided.next() else { return Ok(ClusterKind::Open) };
+    match decided.find(|other| other.kind != first.kind) {
+        Some(other) => Err(RebuildError::TwoKinds {
+            address: first.description.address.clone(),
+            kind: first.kind.to_string(),
+            other_address: other.description.address.clone(),
+            other: other.kind.to_string(),
+        }),
+        None => Ok(first.kind),
+    }
+}
+
+/// The regions as the replicas know them that have come furthest.
+fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTable {
+    let age = |region: &RegionDescriptor| (region.epoch.version, region.epoch.conf_ver);
+    let mut newest: BTreeMap<RegionId, &RegionDescriptor> = BTreeMap::new();
+    for region in regions {
+        let known = newest.entry(region.id).or_insert(region);
+        if age(region) > age(known) {
+            *known = region;
+        }
+    }
+    let mut newest: Vec<&RegionDescriptor> = newest.into_values().collect();
+    newest.sort_by_key(|region| (Reverse(age(region)), region.id));
+    let mut table = RegionTable::default();
+    for region in newest {
+        // What shares a key with a newer one is known by a replica alone that has yet to apply a split.
+        if table.overlapping(&region.range).next().is_none() {
+            table.seed(region.clone());
+        }
+    }
+    table
+}
+
+/// The stores that regions name and that did not answer, as far as others know them; without an address where none does.
+fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> Vec<StoreDescription> {
+    let named = regions.regions().flat_map(|info| info.descriptor().peers.iter().map(|peer| peer.store_id));
+    let missing: BTreeSet<StoreId> = named.filter(|store| !surveys.contains_key(store)).collect();
+    let describe = |store: StoreId| {
+        let told = surveys.values().flat_map(|survey| &survey.others).filter(|other| other.id == store);
+        let newest = told.max_by_key(|other| other.start_timestamp).cloned();
+        newest.unwrap_or_else(|| StoreDescription {
+            id: store,
+            version: surveys.values().next().map(|found| found.description.version.clone()).unwrap_or_default(),
+            ..StoreDescription::default()
+        })
+    };
+    missing.into_iter().map(describe).collect()
+}
+
+/// What cannot be known because stores are missing; `None` when most replicas of each region, and a region for each key, were
+/// found.
+fn lack(roll: &Roll, regions: &RegionTable) -> Option<String> {
+    let is_found = |store: StoreId| roll.found.contains_key(&store);
+    let is_lost = |region: &RegionDescriptor| !Members::of(region).has_quorum(|peer| is_found(peer.store_id));
+    let lost: Vec<RegionId> =
+        regions.regions().filter(|info| is_lost(info.descriptor())).map(|info| info.descriptor().id).collect();
+    if let Some(first) = lost.first() {
+        return Some(format!("they hold no majority of {} regions, such as region {first}", lost.len()));
+    }
+    let mut covered = Some(Bytes::new());
+    for info in regions.regions() {
+        let range = &info.descriptor().range;
+        let from = covered.filter(|covered| *covered == range.start);
+        if from.is_none() {
+            return Some(format!("no region was found right before key {}", HexKey(&range.start)));
+        }
+        covered = Some(range.end.clone()).filter(|end| !end.is_empty());
+    }
+    covered.map(|covered| format!("no region was found from key {} on", HexKey(&covered)))
+}
+
+fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: u64) -> Bounds {
+    let told = surveys.values().filter_map(|survey| survey.told).map(|told| told.bounds);
+    let told = told.fold(Bounds::default(), Bounds::max);
+    let met = surveys.values().map(|survey| survey.largest_id).max().unwrap_or(0);
+    let all_told = is_complete && surveys.values().all(|survey| survey.told.is_some());
+    let blocks = if all_told { BLOCKS_BEHIND_TOLD } else { BLOCKS_BEHIND_MET };
+    // This machine's clock may be behind. A store that restarted may have missed all later bounds.
+    let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
+    // An early start is no sign of a clock that was never set, so each start counts.
+    let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), 0);
+    let known_ms = told.timestamps_ms.max(believed(unix_ms)).max(believed(started_ms));
+    Bounds {
+        ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),
+        timestamps_ms: bound_behind(known_ms, TIMESTAMPS_AHEAD_MS),
+    }
+}
+
+/// As many replicas as most regions have.
+fn replicas(regions: &RegionTable) -> u32 {
+    let mut counts = BTreeMap::new();
+    for info in regions.regions() {
+        *counts.entry(voters(info.descriptor()).max(1)).or_insert(0) += 1;
+    }
+    counts.into_iter().max_by_key(|(_, regions): &(u32, u32)| *regions).map_or(1, |(voters, _)| voters)
+}
+
+fn voters(region: &RegionDescriptor) -> u32 {
+    region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32
+}
+
+/// The regions that route clients until the leaders send reports. They have the same form as a cluster's first layout:
+/// together they have every key, and any report is newer. The layout has no member, so no store ever gets a part of it.
+fn layout(regions: &RegionTable) -> Vec<RegionDescriptor> {
+    let every = regions.counts().known.div_ceil(MAX_INITIAL_REGIONS).max(1);
+    let mut layout: Vec<RegionDescriptor> =
+        regions.regions().step_by(every).map(|info| info.descriptor().clone()).collect();
+    let mut end = Bytes::new();
+    for region in layout.iter_mut().rev() {
+        region.epoch = RegionEpoch::INITIAL;
+        region.range.end = std::mem::replace(&mut end, region.range.start.clone());
+    }
+    if let Some(first) = layout.first_mut() {
+        first.range.start = Bytes::new();
+    }
+    layout
+}

@@ -1,0 +1,11 @@
+//! The machine from outside, over a journal that can fail in every way.
+
+mod bench;
+mod crashes;
+mod kinds;
+mod machine;
+mod operators;
+mod rebuild;
+mod safe_points;
+mod scheduling;
+mod ways_in;
