@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::args::ConfigCommand;
 use super::confirm::confirm;
 use super::error::CtlError;
-use super::output::{Output, Side, printable, table};
+use super::output::{Output, left, printable, table};
 use client::admin::{Cluster, Watch};
 
 /// The setting for the replicas of each region.
@@ -100,10 +100,10 @@ fn settings(answer: &Value) -> String {
     let mut rows = Vec::new();
     for (section, settings) in answer.as_object().unwrap_or(&empty) {
         for (name, value) in settings.as_object().unwrap_or(&empty) {
-            rows.push([format!("{section}.{name}"), text(value)]);
+            rows.push([left("setting", format!("{section}.{name}")), left("value", text(value))]);
         }
     }
-    table([("setting", Side::Left), ("value", Side::Left)], rows, "there is no setting")
+    table(rows, "there is no setting")
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use types::StoreId;
 use super::args::CoordinatorCommand;
 use super::confirm::confirm;
 use super::error::CtlError;
-use super::output::{Output, Side, list, printable, table};
+use super::output::{Output, left, list, printable, right, table};
 use crate::waiting::Waiting;
 
 /// The pause between two questions about the progress of a command.
@@ -143,11 +143,14 @@ fn told(hosting: &Hosting) -> String {
     let leader = hosting.serving.as_ref().and(hosting.leader);
     let row = |store: &u64| {
         let role = if leader == Some(*store) { "leader" } else { "voter" };
-        [store.to_string(), role.to_owned(), list(hosting.address_of(*store).map(str::to_owned))]
+        [
+            right("store", store),
+            left("coordinator", role),
+            left("address", list(hosting.address_of(*store).map(str::to_owned))),
+        ]
     };
-    let columns = [("store", Side::Right), ("coordinator", Side::Left), ("address", Side::Left)];
     let mut voters = hosting.voters.clone();
     voters.sort_unstable();
-    let voters = table(columns, voters.iter().map(row).collect(), "no voter is known yet");
+    let voters = table(voters.iter().map(row), "no voter is known yet");
     if leader.is_some() { voters } else { format!("{voters}\nno leader serves: `raftyard ctl health` says why") }
 }

@@ -19,7 +19,7 @@ use super::confirm::confirm;
 use super::error::{CtlError, STATUS_REFUSED, STATUS_UNREACHABLE};
 use super::keys::Notation;
 use super::outage;
-use super::output::{Output, Side, table, tell_decision};
+use super::output::{Output, left, table, tell_decision};
 use super::range::RangeArgs;
 use crate::commands::Failure;
 use crate::key_client::{KeyClient, KeyClientError};
@@ -324,10 +324,10 @@ fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, keys: Notation
         let cut = (longest.saturating_sub(3)..=longest).rev().find(|cut| std::str::from_utf8(&value[..*cut]).is_ok());
         let cut = cut.unwrap_or(longest);
         let shown = keys.show(&value[..cut]);
-        [keys.show(key), if value.len() > cut { format!("{shown}… ({} bytes)", value.len()) } else { shown }]
+        let shown = if value.len() > cut { format!("{shown}… ({} bytes)", value.len()) } else { shown };
+        [left("key", keys.show(key)), left("value", shown)]
     };
-    let rows = pairs.iter().map(row).collect();
-    let shown = table([("key", Side::Left), ("value", Side::Left)], rows, "there is no key in this range");
+    let shown = table(pairs.iter().map(row), "there is no key in this range");
     next.map_or_else(|| shown.clone(), |key| format!("{shown}\n{}", keys.go_on(end, key)))
 }
 

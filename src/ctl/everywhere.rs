@@ -10,7 +10,7 @@ use types::range::HexKey;
 use super::answers::{Compaction, Differing, Snapshot};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
-use super::output::{Output, Side, bytes, duration, table};
+use super::output::{Output, bytes, duration, left, right, table};
 use super::range::RangeArgs;
 use super::store::chosen;
 use client::admin::{Cluster, read};
@@ -60,24 +60,17 @@ pub async fn log_level(cluster: &Cluster, output: Output, stores: &[u64], level:
     let (method, query) = level.map_or((Method::Get, String::new()), |level| (Method::Post, format!("?level={level}")));
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, method, &format!("/log-level{query}")).await;
     let levels: Vec<Value> = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone())).collect();
-    let row = |answer: &Value| [answer["store_id"].to_string(), answer["level"].as_str().unwrap_or("?").to_owned()];
-    let columns = [("store", Side::Right), ("level", Side::Left)];
-    output.show(&json!(levels), || table(columns, levels.iter().map(row).collect(), "no store has told its level"))?;
+    let row = |answer: &Value| {
+        [
+            right("store", answer["store_id"].to_string()),
+            left("level", answer["level"].as_str().unwrap_or("?").to_owned()),
+        ]
+    };
+    output.show(&json!(levels), || table(levels.iter().map(row), "no store has told its level"))?;
     Ok(gathered.check()?)
 }
 
 fn in_flight(snapshots: &[Snapshot]) -> String {
-    let columns = [
-        ("store", Side::Right),
-        ("region", Side::Right),
-        ("way", Side::Left),
-        ("phase", Side::Left),
-        ("done", Side::Right),
-        ("of", Side::Right),
-        ("part", Side::Right),
-        ("for", Side::Right),
-        ("note", Side::Left),
-    ];
     let row = |snapshot: &Snapshot| {
         let way = match snapshot.direction.as_str() {
             "incoming" => format!("from store {}", snapshot.peer_store_id),
@@ -87,53 +80,42 @@ fn in_flight(snapshots: &[Snapshot]) -> String {
         let part = (u128::from(snapshot.bytes_done) * 100).checked_div(u128::from(snapshot.bytes_total));
         let cancelled = snapshot.cancelled.as_ref().map(|reason| format!("is given up: {reason}"));
         [
-            snapshot.store_id.to_string(),
-            snapshot.region_id.to_string(),
-            way,
-            snapshot.phase.clone(),
-            bytes(snapshot.bytes_done),
-            if is_known { bytes(snapshot.bytes_total) } else { "?".to_owned() },
-            part.map_or_else(|| "?".to_owned(), |part| format!("{part} %")),
-            duration(Duration::from_secs_f64(snapshot.seconds.max(0.0))),
-            cancelled.unwrap_or_default(),
+            right("store", snapshot.store_id),
+            right("region", snapshot.region_id),
+            left("way", way),
+            left("phase", &snapshot.phase),
+            right("done", bytes(snapshot.bytes_done)),
+            right("of", if is_known { bytes(snapshot.bytes_total) } else { "?".to_owned() }),
+            right("part", part.map_or_else(|| "?".to_owned(), |part| format!("{part} %"))),
+            right("for", duration(Duration::from_secs_f64(snapshot.seconds.max(0.0)))),
+            left("note", cancelled.unwrap_or_default()),
         ]
     };
-    table(columns, snapshots.iter().map(row).collect(), "no snapshot is on its way")
+    table(snapshots.iter().map(row), "no snapshot is on its way")
 }
 
 fn differ(found: &[Differing], keys: Notation) -> String {
-    let columns = [
-        ("store", Side::Right),
-        ("region", Side::Right),
-        ("peer", Side::Right),
-        ("from", Side::Left),
-        ("to", Side::Left),
-        ("at index", Side::Right),
-        ("hash", Side::Left),
-        ("leader's hash", Side::Left),
-    ];
     let row = |found: &Differing| {
         [
-            found.store_id.to_string(),
-            found.region_id.to_string(),
-            found.peer_id.to_string(),
-            keys.start(&found.start_key.0),
-            keys.end(&found.end_key.0),
-            found.index.to_string(),
-            found.hash.clone(),
-            found.leaders_hash.clone(),
+            right("store", found.store_id),
+            right("region", found.region_id),
+            right("peer", found.peer_id),
+            left("from", keys.start(&found.start_key.0)),
+            left("to", keys.end(&found.end_key.0)),
+            right("at index", found.index),
+            left("hash", &found.hash),
+            left("leader's hash", &found.leaders_hash),
         ]
     };
-    table(columns, found.iter().map(row).collect(), "no replica was found to differ from its leader's")
+    table(found.iter().map(row), "no replica was found to differ from its leader's")
 }
 
 fn compacted(compactions: &[Compaction]) -> String {
-    let columns = [("store", Side::Right), ("before", Side::Right), ("after", Side::Right)];
     let row = |compaction: &Compaction| {
         let Compaction { store_id, disk_bytes_before, disk_bytes_after } = *compaction;
-        [store_id.to_string(), bytes(disk_bytes_before), bytes(disk_bytes_after)]
+        [right("store", store_id), right("before", bytes(disk_bytes_before)), right("after", bytes(disk_bytes_after))]
     };
-    table(columns, compactions.iter().map(row).collect(), "no store has compacted anything")
+    table(compactions.iter().map(row), "no store has compacted anything")
 }
 
 #[cfg(test)]

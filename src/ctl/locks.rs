@@ -14,7 +14,7 @@ use super::args::{CtlArgs, LocksArgs};
 use super::data::{DataError, connect};
 use super::error::CtlError;
 use super::keys::Notation;
-use super::output::{Output, Side, duration, list, table};
+use super::output::{Output, duration, left, list, right, table};
 use crate::waiting::Waiting;
 
 /// Lists locks by key.
@@ -60,27 +60,18 @@ fn to_json(held: &HeldLock) -> Value {
 }
 
 fn rows(locks: &[HeldLock], keys: Notation, older_than: Duration) -> String {
-    let columns = [
-        ("key", Side::Left),
-        ("kind", Side::Left),
-        ("transaction", Side::Right),
-        ("age", Side::Right),
-        ("ttl", Side::Right),
-        ("primary", Side::Left),
-        ("waiters", Side::Left),
-    ];
     let row = |held: &HeldLock| {
         [
-            keys.show(&held.lock.key),
-            kind(held).to_owned(),
-            held.lock.lock_version.to_string(),
-            duration(held.age),
-            duration(Duration::from_millis(held.lock.lock_ttl)),
-            keys.show(&held.lock.primary_lock),
-            list(held.waiters.iter().map(ToString::to_string)),
+            left("key", keys.show(&held.lock.key)),
+            left("kind", kind(held)),
+            right("transaction", held.lock.lock_version),
+            right("age", duration(held.age)),
+            right("ttl", duration(Duration::from_millis(held.lock.lock_ttl))),
+            left("primary", keys.show(&held.lock.primary_lock)),
+            left("waiters", list(held.waiters.iter().map(ToString::to_string))),
         ]
     };
-    table(columns, locks.iter().map(row).collect(), &format!("no lock is older than {}", duration(older_than)))
+    table(locks.iter().map(row), &format!("no lock is older than {}", duration(older_than)))
 }
 
 fn kind(held: &HeldLock) -> &'static str {

@@ -50,7 +50,7 @@ use data::DataError;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
-use output::{Output, Side, table, tell_decision};
+use output::{Output, left, right, table, tell_decision};
 
 /// Does what it is asked for.
 ///
@@ -194,9 +194,14 @@ async fn split(cluster: &Cluster, output: Output, keys: &[String]) -> Result<(),
 }
 
 fn parts(regions: &[Region], keys: Notation) -> String {
-    let row = |region: &Region| [region.id.to_string(), keys.start(&region.start_key.0), keys.end(&region.end_key.0)];
-    let columns = [("region", Side::Right), ("from", Side::Left), ("to", Side::Left)];
-    table(columns, regions.iter().map(row).collect(), "there was nothing to split")
+    let row = |region: &Region| {
+        [
+            right("region", region.id),
+            left("from", keys.start(&region.start_key.0)),
+            left("to", keys.end(&region.end_key.0)),
+        ]
+    };
+    table(regions.iter().map(row), "there was nothing to split")
 }
 
 async fn check(cluster: &Cluster, output: Output, regions: &[u64]) -> Result<(), CtlError> {

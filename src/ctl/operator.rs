@@ -11,7 +11,7 @@ use super::args::{NewOperator, OperatorCommand, SplitBy};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
-use super::output::{Output, Side, card, duration, table};
+use super::output::{Output, card, duration, left, right, table};
 use client::admin::{Borders, Cluster, read};
 
 /// Shows operators, adds one or cancels one. `yes` answers the question before a removal. `now_ms` is the time of day.
@@ -116,25 +116,20 @@ fn plain(answer: &Value) -> Option<String> {
 }
 
 fn under_way(operators: &[Operator]) -> String {
-    let columns = [
-        ("region", Side::Right),
-        ("what", Side::Left),
-        ("asked by", Side::Left),
-        ("priority", Side::Left),
-        ("step", Side::Left),
-        ("for", Side::Right),
-    ];
     let row = |operator: &Operator| {
         [
-            operator.region_id.to_string(),
-            operator.desc.clone(),
-            operator.origin.clone(),
-            operator.priority.clone(),
-            step(operator),
-            operator.age_seconds.map_or_else(String::new, |age| duration(Duration::from_secs_f64(age.max(0.0)))),
+            right("region", operator.region_id),
+            left("what", &operator.desc),
+            left("asked by", &operator.origin),
+            left("priority", &operator.priority),
+            left("step", step(operator)),
+            right(
+                "for",
+                operator.age_seconds.map_or_else(String::new, |age| duration(Duration::from_secs_f64(age.max(0.0)))),
+            ),
         ]
     };
-    table(columns, operators.iter().map(row).collect(), "no operator is under way")
+    table(operators.iter().map(row), "no operator is under way")
 }
 
 /// Which step it is at, and what that does.
@@ -168,28 +163,19 @@ fn one(state: &OperatorState) -> String {
 }
 
 fn ended(records: &[OperatorRecord], now_ms: u64) -> String {
-    let columns = [
-        ("region", Side::Right),
-        ("what", Side::Left),
-        ("asked by", Side::Left),
-        ("end", Side::Left),
-        ("because", Side::Left),
-        ("lasted", Side::Right),
-        ("ended", Side::Right),
-    ];
     let row = |record: &OperatorRecord| {
         let ago = Duration::from_secs((now_ms / 1000).saturating_sub(record.finish_time));
         [
-            record.operator.region_id.to_string(),
-            record.operator.desc.clone(),
-            record.operator.origin.clone(),
-            record.status.clone(),
-            record.reason.clone(),
-            duration(Duration::from_secs_f64(record.duration_seconds.max(0.0))),
-            format!("{} ago", duration(ago)),
+            right("region", record.operator.region_id),
+            left("what", &record.operator.desc),
+            left("asked by", &record.operator.origin),
+            left("end", &record.status),
+            left("because", &record.reason),
+            right("lasted", duration(Duration::from_secs_f64(record.duration_seconds.max(0.0)))),
+            right("ended", format!("{} ago", duration(ago))),
         ]
     };
-    table(columns, records.iter().map(row).collect(), "no operator has ended since the coordinator began to lead")
+    table(records.iter().map(row), "no operator has ended since the coordinator began to lead")
 }
 
 #[cfg(test)]

@@ -79,13 +79,21 @@ pub fn printable(text: &str) -> String {
     text.replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}")
 }
 
-/// Where the text of a column stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    /// Words.
-    Left,
-    /// Numbers.
-    Right,
+/// A cell of a table, with the name of its column.
+pub struct TableCell {
+    column: &'static str,
+    alignment: CellAlignment,
+    text: String,
+}
+
+/// A cell with words.
+pub fn left(column: &'static str, text: impl ToString) -> TableCell {
+    TableCell { column, alignment: CellAlignment::Left, text: text.to_string() }
+}
+
+/// A cell with a number.
+pub fn right(column: &'static str, text: impl ToString) -> TableCell {
+    TableCell { alignment: CellAlignment::Right, ..left(column, text) }
 }
 
 /// Spaces between two columns.
@@ -111,16 +119,14 @@ const LEFT_OUT_FIRST: [&str; 14] = [
 
 /// A table without lines, so that other programs can take it apart; `empty` stands for one without rows. On a terminal it is
 /// as wide as that at most, and says what was left out.
-pub fn table<const N: usize>(columns: [(&str, Side); N], rows: Vec<[String; N]>, empty: &str) -> String {
-    if rows.is_empty() {
-        return empty.to_owned();
-    }
-    fitting(&columns, &rows, Table::new().width())
+pub fn table<const N: usize>(rows: impl IntoIterator<Item = [TableCell; N]>, empty: &str) -> String {
+    let rows = Vec::from_iter(rows);
+    if rows.is_empty() { empty.to_owned() } else { fitting(&rows, Table::new().width()) }
 }
 
-fn fitting<const N: usize>(columns: &[(&str, Side); N], rows: &[[String; N]], width: Option<u16>) -> String {
+fn fitting<const N: usize>(rows: &[[TableCell; N]], width: Option<u16>) -> String {
     let mut shown: Vec<usize> = (0..N).collect();
-    let mut table = chosen(columns, rows, &shown);
+    let mut table = chosen(rows, &shown);
     let Some(width) = width else { return table.trim_fmt() };
     let is_too_wide = |table: &Table| {
         let wanted =
@@ -132,10 +138,10 @@ fn fitting<const N: usize>(columns: &[(&str, Side); N], rows: &[[String; N]], wi
         if !is_too_wide(&table) {
             break;
         }
-        if let Some(at) = shown.iter().position(|column| columns[*column].0 == name) {
+        if let Some(at) = shown.iter().position(|column| rows[0][*column].column == name) {
             shown.remove(at);
             left_out.push(name);
-            table = chosen(columns, rows, &shown);
+            table = chosen(rows, &shown);
         }
     }
     if is_too_wide(&table) {
@@ -150,16 +156,14 @@ fn fitting<const N: usize>(columns: &[(&str, Side); N], rows: &[[String; N]], wi
 }
 
 /// A table of the columns at these places.
-fn chosen<const N: usize>(columns: &[(&str, Side); N], rows: &[[String; N]], shown: &[usize]) -> Table {
+fn chosen<const N: usize>(rows: &[[TableCell; N]], shown: &[usize]) -> Table {
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_header(shown.iter().map(|column| columns[*column].0.to_uppercase()));
+    table.load_preset(NOTHING).set_header(shown.iter().map(|column| rows[0][*column].column.to_uppercase()));
     for (column, shown) in table.column_iter_mut().zip(shown) {
         column.set_padding((0, COLUMN_GAP as u16));
-        if columns[*shown].1 == Side::Right {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
+        column.set_cell_alignment(rows[0][*shown].alignment);
     }
-    table.add_rows(rows.iter().map(|row| shown.iter().map(move |column| &row[*column])));
+    table.add_rows(rows.iter().map(|row| shown.iter().map(move |column| &row[*column].text)));
     table
 }
 
@@ -198,19 +202,18 @@ mod tests {
 
     #[test]
     fn a_table_is_aligned_and_has_no_lines() {
-        let columns = [("store", Side::Right), ("state", Side::Left), ("size", Side::Right)];
-        let row = |store: &str, state: &str, size| [store.to_owned(), state.to_owned(), bytes(size)];
-        let shown = table(columns, vec![row("1", "Up", 0), row("12", "Offline", 5 << 20)], "no stores");
+        let row = |store, state, size| [right("store", store), left("state", state), right("size", bytes(size))];
+        let shown = table([row("1", "Up", 0), row("12", "Offline", 5 << 20)], "no stores");
         let expected = "STORE  STATE        SIZE\n    1  Up            0 B\n   12  Offline  5.00 MiB";
         assert_eq!(shown, expected);
-        assert_eq!(table(columns, vec![], "no stores"), "no stores");
+        assert_eq!(table::<3>([], "no stores"), "no stores");
     }
 
     #[test]
     fn a_table_is_no_wider_than_the_terminal() {
-        let columns = ["store", "status", "state", "written"].map(|name| (name, Side::Left));
-        let rows = [["1", "127.0.0.1:20181", "Up", "1.00 MiB"].map(str::to_owned)];
-        let shown = |width| fitting(&columns, &rows, width);
+        let row = [("store", "1"), ("status", "127.0.0.1:20181"), ("state", "Up"), ("written", "1.00 MiB")];
+        let rows = [row.map(|(column, text)| left(column, text))];
+        let shown = |width| fitting(&rows, width);
         assert_eq!(shown(None), shown(Some(39)));
         assert_eq!(shown(None).lines().next(), Some("STORE  STATUS           STATE  WRITTEN"));
         let narrow = shown(Some(38));

@@ -14,7 +14,7 @@ use super::answers::{Peer, Region};
 use super::args::{Measure, RegionArgs, RegionBy};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
-use super::output::{Output, Side, bytes, card, duration, list, table};
+use super::output::{Output, bytes, card, duration, left, list, right, table};
 use client::admin::{Cluster, read};
 
 /// Shows regions.
@@ -124,31 +124,20 @@ fn top(regions: Vec<Value>, limit: usize, by: Measure) -> Result<Vec<Value>, Ctl
 
 /// A table of regions, as the coordinator knows them.
 pub fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
-    let columns = [
-        ("region", Side::Right),
-        ("from", Side::Left),
-        ("to", Side::Left),
-        ("leader", Side::Right),
-        ("peers on", Side::Left),
-        ("size", Side::Right),
-        ("keys", Side::Right),
-        ("written", Side::Right),
-        ("health", Side::Left),
-    ];
     let row = |region: &Region| {
         [
-            region.id.to_string(),
-            keys.start(&region.start_key.0),
-            keys.end(&region.end_key.0),
-            leader(region),
-            list(members(region).into_iter().map(peer)),
-            size(region),
-            key_count(region, ""),
-            bytes(region.written_bytes),
-            health(region),
+            right("region", region.id),
+            left("from", keys.start(&region.start_key.0)),
+            left("to", keys.end(&region.end_key.0)),
+            right("leader", leader(region)),
+            left("peers on", list(members(region).into_iter().map(peer))),
+            right("size", size(region)),
+            right("keys", key_count(region, "")),
+            right("written", bytes(region.written_bytes)),
+            left("health", health(region)),
         ]
     };
-    let shown = table(columns, regions.iter().map(row).collect(), "the coordinator knows no region yet");
+    let shown = table(regions.iter().map(row), "the coordinator knows no region yet");
     let Some(last) = regions.last().filter(|_| is_cut) else { return shown };
     format!("{shown}\n{}", keys.go_on("from", &last.end_key.0))
 }

@@ -12,7 +12,7 @@ use types::StoreId;
 
 use super::args::SchedulerCommand;
 use super::error::{CtlError, Whom};
-use super::output::{Output, Side, duration, list, table};
+use super::output::{Output, duration, left, list, right, table};
 use crate::waiting::Waiting;
 
 /// The pause between two looks at an evicted store.
@@ -108,18 +108,16 @@ pub fn told(balance: &Balance) -> String {
 }
 
 fn schedulers(schedulers: &[SchedulerNow]) -> String {
-    let columns = [
-        ("scheduler", Side::Left),
-        ("state", Side::Left),
-        ("running", Side::Right),
-        ("begun", Side::Right),
-        ("task", Side::Left),
-    ];
     let row = |scheduler: &SchedulerNow| {
-        let (running, begun) = (scheduler.running.to_string(), scheduler.begun.to_string());
-        [scheduler.name.clone(), state(scheduler), running, begun, task(&scheduler.name).to_owned()]
+        [
+            left("scheduler", &scheduler.name),
+            left("state", state(scheduler)),
+            right("running", scheduler.running),
+            right("begun", scheduler.begun),
+            left("task", task(&scheduler.name)),
+        ]
     };
-    table(columns, schedulers.iter().map(row).collect(), "there is no scheduler")
+    table(schedulers.iter().map(row), "there is no scheduler")
 }
 
 fn state(scheduler: &SchedulerNow) -> String {
@@ -146,29 +144,20 @@ fn task(scheduler: &str) -> &'static str {
 }
 
 fn stores(stores: &[StoreBalance]) -> String {
-    let columns = [
-        ("store", Side::Right),
-        ("state", Side::Left),
-        ("regions", Side::Right),
-        ("leaders", Side::Right),
-        ("load", Side::Right),
-        ("fill", Side::Right),
-        ("notes", Side::Left),
-    ];
     let row = |store: &StoreBalance| {
         let slowness = (store.slowness != "normal").then_some(store.slowness.as_str());
         let notes = [slowness, store.is_evicted.then_some("evicted"), store.is_shedding.then_some("shedding")];
         [
-            store.id.to_string(),
-            store.state.clone(),
-            store.regions.to_string(),
-            leaders(store),
-            format!("{:.0}", store.scores.load),
-            percent(store.scores.fill),
-            list(notes.into_iter().flatten().map(str::to_owned)),
+            right("store", store.id),
+            left("state", &store.state),
+            right("regions", store.regions),
+            right("leaders", leaders(store)),
+            right("load", format!("{:.0}", store.scores.load)),
+            right("fill", percent(store.scores.fill)),
+            left("notes", list(notes.into_iter().flatten().map(str::to_owned))),
         ]
     };
-    table(columns, stores.iter().map(row).collect(), "no store has joined yet")
+    table(stores.iter().map(row), "no store has joined yet")
 }
 
 /// The leaders now, and the score where running operators change them.

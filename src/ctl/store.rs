@@ -10,7 +10,7 @@ use super::answers::{Draining, Store, StoreStatus, Stores};
 use super::args::{SchedulerCommand, StoreArgs, StoreCommand};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
-use super::output::{Output, Side, bytes, card, duration, list, table};
+use super::output::{Output, bytes, card, duration, left, list, right, table};
 use super::scheduler;
 use client::admin::{Cluster, read};
 
@@ -89,34 +89,22 @@ pub async fn chosen(cluster: &Cluster, ids: &[u64]) -> Result<Vec<Store>, CtlErr
 }
 
 fn all(stores: &[Store], now_ms: u64) -> String {
-    let columns = [
-        ("store", Side::Right),
-        ("state", Side::Left),
-        ("address", Side::Left),
-        ("status", Side::Left),
-        ("regions", Side::Right),
-        ("leaders", Side::Right),
-        ("used", Side::Right),
-        ("free", Side::Right),
-        ("snapshots", Side::Right),
-        ("heard", Side::Right),
-    ];
     let row = |store: &Store| {
         let (identity, status) = (&store.store, &store.status);
         [
-            identity.id.to_string(),
-            identity.state_name.clone(),
-            identity.address.clone(),
-            identity.status_address.clone(),
-            status.region_count.to_string(),
-            status.leader_count.to_string(),
-            bytes(status.used()),
-            free(status),
-            snapshots(store),
-            heard(store, now_ms),
+            right("store", identity.id),
+            left("state", &identity.state_name),
+            left("address", &identity.address),
+            left("status", &identity.status_address),
+            right("regions", status.region_count),
+            right("leaders", status.leader_count),
+            right("used", bytes(status.used())),
+            right("free", free(status)),
+            right("snapshots", snapshots(store)),
+            right("heard", heard(store, now_ms)),
         ]
     };
-    table(columns, stores.iter().map(row).collect(), "no store has joined yet")
+    table(stores.iter().map(row), "no store has joined yet")
 }
 
 fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {

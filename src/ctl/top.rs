@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::error::CtlError;
 use super::health::told;
 use super::keys::Notation;
-use super::output::{Output, Side, bytes, duration, list, printable, table};
+use super::output::{Output, bytes, duration, left, list, printable, right, table};
 use crate::commands::signals::Signals;
 use client::admin::Cluster;
 
@@ -74,55 +74,35 @@ fn kind(Overview { kind, safe_points, .. }: &Overview) -> String {
 }
 
 fn stores(stores: &[StoreRow]) -> String {
-    let columns = [
-        ("store", Side::Right),
-        ("state", Side::Left),
-        ("leaders", Side::Right),
-        ("regions", Side::Right),
-        ("written", Side::Right),
-        ("read", Side::Right),
-        ("used", Side::Right),
-        ("free", Side::Right),
-        ("address", Side::Left),
-    ];
     let row = |store: &StoreRow| {
         [
-            store.id.to_string(),
-            store.state.clone(),
-            store.leaders.to_string(),
-            store.regions.to_string(),
-            bytes(store.written_bytes),
-            bytes(store.read_bytes),
-            bytes(store.disk_used),
-            bytes(store.disk_available),
-            store.address.clone(),
+            right("store", store.id),
+            left("state", &store.state),
+            right("leaders", store.leaders),
+            right("regions", store.regions),
+            right("written", bytes(store.written_bytes)),
+            right("read", bytes(store.read_bytes)),
+            right("used", bytes(store.disk_used)),
+            right("free", bytes(store.disk_available)),
+            left("address", &store.address),
         ]
     };
-    table(columns, stores.iter().map(row).collect(), "no store is known")
+    table(stores.iter().map(row), "no store is known")
 }
 
 fn regions(regions: &[&RegionRow], keys: Notation) -> String {
-    let columns = [
-        ("region", Side::Right),
-        ("leader", Side::Right),
-        ("on stores", Side::Left),
-        ("written", Side::Right),
-        ("read", Side::Right),
-        ("from", Side::Left),
-        ("to", Side::Left),
-    ];
     let row = |region: &&RegionRow| {
         [
-            region.id.to_string(),
-            region.leader.map_or_else(|| "none".to_owned(), |store| store.to_string()),
-            list(region.members.iter().map(|member| member.store.to_string())),
-            bytes(region.written_bytes),
-            bytes(region.read_bytes),
-            keys.start(&region.start_key.0),
-            keys.end(&region.end_key.0),
+            right("region", region.id),
+            right("leader", region.leader.map_or_else(|| "none".to_owned(), |store| store.to_string())),
+            left("on stores", list(region.members.iter().map(|member| member.store.to_string()))),
+            right("written", bytes(region.written_bytes)),
+            right("read", bytes(region.read_bytes)),
+            left("from", keys.start(&region.start_key.0)),
+            left("to", keys.end(&region.end_key.0)),
         ]
     };
-    table(columns, regions.iter().map(row).collect(), "no region was written or read lately")
+    table(regions.iter().map(row), "no region was written or read lately")
 }
 
 /// Puts a picture over the one before, as far as it fits the terminal.

@@ -19,7 +19,7 @@ use types::{KeyRange, KeySet, StoreId};
 
 use self::directory::Outside;
 use super::keys::Notation;
-use super::output::{Output, Side, duration, list, table};
+use super::output::{Output, duration, left, list, table};
 use super::{Cluster, CtlArgs, CtlError};
 
 /// Most ranges in a table. JSON has all.
@@ -118,9 +118,9 @@ fn told(recovery: &Recovery, is_done: bool, keys: Notation) -> String {
 fn losses(recovery: &Recovery, keys: Notation) -> String {
     let row = |what: String, source: Source, texts: [&str; 3]| {
         [
-            what,
-            source.store.map_or("nowhere".to_owned(), |store| format!("store {store}")),
-            texts[source.loss as usize].to_owned(),
+            left("range", what),
+            left("from", source.store.map_or("nowhere".to_owned(), |store| format!("store {store}"))),
+            left("loss", texts[source.loss as usize].to_owned()),
         ]
     };
     let of_settings =
@@ -135,8 +135,7 @@ fn losses(recovery: &Recovery, keys: Notation) -> String {
     lost.sort_by_key(|lost| std::cmp::Reverse(lost.source.loss));
     let coordinator = recovery.coordinator.map(|source| row("coordinator".to_owned(), source, of_settings));
     let ranges = lost.iter().take(SHOWN_RANGES).map(|lost| row(span(&lost.range, keys), lost.source, of_keys));
-    let columns = [("range", Side::Left), ("from", Side::Left), ("loss", Side::Left)];
-    table(columns, coordinator.into_iter().chain(ranges).collect(), "no key is without a region") + &more(lost.len())
+    table(coordinator.into_iter().chain(ranges), "no key is without a region") + &more(lost.len())
 }
 
 fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
