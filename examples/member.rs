@@ -53,10 +53,10 @@ fn secured(directory: &Path) -> Result<Security, Box<dyn Error>> {
 async fn serve(store: &Store, request: &str) -> Result<String, Box<dyn Error>> {
     Ok(match request.split(' ').collect::<Vec<_>>()[..] {
         ["put", key, value] => {
-            store.put(key.to_owned(), value.to_owned()).await?;
+            store.raw().put(key, value).await?;
             "done".to_owned()
         }
-        ["get", key] => match store.get(key.to_owned()).await? {
+        ["get", key] => match store.raw().get(key).await? {
             Some(value) => format!("value {}", String::from_utf8_lossy(&value)),
             None => "no value".to_owned(),
         },

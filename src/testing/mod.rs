@@ -12,10 +12,10 @@
 //! use raftyard::testing::{Profile, Scenario};
 //!
 //! let report = Scenario::new(7).stores(3).split_keys(["m"]).run(|cluster| {
-//!     cluster.on(StoreId(1), |node| async move { node.store().put("colour", "green").await })?;
+//!     cluster.on(StoreId(1), |node| async move { node.store().raw().put("colour", "green").await })?;
 //!     cluster.disturb(Profile::Crash, 2_000)?;
 //!     cluster.heal();
-//!     let colour = cluster.on(StoreId(2), |node| async move { node.store().get("colour").await })?;
+//!     let colour = cluster.on(StoreId(2), |node| async move { node.store().raw().get("colour").await })?;
 //!     if colour.as_deref() == Some(&b"green"[..]) { Ok(()) } else { Err(format!("the colour is {colour:?}")) }
 //! });
 //! report.expect("an acknowledged write survives crashes");

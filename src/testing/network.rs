@@ -33,7 +33,7 @@ impl WireNetwork {
         Self { host, waiting: Arc::default() }
     }
 
-    /// The process ends: no request gets an answer any more.
+    /// The process ends: the requests under way get no answer.
     pub(super) fn close(&self) {
         let responders = std::mem::take(&mut self.waiting.lock().responders);
         drop(responders);

@@ -124,9 +124,9 @@ impl Config {
         self
     }
 
-    /// Has a [layer](crate::layer) serve all requests, for the life of the cluster. The store then refuses raw operations such as
-    /// [`put`](crate::Store::put) and [`get`](crate::Store::get), and each [split key](Self::split_keys) must be a row. Each store
-    /// that is opened with this configuration gets a clone of the layer.
+    /// Has a [layer](crate::layer) serve all requests, for the life of the cluster. The store then refuses
+    /// [raw operations](crate::Store::raw), and each [split key](Self::split_keys) must be a row. Each store that is opened with this
+    /// configuration gets a clone of the layer.
     #[must_use]
     pub fn layer<L: Layer + Clone>(mut self, layer: L) -> Self {
         self.member.layer = Some(AnyLayer::new(move || layer.clone()));
@@ -137,7 +137,7 @@ impl Config {
     /// store that is there already is opened in any case.
     ///
     /// Let the person who makes the cluster say it, once. A program that says it at every start makes a new store where a disk
-    /// was lost; the other members refuse that one, because it does not know its votes any more (D14).
+    /// was lost; the other members refuse that one, because it has forgotten its votes (D14).
     #[must_use]
     pub fn first_start(mut self, first: bool) -> Self {
         self.member.first_start = first;

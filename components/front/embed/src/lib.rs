@@ -8,10 +8,11 @@
 //! leave, and the cluster balances itself. With [`Config::transactions`] such a cluster serves [`Store::transact`] in place of the
 //! raw operations.
 //!
-//! Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking callers.
+//! [`Store::raw`] reads and writes keys. Every operation is an [`Operation`]: a future, with [`Operation::wait`] for blocking
+//! callers.
 //!
 //! Invariants:
-//! - A batch or a compare-and-swap is atomic, within one region. Scans and delete-ranges cross regions piece by piece.
+//! - A batch with its guards is atomic, within one region. Scans and delete-ranges cross regions piece by piece.
 //! - No split parts the keys of a prefix that all members [keep together](Config::keep_together).
 //! - Reads are linearizable.
 //! - An operation with an unknown outcome ends with [`Error::Undetermined`] and is never repeated automatically.

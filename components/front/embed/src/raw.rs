@@ -1,6 +1,6 @@
 //! Raw operations with borrowed keys: reads of many keys, scans of any length, and guarded batches.
 //!
-//! The methods of [`Store`] take `impl Into<Bytes>`, and released programs rely on that bound. One parameter cannot take all such types
+//! The older methods of [`Store`] take `impl Into<Bytes>`, and released programs rely on that bound. One parameter cannot take all such types
 //! and a borrowed `&str` too, so the methods for `impl AsRef<[u8]>` have a type of their own.
 
 use apply::build;

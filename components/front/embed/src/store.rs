@@ -37,8 +37,8 @@ const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 /// One member of a cluster. Clones are the same member. Dropping the last one stops the member as a crash would, which
 /// loses nothing that was acknowledged.
 ///
-/// [`raw`](Self::raw) has the operations for borrowed keys, with iterators and guarded batches. The operations here take owned keys and
-/// values, and do not copy them.
+/// [`raw`](Self::raw) reads and writes keys, with scans and guarded batches. A cluster with [transactions](Config::transactions) has
+/// [`transact`](Self::transact) instead.
 ///
 /// ```
 /// use std::path::Path;
@@ -59,10 +59,10 @@ const ADMISSION_PAUSE: Duration = Duration::from_millis(10);
 /// # let directory = tempfile::tempdir().expect("a directory for three stores");
 /// # let data = directory.path();
 /// let stores = open(data, true)?;
-/// stores[0].put("fruit", "apple").wait()?;
+/// stores[0].raw().put("fruit", "apple").wait()?;
 /// drop(stores);
 /// let stores = open(data, false)?;
-/// assert_eq!(stores[2].get("fruit").wait()?.as_deref(), Some(&b"apple"[..]));
+/// assert_eq!(stores[2].raw().get("fruit").wait()?.as_deref(), Some(&b"apple"[..]));
 /// # Ok(())
 /// # }
 /// ```
@@ -225,7 +225,8 @@ impl Store {
         self.0.node.host()
     }
 
-    /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().get(key)`.
+    /// Reads that this member's own replicas serve, also where the member is a follower: `store.replica().snapshot(key)`. For keys,
+    /// use [`RawKv::replica`](crate::RawKv::replica).
     ///
     /// They are linearizable like all other reads. A follower asks the leader only how far to apply, so the data do not
     /// travel, and a snapshot works in any process. A `get` or `scan` that the replica cannot serve goes to the leader.
@@ -233,52 +234,6 @@ impl Store {
     /// With [`replicas`](Config::replicas), a member may lack the region. The leader serves then, and a `snapshot` is refused.
     pub fn replica(&self) -> &Reader {
         self.0.node.replica()
-    }
-
-    /// Sets a key's value in column family `default`.
-    pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation<()> {
-        self.0.node.writer().put(key, value)
-    }
-
-    /// Removes a key from column family `default`.
-    pub fn delete(&self, key: impl Into<Bytes>) -> Operation<()> {
-        self.0.node.writer().delete(key)
-    }
-
-    /// The value of a key of column family `default`. For a borrowed key, use [`raw`](Self::raw).
-    pub fn get(&self, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
-        self.get_from(ColumnFamily::Default, key)
-    }
-
-    /// The value of a key.
-    pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
-        self.0.node.reader().get_from(family, key)
-    }
-
-    /// Applies a batch atomically. All of its keys must lie in one region: see [`Config::keep_together`].
-    pub fn batch(&self, batch: WriteBatch) -> Operation<()> {
-        self.0.node.writer().batch(batch)
-    }
-
-    /// Sets a key to `value` (`None`: removes it) if its value is `expected` (`None`: if there is none).
-    pub fn compare_and_swap(
-        &self,
-        key: impl Into<Bytes>,
-        expected: Option<Bytes>,
-        value: Option<Bytes>,
-    ) -> Operation<Swap> {
-        self.0.node.writer().compare_and_swap(key, expected, value)
-    }
-
-    /// The first pairs of a range in order, region by region: each region's part is linearizable by itself. The result ends at the
-    /// limit of the options; [`RawKv::scan`](crate::RawKv::scan) goes on, or says that more follows.
-    pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
-        self.0.node.reader().scan(range, options)
-    }
-
-    /// Removes the keys of a range, region by region: each region's part is atomic by itself.
-    pub fn delete_range(&self, family: ColumnFamily, range: KeyRange) -> Operation<()> {
-        self.0.node.writer().delete_range(family, range)
     }
 
     /// Cuts regions, so that one begins at each of the keys. Keys at which a region begins already count as done.
@@ -385,6 +340,63 @@ impl Store {
             ThreadSpawner.spawn("shutdown", Box::new(close)).map_err(StoreError::Thread)?;
             told.await.unwrap_or_else(|_| Err(Error::Undetermined("the shutdown has panicked".to_owned())))
         })
+    }
+}
+
+// The raw calls for owned keys. Released programs use them, so they stay; the documentation teaches `raw()` alone.
+impl Store {
+    /// Sets a key's value in column family `default`.
+    #[doc(hidden)]
+    pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation<()> {
+        self.0.node.writer().put(key, value)
+    }
+
+    /// Removes a key from column family `default`.
+    #[doc(hidden)]
+    pub fn delete(&self, key: impl Into<Bytes>) -> Operation<()> {
+        self.0.node.writer().delete(key)
+    }
+
+    /// The value of a key of column family `default`. For a borrowed key, use [`raw`](Self::raw).
+    #[doc(hidden)]
+    pub fn get(&self, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
+        self.get_from(ColumnFamily::Default, key)
+    }
+
+    /// The value of a key.
+    #[doc(hidden)]
+    pub fn get_from(&self, family: ColumnFamily, key: impl Into<Bytes>) -> Operation<Option<Bytes>> {
+        self.0.node.reader().get_from(family, key)
+    }
+
+    /// Applies a batch atomically. All of its keys must lie in one region: see [`Config::keep_together`].
+    #[doc(hidden)]
+    pub fn batch(&self, batch: WriteBatch) -> Operation<()> {
+        self.0.node.writer().batch(batch)
+    }
+
+    /// Sets a key to `value` (`None`: removes it) if its value is `expected` (`None`: if there is none).
+    #[doc(hidden)]
+    pub fn compare_and_swap(
+        &self,
+        key: impl Into<Bytes>,
+        expected: Option<Bytes>,
+        value: Option<Bytes>,
+    ) -> Operation<Swap> {
+        self.0.node.writer().compare_and_swap(key, expected, value)
+    }
+
+    /// The first pairs of a range in order, region by region: each region's part is linearizable by itself. The result ends at the
+    /// limit of the options; [`RawKv::scan`](crate::RawKv::scan) goes on, or says that more follows.
+    #[doc(hidden)]
+    pub fn scan(&self, range: KeyRange, options: ScanOptions) -> Operation<Vec<Pair>> {
+        self.0.node.reader().scan(range, options)
+    }
+
+    /// Removes the keys of a range, region by region: each region's part is atomic by itself.
+    #[doc(hidden)]
+    pub fn delete_range(&self, family: ColumnFamily, range: KeyRange) -> Operation<()> {
+        self.0.node.writer().delete_range(family, range)
     }
 }
 
