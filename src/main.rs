@@ -3,8 +3,8 @@
 mod cli;
 mod commands;
 mod ctl;
-mod key_client;
 mod playground;
+mod progress;
 mod stdout;
 mod waiting;
 

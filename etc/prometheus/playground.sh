@@ -28,17 +28,17 @@ prometheus --config.file="$dir/prometheus.yml" --storage.tsdb.path="$dir/data" -
   --web.external-url="http://127.0.0.1:$port" --web.user-assets="$here/../../docs" 2>"$dir/prometheus.log" &
 prometheus=$!
 
-# The addresses for status requests in what the playground says, from lines with this beginning.
+# The addresses for status requests in what the playground says, behind this beginning of a line.
 targets() {
   printf -- '- labels: {cluster: playground}\n  targets:\n'
-  sed -n "s|^$1.*http://\([^ ]*\).*|  - \1|p" "$dir/said"
+  sed -n "s|^$1\([^ ]*\).*|  - \1|p" "$dir/said"
 }
 
 watch() {
   until grep -q '^coordinator: ' "$dir/said"; do sleep 0.2; done
-  targets '│' >"$dir/stores.yml"
+  targets ' *[0-9]*  [a-z][a-z]*   *127.0.0.1:[0-9]*   *' >"$dir/stores.yml"
   # A hosted coordinator's metrics are among those of its store.
-  grep -q '^the stores host' "$dir/said" || targets 'coordinator: ' >"$dir/coordinators.yml"
+  grep -q '^the stores host' "$dir/said" || targets 'coordinator: .*http://' >"$dir/coordinators.yml"
 }
 
 cat <<TEXT

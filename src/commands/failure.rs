@@ -9,10 +9,10 @@ use server::config::ConfigError;
 use types::ErrorCode;
 
 /// The program was used or configured wrongly.
-const STATUS_USAGE: u8 = 2;
+pub const STATUS_USAGE: u8 = 2;
 
 /// The program could not do it.
-const STATUS_FAILED: u8 = 1;
+pub const STATUS_FAILED: u8 = 1;
 
 /// Why the program ends, in one line with a stable code, and the status that it ends with.
 #[derive(Debug)]

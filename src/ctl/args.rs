@@ -17,6 +17,9 @@ use super::recover::RecoverArgs;
 /// The default addresses of a playground or a single coordinator, and of a server.
 pub const DEFAULT_PD: [&str; 2] = ["127.0.0.1:2379", "127.0.0.1:20160"];
 
+/// The timeout of each request, unless a flag gives another one.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Regions that a list shows unless it is told otherwise.
 const LIST_LIMIT: usize = 256;
 
@@ -51,7 +54,7 @@ pub struct CtlArgs {
     pub yes: bool,
     /// The timeout of each request. `compact` waits until the compaction ends; `health` and `top` wait two seconds for each answer.
     /// Without this flag, a command ends after three seconds when no server runs or a quorum is lost.
-    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value = "30",
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SECONDS", default_value_t = TIMEOUT.as_secs(),
         value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
     /// Whether the command line has `--timeout`.
@@ -61,6 +64,27 @@ pub struct CtlArgs {
     pub security: SecurityArgs,
     #[command(subcommand)]
     pub command: CtlCommand,
+}
+
+impl CtlArgs {
+    /// A command for the coordinator at this address, without any option. The environment does not count.
+    pub fn new(pd: String, command: CtlCommand) -> Self {
+        Self {
+            pd: vec![pd],
+            json: false,
+            hex: false,
+            yes: false,
+            timeout: TIMEOUT.as_secs(),
+            has_timeout: false,
+            security: SecurityArgs::default(),
+            command,
+        }
+    }
+
+    /// The timeout of each request.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout)
+    }
 }
 
 /// Certificates for clusters whose connections are encrypted.
@@ -129,11 +153,20 @@ pub enum CtlCommand {
     /// Show regions.
     Region(RegionArgs),
     /// Show, add and cancel operators: the coordinator's changes to regions.
-    Operator(OperatorArgs),
+    Operator {
+        #[command(subcommand)]
+        command: Option<OperatorCommand>,
+    },
     /// Show what the schedulers do, pause them, or take the leaders from a store before maintenance.
-    Scheduler(SchedulerArgs),
+    Scheduler {
+        #[command(subcommand)]
+        command: Option<SchedulerCommand>,
+    },
     /// Show, set and remove rules: the number and the stores of the replicas for a range of keys.
-    Rule(RuleArgs),
+    Rule {
+        #[command(subcommand)]
+        command: Option<RuleCommand>,
+    },
     /// Split regions at keys, at once.
     Split {
         /// The split keys; each becomes the first key of a region.
@@ -177,7 +210,10 @@ pub enum CtlCommand {
         regions: Vec<u64>,
     },
     /// Show or change the settings of placement.
-    Config(ConfigArgs),
+    Config {
+        #[command(subcommand)]
+        command: Option<ConfigCommand>,
+    },
     #[command(flatten)]
     Bulk(BulkCommand),
     /// Bring a cluster back after most replicas of some keys are lost for good. Without --accept it only says what would be lost.
@@ -190,12 +226,12 @@ impl CtlCommand {
         match self {
             Self::Store(args) => args.command.is_some(),
             Self::Region(args) => matches!(args.by, Some(RegionBy::Thaw { .. })),
-            Self::Operator(args) => {
-                matches!(args.command, Some(OperatorCommand::Add(_) | OperatorCommand::Cancel { .. }))
+            Self::Operator { command } => {
+                matches!(command, Some(OperatorCommand::Add(_) | OperatorCommand::Cancel { .. }))
             }
-            Self::Config(args) => matches!(args.command, Some(ConfigCommand::Set { .. })),
-            Self::Scheduler(args) => !matches!(args.command, None | Some(SchedulerCommand::Show)),
-            Self::Rule(args) => !matches!(args.command, None | Some(RuleCommand::Show)),
+            Self::Config { command } => matches!(command, Some(ConfigCommand::Set { .. })),
+            Self::Scheduler { command } => !matches!(command, None | Some(SchedulerCommand::Show)),
+            Self::Rule { command } => !matches!(command, None | Some(RuleCommand::Show)),
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
@@ -207,10 +243,10 @@ impl CtlCommand {
     /// Whether the kind of the cluster must be known first, mostly because the command takes or shows borders.
     pub fn needs_kind(&self) -> bool {
         match self {
-            Self::Operator(args) => matches!(args.command, Some(OperatorCommand::Add(NewOperator::Split { .. }))),
+            Self::Operator { command } => matches!(command, Some(OperatorCommand::Add(NewOperator::Split { .. }))),
             Self::ConsistencyCheck { regions } => regions.is_empty(),
             Self::Compact { range, .. } => range.given().next().is_some(),
-            Self::Locks(_) | Self::Region(_) | Self::Rule(_) | Self::Split { .. } => true,
+            Self::Locks(_) | Self::Region(_) | Self::Rule { .. } | Self::Split { .. } => true,
             _ => false,
         }
     }
@@ -355,13 +391,6 @@ pub enum Measure {
     Read,
 }
 
-/// `raftyard ctl operator`.
-#[derive(Clone, Debug, Args)]
-pub struct OperatorArgs {
-    #[command(subcommand)]
-    pub command: Option<OperatorCommand>,
-}
-
 /// What may be done with operators; without any of these, those under way are shown.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OperatorCommand {
@@ -446,15 +475,8 @@ pub enum SplitBy {
     Scan,
 }
 
-/// `raftyard ctl scheduler`.
-#[derive(Clone, Debug, Args)]
-pub struct SchedulerArgs {
-    #[command(subcommand)]
-    pub command: Option<SchedulerCommand>,
-}
-
 /// What may be done with schedulers; without any of these, they are shown.
-#[derive(Clone, Debug, Subcommand)]
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum SchedulerCommand {
     /// Show what each scheduler does, or why it does nothing, and the scores of the stores.
     Show,
@@ -490,13 +512,6 @@ fn pause(text: &str) -> Result<Duration, &'static str> {
     duration.ok_or("give at least one second, with a unit, such as 90s, 30m or 1h30m")
 }
 
-/// `raftyard ctl rule`.
-#[derive(Clone, Debug, Args)]
-pub struct RuleArgs {
-    #[command(subcommand)]
-    pub command: Option<RuleCommand>,
-}
-
 /// What may be done with rules; without any of these, they are shown.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RuleCommand {
@@ -522,13 +537,6 @@ const RULE_FILE: &str = r#"A rule:
    "leader_constraints": [{"key": "zone", "op": "notIn", "values": ["far"]}]}
 
 Only id and replicas are required. The key `to` is the first one behind the range. JSON needs each backslash of a key twice; start_key and end_key give the keys in hex instead. An op is in, notIn, exists or notExists."#;
-
-/// `raftyard ctl config`.
-#[derive(Clone, Debug, Args)]
-pub struct ConfigArgs {
-    #[command(subcommand)]
-    pub command: Option<ConfigCommand>,
-}
 
 /// What may be done with settings.
 #[derive(Clone, Debug, Subcommand)]

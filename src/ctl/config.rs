@@ -1,14 +1,14 @@
 //! `raftyard ctl config`.
 
+use client::admin::{Cluster, Watch};
 use client::http::Method;
 use overview::problem::Kind;
 use serde_json::{Map, Value};
 
-use super::args::ConfigCommand;
+use super::args::{ConfigCommand, CtlArgs};
 use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, left, printable, table};
-use client::admin::{Cluster, Watch};
 
 /// The setting for the replicas of each region.
 const MAX_REPLICAS: &str = "replication.max-replicas";
@@ -16,12 +16,12 @@ const MAX_REPLICAS: &str = "replication.max-replicas";
 /// Where settings are found.
 const LIST: &str = "`raftyard ctl config` lists them";
 
-/// Shows or sets how regions are placed. `yes` answers the question before fewer replicas.
+/// Shows or sets how regions are placed.
 pub async fn run(
+    args: &CtlArgs,
     cluster: &Cluster,
     output: Output,
     command: Option<&ConfigCommand>,
-    yes: bool,
 ) -> Result<(), CtlError> {
     match command {
         None | Some(ConfigCommand::Show { name: None }) => {
@@ -42,7 +42,7 @@ pub async fn run(
             };
             let change = before.zip(value.trim().parse().ok());
             if let Some((before, now)) = change.filter(|(before, now)| (1..*before).contains(now)) {
-                confirm(yes, &format!("This deletes replicas: each region keeps {now} of {before}."))?;
+                confirm(args.yes, &format!("This deletes replicas: each region keeps {now} of {before}."))?;
             }
             let body = Map::from_iter([(name.clone(), typed(value))]);
             let answer = cluster.pd(Method::Post, "/config", Some(Value::Object(body))).await?;

@@ -7,25 +7,16 @@ use client::http::Method;
 use overview::hosting::{Hosting, Mode};
 use serde_json::json;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
 use types::StoreId;
 
-use super::args::CoordinatorCommand;
+use super::args::{CoordinatorCommand, CtlArgs};
 use super::confirm::confirm;
 use super::error::CtlError;
 use super::output::{Output, left, list, printable, right, table};
-use crate::waiting::Waiting;
+use crate::waiting::{Waiting, poll};
 
-/// The pause between two questions about the progress of a command.
-const AGAIN: Duration = Duration::from_millis(100);
-
-/// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after `patience`.
-pub async fn init(
-    cluster: &Cluster,
-    output: Output,
-    replicas: Option<u32>,
-    patience: Duration,
-) -> Result<(), CtlError> {
+/// Founds a cluster, and waits until it serves. The seeds may still be starting. Each of the two waits ends after `timeout`.
+pub async fn init(cluster: &Cluster, output: Output, replicas: Option<u32>, timeout: Duration) -> Result<(), CtlError> {
     let found = async || match cluster.init(replicas).await {
         Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Err(CtlError::NotHosted),
         answer => Ok(answer?),
@@ -35,7 +26,7 @@ pub async fn init(
         use AskError::{NoAnswer, Refused, Unreachable};
         matches!(error, CtlError::Ask(Unreachable { .. } | NoAnswer { .. } | Refused { status: 503, .. }))
     };
-    let founding = until("the seeds", patience, found, |answer| !answer.as_ref().is_err_and(may_pass)).await?;
+    let founding = until("the seeds", timeout, found, |answer| !answer.as_ref().is_err_and(may_pass)).await?;
     let Founding { cluster_id, founded } = founding;
 
     let serves = |hosting: &Hosting| match &hosting.serving {
@@ -44,7 +35,7 @@ pub async fn init(
         None => hosting.mode == Mode::Single && !founded,
     };
     let what = "the stores to join and to copy the first regions";
-    let hosting = until(what, patience, async || cluster.hosting().await, |answer| answer.as_ref().is_ok_and(serves));
+    let hosting = until(what, timeout, async || cluster.hosting().await, |answer| answer.as_ref().is_ok_and(serves));
     let hosting = hosting.await?;
     if !serves(&hosting) {
         let overview = Watch::new(cluster, Vec::new).overview().await;
@@ -54,19 +45,18 @@ pub async fn init(
         }
     }
     let did = if founded { "is founded, and serves" } else { "exists already; nothing was changed" };
-    Ok(output.show(&json!(founding), || format!("cluster {cluster_id} {did}\n\n{}", told(&hosting)))?)
+    output.show(&json!(founding), || format!("cluster {cluster_id} {did}\n\n{}", told(&hosting)))
 }
 
-/// Shows the coordinator, or gives it a command and waits for the end, at most for `patience`.
+/// Shows the coordinator, or gives it a command and waits for the end, at most for the timeout of the flags.
 pub async fn run(
+    args: &CtlArgs,
     cluster: &Cluster,
     output: Output,
     command: Option<&CoordinatorCommand>,
-    yes: bool,
-    patience: Duration,
 ) -> Result<(), CtlError> {
     let hosting = cluster.hosting().await?;
-    let shown = || Ok(output.show(&json!(hosting), || told(&hosting))?);
+    let shown = || output.show(&json!(hosting), || told(&hosting));
     match (command, hosting.mode) {
         (_, Mode::Empty) => Err(CtlError::NotFounded),
         (None | Some(CoordinatorCommand::Show), Mode::Single) if hosting.store_id.is_none() => {
@@ -77,61 +67,55 @@ pub async fn run(
         (None | Some(CoordinatorCommand::Show), _) | (Some(CoordinatorCommand::MoveIn), Mode::Hosted) => shown(),
         (Some(CoordinatorCommand::Transfer { .. }), Mode::Single) => Err(CtlError::NotHosted),
         (Some(CoordinatorCommand::Transfer { store }), Mode::Hosted) => {
-            transfer(cluster, output, StoreId(*store), patience).await
+            transfer(cluster, output, StoreId(*store), args.timeout()).await
         }
         (Some(CoordinatorCommand::MoveIn), Mode::Single) => {
             confirm(
-                yes,
+                args.yes,
                 "This moves the coordinator into the stores. It cannot be undone, and earlier releases no longer start.",
             )?;
-            move_in(cluster, output, patience).await
+            move_in(cluster, output, args.timeout()).await
         }
     }
 }
 
-async fn transfer(cluster: &Cluster, output: Output, store: StoreId, patience: Duration) -> Result<(), CtlError> {
+async fn transfer(cluster: &Cluster, output: Output, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     cluster.transfer_coordinator(store).await?;
     let leads = |hosting: &Hosting| hosting.serving.is_some() && hosting.leader == Some(store.0);
     let what = format!("store {store} to lead the coordinator");
-    let hosting = until(&what, patience, async || cluster.hosting().await, |answer| answer.as_ref().is_ok_and(leads));
+    let hosting = until(&what, timeout, async || cluster.hosting().await, |answer| answer.as_ref().is_ok_and(leads));
     let hosting = hosting.await?;
     if !leads(&hosting) {
         return Err(CtlError::Unfinished(what));
     }
-    Ok(output.show(&json!(hosting), || format!("store {store} leads the coordinator"))?)
+    output.show(&json!(hosting), || format!("store {store} leads the coordinator"))
 }
 
-async fn move_in(cluster: &Cluster, output: Output, patience: Duration) -> Result<(), CtlError> {
+async fn move_in(cluster: &Cluster, output: Output, timeout: Duration) -> Result<(), CtlError> {
     let what = "a store to lead the coordinator";
     let goes_on = |error: &AskError| matches!(error, AskError::Refused { status: 503, .. });
     let progress =
-        until(what, patience, async || cluster.move_in().await, |answer| !answer.as_ref().is_err_and(goes_on));
+        until(what, timeout, async || cluster.move_in().await, |answer| !answer.as_ref().is_err_and(goes_on));
     let progress = match progress.await {
         Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => return Err(CtlError::CannotMoveIn),
         Err(error) if goes_on(&error) => return Err(CtlError::Unfinished(what.to_owned())),
         answer => answer?,
     };
     let seeds = progress.addresses.join(",");
-    Ok(output.show(&json!(progress), || {
+    output.show(&json!(progress), || {
         format!(
             "the stores host the coordinator now. Keep the old process running until all of this is done:\n\
              - give `raftyard ctl` the new addresses: export RAFTYARD_PD={seeds}\n\
              - restart the stores one by one with --join {seeds}\n\
              - give all clients these addresses"
         )
-    })?)
+    })
 }
 
-/// Asks until an answer is final, or until the time is over. Gives the last answer.
-async fn until<T>(what: &str, patience: Duration, ask: impl AsyncFn() -> T, is_final: impl Fn(&T) -> bool) -> T {
-    let (_waiting, deadline) = (Waiting::begin(&Handle::current(), what), Instant::now() + patience);
-    loop {
-        let answer = ask().await;
-        if is_final(&answer) || Instant::now() >= deadline {
-            return answer;
-        }
-        sleep(AGAIN).await;
-    }
+/// [`poll`], with a notice that names the wait.
+async fn until<T>(what: &str, timeout: Duration, ask: impl AsyncFn() -> T, is_final: impl Fn(&T) -> bool) -> T {
+    let _waiting = Waiting::begin(&Handle::current(), what);
+    poll(timeout, ask, is_final).await
 }
 
 /// The voters, and a line about a leader that is missing.

@@ -7,27 +7,23 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::Subcommand;
 use client::admin::{Borders, Cluster};
-use client::{ClientConfig, ClientError, PdClient, PdConfig, PdError};
+use client::{ClientConfig, PdClient, PdConfig};
 use serde_json::json;
 use tokio::runtime::Handle;
 use types::limits::{MAX_SCAN_PAIRS, MAX_VALUE_BYTES};
 use types::range::HexKey;
-use types::{ClusterKind, ErrorCode, KeyRange, RequestError};
+use types::{ClusterKind, KeyRange};
 
 use super::args::CtlArgs;
 use super::confirm::confirm;
-use super::error::{CtlError, STATUS_REFUSED, STATUS_UNREACHABLE};
+use super::error::CtlError;
+use super::key_client::KeyClient;
 use super::keys::Notation;
 use super::outage;
 use super::output::{Output, left, table, tell_decision};
 use super::range::RangeArgs;
-use crate::commands::Failure;
-use crate::key_client::{KeyClient, KeyClientError};
 use crate::stdout;
 use crate::waiting::Waiting;
-
-/// There is no such key.
-const STATUS_MISSING: u8 = 5;
 
 /// Pairs that `scan` shows unless it is told otherwise.
 const SCAN_LIMIT: u32 = 100;
@@ -99,153 +95,116 @@ pub enum DataCommand {
     },
 }
 
-/// Why a key was not read or written.
-#[derive(Debug, thiserror::Error)]
-pub enum DataError {
-    /// The key does not exist.
-    #[error("there is no key '{0}'")]
-    Missing(String),
-    /// The value on standard input is too large.
-    #[error("the value on standard input is longer than {MAX_VALUE_BYTES} bytes: store it in parts under several keys")]
-    TooLong,
-    /// The cluster did not serve the request.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// A transaction failed.
-    #[error(transparent)]
-    Txn(#[from] txn::Error),
+/// A command for keys, with its keys and values as bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyRequest {
+    /// Shows a value; if `raw`, as it is.
+    Get { key: Bytes, raw: bool },
+    /// Sets a key, or removes it if there is no value.
+    Write { key: Bytes, value: Option<Bytes> },
+    /// Removes the keys of a range.
+    DeleteRange(KeyRange),
+    /// Lists pairs.
+    Scan { range: KeyRange, limit: usize, reverse: bool },
 }
 
-impl From<KeyClientError> for CtlError {
-    fn from(error: KeyClientError) -> Self {
-        match error {
-            KeyClientError::Raw(error) => error.into(),
-            KeyClientError::Txn(error) => DataError::Txn(error).into(),
-        }
-    }
-}
-
-impl From<PdError> for CtlError {
-    fn from(error: PdError) -> Self {
-        DataError::Client(error.into()).into()
-    }
-}
-
-impl From<ClientError> for CtlError {
-    fn from(error: ClientError) -> Self {
-        DataError::Client(error).into()
-    }
-}
-
-impl DataError {
-    /// The error's stable code.
-    pub const fn code(&self) -> ErrorCode {
+impl KeyRequest {
+    /// Sends the request to a cluster of this kind, and shows the answer.
+    pub async fn run(self, client: &KeyClient, kind: ClusterKind, output: Output) -> Result<(), CtlError> {
+        let keys = output.keys;
         match self {
-            Self::Missing(_) => ErrorCode("RY-DATA-001"),
-            Self::TooLong => ErrorCode("RY-DATA-002"),
-            Self::Client(error) => error.code(),
-            Self::Txn(error) => error.code(),
-        }
-    }
-
-    /// Whether a process of another kind listens where the coordinator should.
-    pub const fn is_no_pd(&self) -> bool {
-        matches!(self, Self::Client(ClientError::Pd(PdError::NoPd(_))))
-    }
-
-    /// How the program ends.
-    pub fn failure(&self) -> Failure {
-        let status = match self {
-            Self::Missing(_) => STATUS_MISSING,
-            Self::TooLong | Self::Client(ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_))) => {
-                return Failure::configuration(self, self.code());
+            Self::Get { key, raw } => {
+                let value = client.get(key.clone()).await?.ok_or_else(|| CtlError::Missing(keys.show(&key)))?;
+                if raw {
+                    return Ok(stdout::write(&value)?);
+                }
+                output.show(&json!({ "key": hex(&key), "value": hex(&value) }), || keys.show(&value))
             }
-            Self::Client(
-                ClientError::TimedOut { .. }
-                | ClientError::Undetermined { .. }
-                | ClientError::Pd(PdError::Unreachable { .. } | PdError::NoPd(_)),
-            ) => STATUS_UNREACHABLE,
-            Self::Client(
-                ClientError::Refused { .. }
-                | ClientError::DiskFull { .. }
-                | ClientError::Pd(PdError::Refused { .. } | PdError::Status { .. }),
-            ) => STATUS_REFUSED,
-            Self::Client(_) => return Failure::failed(self, self.code()),
-            Self::Txn(txn::Error::Request(RequestError::DiskFull { .. })) => STATUS_REFUSED,
-            Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
-            Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
-            Self::Txn(_) => STATUS_REFUSED,
-        };
-        Failure::with_status(self, self.code(), status)
+            Self::Write { key, value } => {
+                client.write(key.clone(), value.clone()).await?;
+                if value.is_some() {
+                    tell_decision(kind);
+                }
+                let done = if value.is_some() { "set" } else { "deleted" };
+                output.show(&json!({ "key": hex(&key) }), || format!("'{}' is {done}", keys.show(&key)))
+            }
+            Self::DeleteRange(range) => {
+                let warn = |_: &_| eprintln!("some keys may be deleted, and the command may be repeated");
+                client.delete_range(range.clone()).await.inspect_err(warn)?;
+                let answer = json!({ "start_key": hex(&range.start), "end_key": hex(&range.end) });
+                output.show(&answer, || format!("the keys from {} are deleted", keys.range(&range)))
+            }
+            Self::Scan { range, limit, reverse } => {
+                let Found { pairs, next } = pairs(client, range, limit, reverse).await?;
+                let shown: Vec<_> =
+                    pairs.iter().map(|(key, value)| json!({ "key": hex(key), "value": hex(value) })).collect();
+                let end = if reverse { "to" } else { "from" };
+                let next_json = next.as_ref().map(|key| json!({ end: hex(key) }));
+                let answer = json!({ "count": shown.len(), "pairs": shown, "next": next_json });
+                output.show(&answer, || list(&pairs, next.as_deref(), end, output))
+            }
+        }
     }
 }
 
-/// Reads or writes keys.
+/// Reads or writes keys. All of it ends by the timeout of the flags.
 pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, command: &DataCommand) -> Result<(), CtlError> {
-    let keys = output.keys;
-    match command {
-        DataCommand::Get { key, raw } => {
-            let key = keys.parse(key)?;
-            let value = ask(args, cluster, &key, keys, async |client| client.get(key.clone()).await).await?.0;
-            let value = value.ok_or_else(|| DataError::Missing(keys.show(&key)))?;
-            if *raw {
-                return Ok(stdout::write(&value)?);
-            }
-            output.show(&json!({ "key": hex(&key), "value": hex(&value) }), || keys.show(&value))?;
-        }
+    let request = request(args, output.keys, command)?;
+    let (key, is_write) = match &request {
+        KeyRequest::Get { key, .. } => (key, false),
+        KeyRequest::Write { key, .. } => (key, true),
+        KeyRequest::DeleteRange(range) => (&range.start, true),
+        KeyRequest::Scan { range, .. } => (&range.start, false),
+    };
+    let begin = Instant::now();
+    let waiting = Waiting::begin(&Handle::current(), format!("the coordinator at {}", args.pd.join(", ")));
+    let pd = connect(args, args.timeout()).await?;
+    // Keys need no HTTP in a raw cluster. If the cluster has another kind, the stores refuse and name it.
+    let kind = cluster.with_timeout(args.timeout().min(KIND_TIMEOUT)).kind().await.unwrap_or_default();
+    drop(waiting);
+
+    let output = if is_write { output.of(pd.cluster_id().0) } else { output };
+    let timeout = args.timeout().saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
+    // Of two writes that people give one after the other, the first must not take effect behind the second.
+    let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
+    let client = KeyClient::new(kind, pd, config);
+    let leader = format!("the store that leads the region of key '{}'", output.keys.show(key));
+    let _waiting = Waiting::begin(&Handle::current(), leader);
+    let border = Borders::of(kind).stored(key.clone());
+    tokio::select! {
+        outcome = request.run(&client, kind, output) => outcome,
+        error = outage::of_region(args, cluster, &border, is_write) => Err(error),
+    }
+}
+
+/// Reads the keys and values of a command. Asks before a range is deleted.
+fn request(args: &CtlArgs, keys: Notation, command: &DataCommand) -> Result<KeyRequest, CtlError> {
+    Ok(match command {
+        DataCommand::Get { key, raw } => KeyRequest::Get { key: keys.parse(key)?, raw: *raw },
         DataCommand::Put { key, value } => {
             let key = keys.parse(key)?;
             let value = if value == STANDARD_INPUT { read_value(io::stdin().lock())? } else { keys.parse(value)? };
-            let put = async |client: KeyClient| client.write(key.clone(), Some(value.clone())).await;
-            let ((), id, kind) = ask(args, cluster, &key, keys, put).await?;
-            tell_decision(kind);
-            output.of(id).show(&json!({ "key": hex(&key) }), || format!("'{}' is set", keys.show(&key)))?;
+            KeyRequest::Write { key, value: Some(value) }
         }
-        DataCommand::Delete { key } => {
-            let key = keys.parse(key)?;
-            let delete = async |client: KeyClient| client.write(key.clone(), None).await;
-            let ((), id, _) = ask(args, cluster, &key, keys, delete).await?;
-            output.of(id).show(&json!({ "key": hex(&key) }), || format!("'{}' is deleted", keys.show(&key)))?;
-        }
-        DataCommand::DeleteRange { range, all } => delete_range(args, cluster, output, range, *all).await?,
-        DataCommand::Scan { range, limit, reverse } => {
+        DataCommand::Delete { key } => KeyRequest::Write { key: keys.parse(key)?, value: None },
+        DataCommand::DeleteRange { range, all } => {
+            // An empty key means no bound, and an unset variable of a script gives one.
+            if range.given().any(String::is_empty) || (range.given().next().is_none() && !all) {
+                let advice = "give --prefix, --from or --to, and no empty key; --all deletes every key";
+                return Err(CtlError::Usage(advice.to_owned()));
+            }
             let range = range.parse(keys)?;
-            let scan = async |client: KeyClient| pairs(&client, range.clone(), *limit as usize, *reverse).await;
-            let Found { pairs, next } = ask(args, cluster, &range.start, keys, scan).await?.0;
-            let shown: Vec<_> =
-                pairs.iter().map(|(key, value)| json!({ "key": hex(key), "value": hex(value) })).collect();
-            let end = if *reverse { "to" } else { "from" };
-            let next_json = next.as_ref().map(|key| json!({ end: hex(key) }));
-            let answer = json!({ "count": shown.len(), "pairs": shown, "next": next_json });
-            output.show(&answer, || list(&pairs, next.as_deref(), end, keys))?;
+            let shown = keys.range(&range);
+            confirm(
+                args.yes,
+                &format!("This deletes all keys from {shown} in the cluster at {}.", args.pd.join(", ")),
+            )?;
+            KeyRequest::DeleteRange(range)
         }
-    }
-    Ok(())
-}
-
-async fn delete_range(
-    args: &CtlArgs,
-    cluster: &Cluster,
-    output: Output,
-    range: &RangeArgs,
-    all: bool,
-) -> Result<(), CtlError> {
-    // An empty key means no bound, and an unset variable of a script gives one.
-    if range.given().any(String::is_empty) || (range.given().next().is_none() && !all) {
-        return Err(CtlError::Usage(
-            "give --prefix, --from or --to, and no empty key; --all deletes every key".to_owned(),
-        ));
-    }
-    let range = range.parse(output.keys)?;
-    let shown = output.keys.range(&range);
-    confirm(args.yes, &format!("This deletes all keys from {shown} in the cluster at {}.", args.pd.join(", ")))?;
-    let delete = async |client: KeyClient| {
-        let warn = |_: &_| eprintln!("some keys may be deleted, and the command may be repeated");
-        client.delete_range(range.clone()).await.inspect_err(warn)
-    };
-    let ((), id, _) = ask(args, cluster, &range.start, output.keys, delete).await?;
-    let answer = json!({ "start_key": hex(&range.start), "end_key": hex(&range.end) });
-    Ok(output.of(id).show(&answer, || format!("the keys from {shown} are deleted"))?)
+        DataCommand::Scan { range, limit, reverse } => {
+            KeyRequest::Scan { range: range.parse(keys)?, limit: *limit as usize, reverse: *reverse }
+        }
+    })
 }
 
 /// The client of the coordinator that the flags name.
@@ -259,33 +218,6 @@ pub async fn connect(args: &CtlArgs, timeout: Duration) -> Result<PdClient, CtlE
     }
 }
 
-/// Has the cluster do something with keys from `key` on, and gives the cluster's id and kind. All of it ends by the timeout of
-/// the flags.
-async fn ask<T>(
-    args: &CtlArgs,
-    cluster: &Cluster,
-    key: &[u8],
-    keys: Notation,
-    request: impl AsyncFnOnce(KeyClient) -> Result<T, KeyClientError>,
-) -> Result<(T, u64, ClusterKind), CtlError> {
-    let (begin, timeout, runtime) = (Instant::now(), Duration::from_secs(args.timeout), Handle::current());
-    let waiting = Waiting::begin(&runtime, format!("the coordinator at {}", args.pd.join(", ")));
-    let pd = connect(args, timeout).await?;
-    // Keys need no HTTP in a raw cluster. If the cluster has another kind, the stores refuse and name it.
-    let kind = cluster.with_timeout(timeout.min(KIND_TIMEOUT)).kind().await.unwrap_or_default();
-    drop(waiting);
-    let id = pd.cluster_id().0;
-    let timeout = timeout.saturating_sub(begin.elapsed()).max(Duration::from_secs(1));
-    // Of two writes that people give one after the other, the first must not take effect behind the second.
-    let config = ClientConfig { request_timeout: timeout, repeat_unknown_writes: false, ..ClientConfig::default() };
-    let _waiting = Waiting::begin(&runtime, format!("the store that leads the region of key '{}'", keys.show(key)));
-    let border = Borders::of(kind).stored(Bytes::copy_from_slice(key));
-    tokio::select! {
-        answer = request(KeyClient::new(kind, pd, config)) => Ok((answer?, id, kind)),
-        error = outage::of_region(args, cluster, &border) => Err(error),
-    }
-}
-
 /// What a scan found.
 struct Found {
     pairs: Vec<(Bytes, Bytes)>,
@@ -293,7 +225,7 @@ struct Found {
     next: Option<Bytes>,
 }
 
-async fn pairs(client: &KeyClient, mut range: KeyRange, limit: usize, reverse: bool) -> Result<Found, KeyClientError> {
+async fn pairs(client: &KeyClient, mut range: KeyRange, limit: usize, reverse: bool) -> Result<Found, CtlError> {
     let scanner = client.scanner().await?;
     let (mut pairs, mut bytes, mut page) = (Vec::new(), 0, FIRST_PAGE);
     loop {
@@ -317,7 +249,7 @@ async fn pairs(client: &KeyClient, mut range: KeyRange, limit: usize, reverse: b
     }
 }
 
-fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, keys: Notation) -> String {
+fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, Output { keys, at_prompt, .. }: Output) -> String {
     let row = |(key, value): &(Bytes, Bytes)| {
         // Half a letter would turn the others into escapes.
         let longest = value.len().min(SCAN_VALUE_BYTES);
@@ -327,8 +259,9 @@ fn list(pairs: &[(Bytes, Bytes)], next: Option<&[u8]>, end: &str, keys: Notation
         let shown = if value.len() > cut { format!("{shown}… ({} bytes)", value.len()) } else { shown };
         [left("key", keys.show(key)), left("value", shown)]
     };
-    let shown = table(pairs.iter().map(row), "there is no key in this range");
-    next.map_or_else(|| shown.clone(), |key| format!("{shown}\n{}", keys.go_on(end, key)))
+    let Some(next) = next else { return table(pairs.iter().map(row), "there is no key in this range") };
+    let hint = if at_prompt { format!("… and more, from '{}' on", keys.show(next)) } else { keys.go_on(end, next) };
+    format!("{}\n{hint}", table(pairs.iter().map(row), "no key is shown"))
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -339,7 +272,7 @@ fn hex(bytes: &[u8]) -> String {
 fn read_value(input: impl Read) -> Result<Bytes, CtlError> {
     let mut value = Vec::new();
     input.take(MAX_VALUE_BYTES as u64 + 1).read_to_end(&mut value)?;
-    if value.len() > MAX_VALUE_BYTES { Err(DataError::TooLong.into()) } else { Ok(value.into()) }
+    if value.len() > MAX_VALUE_BYTES { Err(CtlError::TooLong) } else { Ok(value.into()) }
 }
 
 #[cfg(test)]
@@ -357,11 +290,11 @@ mod tests {
     #[test]
     fn a_list_says_how_to_go_on() {
         let pairs = [("a", "1".to_owned()), ("b", "x".repeat(100))].map(|(key, value)| (key.into(), value.into()));
-        let shown = list(&pairs, Some(b"c'"), "from", Notation::Escaped);
+        let shown = list(&pairs, Some(b"c'"), "from", Output::default());
         assert!(shown.starts_with("KEY  VALUE\na    1\nb    xxx"), "{shown}");
         assert!(shown.contains("x… (100 bytes)"), "{shown}");
         assert!(shown.ends_with(r"… and more: go on with --from 'c\047'"), "{shown}");
-        assert!(list(&pairs, Some(b"-c"), "from", Notation::Escaped).ends_with(r"go on with --from '\055c'"));
-        assert_eq!(list(&[], None, "from", Notation::Hex), "there is no key in this range");
+        assert!(list(&pairs, Some(b"-c"), "from", Output::default()).ends_with(r"go on with --from '\055c'"));
+        assert_eq!(list(&[], None, "from", Output::default()), "there is no key in this range");
     }
 }

@@ -5,19 +5,23 @@ use std::io;
 use backup::BackupError;
 use client::admin::AskError;
 pub use client::admin::Whom;
+use client::{ClientError, PdError};
 use coordinator::recovery::RecoverError;
-use types::{ClusterKind, ErrorCode, StoreId};
+use types::limits::MAX_VALUE_BYTES;
+use types::{ClusterKind, ErrorCode, RequestError, StoreId};
 
-use super::data::DataError;
 use super::keys::KeyError;
 use super::rule_file::RuleFileError;
-use crate::commands::Failure;
+use crate::commands::failure::{Failure, STATUS_FAILED, STATUS_USAGE};
 
 /// The coordinator or a store did not answer.
-pub const STATUS_UNREACHABLE: u8 = 3;
+const STATUS_UNREACHABLE: u8 = 3;
 
 /// The coordinator or a store refused.
-pub const STATUS_REFUSED: u8 = 4;
+const STATUS_REFUSED: u8 = 4;
+
+/// There is no such key.
+const STATUS_MISSING: u8 = 5;
 
 /// Something is wrong with the cluster.
 const STATUS_PROBLEMS: u8 = 6;
@@ -30,9 +34,18 @@ pub enum CtlError {
     /// A key is not written like one.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A key was not read or written.
+    /// The key does not exist.
+    #[error("there is no key '{0}'")]
+    Missing(String),
+    /// The value on standard input is too large.
+    #[error("the value on standard input is longer than {MAX_VALUE_BYTES} bytes: store it in parts under several keys")]
+    TooLong,
+    /// A raw request failed, or the coordinator was not reached.
     #[error(transparent)]
-    Data(#[from] DataError),
+    Client(#[from] ClientError),
+    /// A transaction failed.
+    #[error(transparent)]
+    Txn(#[from] txn::Error),
     /// A backup, a restore, an import or an export has failed.
     #[error(transparent)]
     Backup(#[from] BackupError),
@@ -133,9 +146,12 @@ impl CtlError {
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {
             Self::Ask(error) => return error.code(),
-            Self::Data(error) => return error.code(),
+            Self::Client(error) => return error.code(),
+            Self::Txn(error) => return error.code(),
             Self::Backup(error) => return error.code(),
             Self::Recover(error) => return error.code(),
+            Self::Missing(_) => "RY-DATA-001",
+            Self::TooLong => "RY-DATA-002",
             Self::Key(_) => "RY-CTL-001",
             Self::Usage(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
@@ -155,59 +171,76 @@ impl CtlError {
             Self::Outage { .. } => "RY-CTL-032",
         })
     }
-}
 
-impl From<CtlError> for Failure {
-    fn from(error: CtlError) -> Self {
-        let code = error.code();
-        match &error {
-            CtlError::Key(_) | CtlError::Usage(_) | CtlError::RuleFile(_) => Self::configuration(&error, code),
-            CtlError::Data(error) => error.failure(),
-            CtlError::Backup(BackupError::Usage(_) | BackupError::Line { .. } | BackupError::NoBackup(_)) => {
-                Self::configuration(&error, code)
-            }
-            CtlError::Backup(BackupError::NotServed(_)) => Self::with_status(&error, code, STATUS_UNREACHABLE),
-            CtlError::Backup(
+    /// The status that the program ends with.
+    fn status(&self) -> u8 {
+        match self {
+            Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong => STATUS_USAGE,
+            Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } => STATUS_UNREACHABLE,
+            Self::Declined
+            | Self::NotFounded
+            | Self::NotHosted
+            | Self::Moved(_)
+            | Self::CannotMoveIn
+            | Self::NoTransactions(_)
+            | Self::StillLeads { .. }
+            | Self::StillNeeded { .. }
+            | Self::EvictionEnded(_) => STATUS_REFUSED,
+            Self::Missing(_) => STATUS_MISSING,
+            Self::Problems => STATUS_PROBLEMS,
+            Self::Io(_) => STATUS_FAILED,
+            Self::Client(error) => match error {
+                ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_)) => STATUS_USAGE,
+                ClientError::TimedOut { .. }
+                | ClientError::Undetermined { .. }
+                | ClientError::Pd(PdError::Unreachable { .. } | PdError::NoPd(_)) => STATUS_UNREACHABLE,
+                ClientError::Refused { .. }
+                | ClientError::DiskFull { .. }
+                | ClientError::Pd(PdError::Refused { .. } | PdError::Status { .. }) => STATUS_REFUSED,
+                _ => STATUS_FAILED,
+            },
+            Self::Txn(txn::Error::Request(RequestError::DiskFull { .. })) => STATUS_REFUSED,
+            Self::Txn(txn::Error::Request(error)) if error.is_retryable() => STATUS_UNREACHABLE,
+            Self::Txn(txn::Error::Undetermined { .. }) => STATUS_UNREACHABLE,
+            Self::Txn(_) => STATUS_REFUSED,
+            Self::Backup(error) => match error {
+                BackupError::Usage(_) | BackupError::Line { .. } | BackupError::NoBackup(_) => STATUS_USAGE,
+                BackupError::NotServed(_) => STATUS_UNREACHABLE,
                 BackupError::NotEmpty(_)
                 | BackupError::WrongKind { .. }
                 | BackupError::HasData { .. }
-                | BackupError::Refused(_),
-            ) => Self::with_status(&error, code, STATUS_REFUSED),
-            CtlError::Recover(RecoverError::Usage(_)) => Self::configuration(&error, code),
-            CtlError::Recover(RecoverError::Alive(_) | RecoverError::NotAccepted(_)) => {
-                Self::with_status(&error, code, STATUS_REFUSED)
-            }
-            CtlError::Recover(_) => Self::with_status(&error, code, STATUS_UNREACHABLE),
-            CtlError::Backup(_) | CtlError::Io(_) => Self::failed(&error, code),
-            CtlError::NotReady { .. } | CtlError::Unfinished(_) | CtlError::Outage { .. } => {
-                Self::with_status(&error, code, STATUS_UNREACHABLE)
-            }
-            CtlError::Declined
-            | CtlError::NotFounded
-            | CtlError::NotHosted
-            | CtlError::Moved(_)
-            | CtlError::CannotMoveIn
-            | CtlError::NoTransactions(_)
-            | CtlError::StillLeads { .. }
-            | CtlError::StillNeeded { .. }
-            | CtlError::EvictionEnded(_) => Self::with_status(&error, code, STATUS_REFUSED),
-            CtlError::Problems => Self::with_status(&error, code, STATUS_PROBLEMS),
-            CtlError::Ask(asked) => match asked.first() {
-                AskError::NoPd | AskError::Address { .. } => Self::configuration(&error, code),
+                | BackupError::Refused(_) => STATUS_REFUSED,
+                _ => STATUS_FAILED,
+            },
+            Self::Recover(RecoverError::Usage(_)) => STATUS_USAGE,
+            Self::Recover(RecoverError::Alive(_) | RecoverError::NotAccepted(_)) => STATUS_REFUSED,
+            Self::Recover(_) => STATUS_UNREACHABLE,
+            Self::Ask(error) => match error.first() {
+                AskError::NoPd | AskError::Address { .. } => STATUS_USAGE,
                 AskError::Unreachable { .. }
                 | AskError::NoAnswer { .. }
                 | AskError::Tls { .. }
-                | AskError::NoQuorum { .. } => Self::with_status(&error, code, STATUS_UNREACHABLE),
+                | AskError::NoQuorum { .. } => STATUS_UNREACHABLE,
                 AskError::Refused { .. }
                 | AskError::NotServed
                 | AskError::UnknownRegion(_)
                 | AskError::NoRegion(_)
                 | AskError::NoLeader(_)
-                | AskError::NoStatusAddress(_) => Self::with_status(&error, code, STATUS_REFUSED),
-                AskError::Answer { .. } | AskError::Stranger { .. } | AskError::Partly { .. } => {
-                    Self::failed(&error, code)
-                }
+                | AskError::NoStatusAddress(_) => STATUS_REFUSED,
+                AskError::Answer { .. } | AskError::Stranger { .. } | AskError::Partly { .. } => STATUS_FAILED,
             },
         }
+    }
+}
+
+impl From<PdError> for CtlError {
+    fn from(error: PdError) -> Self {
+        Self::Client(error.into())
+    }
+}
+
+impl From<CtlError> for Failure {
+    fn from(error: CtlError) -> Self {
+        Self::with_status(&error, error.code(), error.status())
     }
 }

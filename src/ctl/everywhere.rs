@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use client::admin::{Gathered, signed};
+use client::admin::{Cluster, Gathered, signed};
 use client::http::Method;
 use serde_json::{Value, json};
 use types::range::HexKey;
 
 use super::answers::{Compaction, Differing, Snapshot};
-use super::error::{CtlError, Whom};
+use super::error::CtlError;
 use super::keys::Notation;
 use super::output::{Output, bytes, duration, left, right, table};
 use super::range::RangeArgs;
 use super::store::chosen;
-use client::admin::{Cluster, read};
 
 /// How long a compaction is waited for.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -22,8 +21,7 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, Method::Get, "/snapshots").await;
     let answer = gathered.joined(|answer| answer);
-    let snapshots: Vec<Snapshot> = read(Whom::Pd, answer.clone())?;
-    output.show(&answer, || in_flight(&snapshots))?;
+    output.show_as(&answer, |snapshots: Vec<Snapshot>| in_flight(&snapshots))?;
     Ok(gathered.check()?)
 }
 
@@ -31,8 +29,7 @@ pub async fn snapshots(cluster: &Cluster, output: Output, stores: &[u64]) -> Res
 pub async fn differing(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
     let gathered = Gathered::ask(cluster, cluster.stores().await?, Method::Get, "/status").await;
     let answer = output.borders.plain_json(gathered.joined(|answer| &answer["differing_regions"]));
-    let found: Vec<Differing> = read(Whom::Pd, answer.clone())?;
-    output.show(&answer, || differ(&found, output.keys))?;
+    output.show_as(&answer, |found: Vec<Differing>| differ(&found, output.keys))?;
     Ok(gathered.check()?)
 }
 
@@ -45,8 +42,7 @@ pub async fn compact(cluster: &Cluster, output: Output, stores: &[u64], range: &
     let gathered = Gathered::ask(&cluster.with_timeout(COMPACTION_TIMEOUT), stores, Method::Post, &path).await;
     let signed = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone()));
     let answer = json!(signed.collect::<Vec<_>>());
-    let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;
-    output.show(&answer, || compacted(&compactions))?;
+    output.show_as(&answer, |compactions: Vec<Compaction>| compacted(&compactions))?;
     for store in answer.as_array().into_iter().flatten() {
         if let Some(trouble) = store["sweep_trouble"].as_str() {
             eprintln!("warning: store {} keeps some old versions: {trouble}", store["store_id"]);
@@ -60,12 +56,8 @@ pub async fn log_level(cluster: &Cluster, output: Output, stores: &[u64], level:
     let (method, query) = level.map_or((Method::Get, String::new()), |level| (Method::Post, format!("?level={level}")));
     let gathered = Gathered::ask(cluster, chosen(cluster, stores).await?, method, &format!("/log-level{query}")).await;
     let levels: Vec<Value> = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone())).collect();
-    let row = |answer: &Value| {
-        [
-            right("store", answer["store_id"].to_string()),
-            left("level", answer["level"].as_str().unwrap_or("?").to_owned()),
-        ]
-    };
+    let row =
+        |answer: &Value| [right("store", &answer["store_id"]), left("level", answer["level"].as_str().unwrap_or("?"))];
     output.show(&json!(levels), || table(levels.iter().map(row), "no store has told its level"))?;
     Ok(gathered.check()?)
 }

@@ -1,12 +1,11 @@
 //! `raftyard ctl health`: the problems of the cluster now.
 
-use client::admin::Watch;
+use client::admin::{Cluster, Watch};
 use overview::{Overview, Problem, RegionCondition};
 use serde_json::json;
 
 use super::error::CtlError;
 use super::output::Output;
-use client::admin::Cluster;
 
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {

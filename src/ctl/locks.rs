@@ -11,7 +11,7 @@ use types::ClusterKind;
 use types::range::HexKey;
 
 use super::args::{CtlArgs, LocksArgs};
-use super::data::{DataError, connect};
+use super::data::connect;
 use super::error::CtlError;
 use super::keys::Notation;
 use super::output::{Output, duration, left, list, right, table};
@@ -22,11 +22,10 @@ pub async fn run(args: &CtlArgs, kind: ClusterKind, output: Output, wanted: &Loc
     let (range, limit) = (wanted.range.parse(output.keys)?, wanted.limit as usize);
     let mut locks = match kind {
         ClusterKind::TXN => {
-            let timeout = Duration::from_secs(args.timeout);
-            let client = client::layer::transactions(connect(args, timeout).await?).with_timeout(timeout);
+            let client = client::layer::transactions(connect(args, args.timeout()).await?).with_timeout(args.timeout());
             let _waiting = Waiting::begin(&Handle::current(), "the leaders of the regions");
             // One more than is shown tells whether there are more.
-            client.locks(range, wanted.older_than, limit + 1).await.map_err(DataError::Txn)?
+            client.locks(range, wanted.older_than, limit + 1).await?
         }
         // A question to the stores would decide the kind (T21).
         ClusterKind::Open => Vec::new(),
@@ -39,10 +38,10 @@ pub async fn run(args: &CtlArgs, kind: ClusterKind, output: Output, wanted: &Loc
         "locks": locks.iter().map(to_json).collect::<Vec<_>>(),
         "next": next.as_ref().map(|key| json!({ "from": HexKey(key).to_string() })),
     });
-    Ok(output.show(&answer, || {
+    output.show(&answer, || {
         let shown = rows(&locks, output.keys, wanted.older_than);
         next.map_or_else(|| shown.clone(), |key| format!("{shown}\n{}", output.keys.go_on("from", &key)))
-    })?)
+    })
 }
 
 fn to_json(held: &HeldLock) -> Value {

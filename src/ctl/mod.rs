@@ -5,22 +5,23 @@
 //! anything: the coordinator or the store may refuse, and says why.
 //!
 //! Reading order: [`args`], [`run`], [`client::admin`], then a file for each command; [`keys`] and [`error`] say how keys are
-//! written and what the program ends with.
+//! written and what the program ends with. The playground's prompt runs the same commands.
 
-mod args;
+pub mod args;
 mod backup;
 mod config;
 mod confirm;
 mod coordinator;
-mod data;
+pub mod data;
 pub mod error;
 mod everywhere;
 pub mod health;
+pub mod key_client;
 pub mod keys;
 mod locks;
 pub mod operator;
 mod outage;
-mod output;
+pub mod output;
 mod range;
 mod recover;
 mod region;
@@ -32,27 +33,26 @@ mod top;
 
 use std::time::Duration;
 
-use client::admin::{AskError, Borders, STATUS_TIMEOUT, read};
+use bytes::Bytes;
+use client::admin::{AskError, Borders, STATUS_TIMEOUT};
 use client::http::{HttpError, Method};
 use client::{ClientError, PdError};
 pub use overview::answers;
 use overview::hosting::Mode;
-use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
-use types::{ClusterKind, RegionId};
+use types::{ClusterKind, RegionId, StoreId};
 
 pub use self::backup::{exports_to_standard_output, mark_failed_export};
 use answers::Region;
 pub use args::CtlArgs;
 use args::{CtlCommand, DEFAULT_PD};
 pub use client::admin::Cluster;
-use data::DataError;
 pub use error::CtlError;
 use error::Whom;
 use keys::Notation;
 use output::{Output, left, right, table, tell_decision};
 
-/// Does what it is asked for.
+/// Runs a command.
 ///
 /// # Errors
 /// [`CtlError`].
@@ -67,33 +67,31 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
     if exports_to_standard_output(args) {
         backup::mark_export_at_sigterm(&runtime)?;
     }
+    runtime.block_on(run_async(args.clone()))
+}
+
+/// The same on the caller's runtime.
+///
+/// # Errors
+/// [`CtlError`].
+pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
     let security = args.security.open()?;
-    let cluster =
-        |pd: &[String]| Cluster::new(pd.to_vec(), Duration::from_secs(args.timeout)).secured(security.clone());
-    let keys = if args.hex { Notation::Hex } else { Notation::Escaped };
-    let output = Output { json: args.json, keys, borders: Borders::default(), cluster: None };
-    runtime.block_on(async {
-        let mut args = args.clone();
-        // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
-        if args.pd == DEFAULT_PD {
-            let first = cluster(&args.pd[..1]).with_timeout(STATUS_TIMEOUT).hosting().await;
-            if !matches!(
-                first,
-                Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })
-            ) {
-                args.pd.truncate(1);
-            }
+    // The default addresses may belong to two clusters, and a refusal of the first must not send a command to the second.
+    if args.pd == DEFAULT_PD {
+        let first = Cluster::new(args.pd[..1].to_vec(), STATUS_TIMEOUT).secured(security.clone()).hosting().await;
+        if !matches!(first, Err(AskError::Unreachable { source: HttpError::Unreachable { listens: false, .. }, .. })) {
+            args.pd.truncate(1);
         }
-        let cluster = cluster(&args.pd);
-        let outcome = tokio::select! {
-            outcome = execute(&args, &cluster, output) => outcome,
-            never = outage::tell(&args, &cluster) => match never {},
-        };
-        match outcome {
-            Err(error) => Err(explained(&args, &cluster, error).await),
-            done => done,
-        }
-    })
+    }
+    let cluster = Cluster::new(args.pd.clone(), args.timeout()).secured(security);
+    let outcome = tokio::select! {
+        outcome = execute(&args, &cluster) => outcome,
+        never = outage::tell(&args, &cluster) => match never {},
+    };
+    match outcome {
+        Err(error) => Err(explained(&args, &cluster, error).await),
+        done => done,
+    }
 }
 
 /// Where no process answers as a coordinator, the state of the servers says more than the failure of the protocol.
@@ -108,7 +106,7 @@ async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlErr
         CtlError::Ask(
             AskError::Stranger { who: Whom::Pd, .. } | AskError::Refused { who: Whom::Pd, status: 404 | 503, .. },
         ) => false,
-        CtlError::Data(DataError::Client(ClientError::Pd(PdError::Unreachable { .. }))) => false,
+        CtlError::Client(ClientError::Pd(PdError::Unreachable { .. })) => false,
         _ => return error,
     };
     let quick = cluster.with_timeout(STATUS_TIMEOUT);
@@ -122,10 +120,10 @@ async fn explained(args: &CtlArgs, cluster: &Cluster, error: CtlError) -> CtlErr
         return CtlError::NotFounded;
     }
     if (is_silent || hosting.mode == Mode::Single && hosting.store_id.is_some())
-        && let Err(CtlError::Data(stranger)) = data::connect(args, Duration::ZERO).await
-        && stranger.is_no_pd()
+        && let Err(stranger @ CtlError::Client(ClientError::Pd(PdError::NoPd(_)))) =
+            data::connect(args, Duration::ZERO).await
     {
-        return stranger.into();
+        return stranger;
     }
     match &error {
         // The warning that a command may have taken effect must stay.
@@ -144,9 +142,7 @@ async fn cluster_id(cluster: &Cluster) -> Result<Option<u64>, CtlError> {
     }
 }
 
-async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<(), CtlError> {
-    let now_ms = SystemWallClock.unix_ms();
-    let (yes, timeout) = (args.yes, Duration::from_secs(args.timeout));
+async fn execute(args: &CtlArgs, cluster: &Cluster) -> Result<(), CtlError> {
     // These two would take a refused certificate for a server that is away.
     if matches!(args.command, CtlCommand::Init { .. } | CtlCommand::Recover(_))
         && let Err(error @ AskError::Tls { .. }) = cluster.check_reach().await
@@ -155,26 +151,27 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
     }
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
     let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
-    let output = Output { borders: Borders::of(kind), cluster: id, ..output };
+    let keys = if args.hex { Notation::Hex } else { Notation::Escaped };
+    let output = Output { json: args.json, keys, borders: Borders::of(kind), cluster: id, at_prompt: false };
     match &args.command {
-        CtlCommand::Init { replicas } => coordinator::init(cluster, output, *replicas, timeout).await,
-        CtlCommand::Coordinator { command } => coordinator::run(cluster, output, command.as_ref(), yes, timeout).await,
+        CtlCommand::Init { replicas } => coordinator::init(cluster, output, *replicas, args.timeout()).await,
+        CtlCommand::Coordinator { command } => coordinator::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top => top::run(cluster, output).await,
         CtlCommand::Data(command) => data::run(args, cluster, output, command).await,
         CtlCommand::Bulk(command) => backup::run(args, cluster, output, command).await,
         CtlCommand::Recover(wanted) => recover::run(args, cluster, output, wanted).await,
         CtlCommand::Locks(wanted) => locks::run(args, kind, output, wanted).await,
-        CtlCommand::Store(args) => store::run(cluster, output, args, yes, timeout, now_ms).await,
-        CtlCommand::Region(args) => region::run(cluster, output, args).await,
-        CtlCommand::Operator(args) => operator::run(cluster, output, args.command.as_ref(), yes, now_ms).await,
-        CtlCommand::Scheduler(scheduler) => scheduler::run(cluster, output, scheduler.command.as_ref(), timeout).await,
-        CtlCommand::Rule(args) => rule::run(cluster, output, args.command.as_ref(), yes).await,
-        CtlCommand::Split { keys } => split(cluster, output, keys).await.inspect(|()| tell_decision(kind)),
-        CtlCommand::Transfer { region, store } => {
-            let answer = cluster.command(RegionId(*region), &format!("transfer?to_store={store}"), None).await?;
-            Ok(output.show(&answer, || format!("region {region} is led by store {store}"))?)
+        CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
+        CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,
+        CtlCommand::Operator { command } => operator::run(args, cluster, output, command.as_ref()).await,
+        CtlCommand::Scheduler { command } => scheduler::run(cluster, output, command.as_ref(), args.timeout()).await,
+        CtlCommand::Rule { command } => rule::run(args, cluster, output, command.as_ref()).await,
+        CtlCommand::Split { keys } => {
+            let keys = keys.iter().map(|key| output.keys.parse(key)).collect::<Result<_, _>>()?;
+            split(cluster, kind, output, keys).await
         }
+        CtlCommand::Transfer { region, store } => transfer(cluster, output, RegionId(*region), StoreId(*store)).await,
         CtlCommand::Compact { stores, range } => everywhere::compact(cluster, output, stores, range).await,
         CtlCommand::LogLevel { level, stores } => {
             everywhere::log_level(cluster, output, stores, level.as_deref()).await
@@ -182,15 +179,24 @@ async fn execute(args: &CtlArgs, cluster: &Cluster, output: Output) -> Result<()
         CtlCommand::Snapshots { stores } => everywhere::snapshots(cluster, output, stores).await,
         CtlCommand::ConsistencyCheck { regions } if regions.is_empty() => everywhere::differing(cluster, output).await,
         CtlCommand::ConsistencyCheck { regions } => check(cluster, output, regions).await,
-        CtlCommand::Config(args) => config::run(cluster, output, args.command.as_ref(), yes).await,
+        CtlCommand::Config { command } => config::run(args, cluster, output, command.as_ref()).await,
     }
 }
 
-async fn split(cluster: &Cluster, output: Output, keys: &[String]) -> Result<(), CtlError> {
-    let keys: Result<Vec<_>, _> = keys.iter().map(|key| output.border(key)).collect();
-    let answer = output.borders.plain_json(Value::Array(cluster.split(&keys?).await?));
-    let regions: Vec<Region> = read(Whom::Pd, answer.clone())?;
-    Ok(output.show(&answer, || parts(&regions, output.keys))?)
+/// Has a region led by its peer on a store.
+pub async fn transfer(cluster: &Cluster, output: Output, region: RegionId, store: StoreId) -> Result<(), CtlError> {
+    let answer = cluster.command(region, &format!("transfer?to_store={store}"), None).await?;
+    output.show(&answer, || format!("region {region} is led by store {store}"))
+}
+
+/// Cuts the regions of a cluster of this kind at plain keys, and shows the parts.
+pub async fn split(cluster: &Cluster, kind: ClusterKind, output: Output, keys: Vec<Bytes>) -> Result<(), CtlError> {
+    let borders = Borders::of(kind);
+    let keys: Vec<Bytes> = keys.into_iter().map(|key| borders.stored(key)).collect();
+    let answer = borders.plain_json(Value::Array(cluster.split(&keys).await?));
+    output.show_as(&answer, |regions: Vec<Region>| parts(&regions, output.keys))?;
+    tell_decision(kind);
+    Ok(())
 }
 
 fn parts(regions: &[Region], keys: Notation) -> String {
@@ -211,7 +217,7 @@ async fn check(cluster: &Cluster, output: Output, regions: &[u64]) -> Result<(),
     }
     let told =
         || "being compared; `raftyard ctl consistency-check` shows replicas that were found to differ".to_owned();
-    Ok(output.show(&json!(answers), told)?)
+    output.show(&json!(answers), told)
 }
 
 #[cfg(test)]

@@ -2,73 +2,64 @@
 
 use std::time::Duration;
 
+use client::admin::Cluster;
 use client::http::Method;
+use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
 use types::range::HexKey;
 
 use super::answers::{Operator, OperatorRecord, OperatorState};
-use super::args::{NewOperator, OperatorCommand, SplitBy};
+use super::args::{CtlArgs, NewOperator, OperatorCommand, SplitBy};
 use super::confirm::confirm;
-use super::error::{CtlError, Whom};
-use super::keys::Notation;
+use super::error::CtlError;
 use super::output::{Output, card, duration, left, right, table};
-use client::admin::{Borders, Cluster, read};
 
-/// Shows operators, adds one or cancels one. `yes` answers the question before a removal. `now_ms` is the time of day.
+/// Shows operators, adds one or cancels one.
 pub async fn run(
+    args: &CtlArgs,
     cluster: &Cluster,
     output: Output,
     command: Option<&OperatorCommand>,
-    yes: bool,
-    now_ms: u64,
 ) -> Result<(), CtlError> {
     match command {
         None | Some(OperatorCommand::List) => {
             let answer = cluster.pd(Method::Get, "/operators?object", None).await?;
-            let operators: Vec<Operator> = read(Whom::Pd, answer.clone())?;
-            output.show(&answer, || under_way(&operators))?;
+            output.show_as(&answer, |operators: Vec<Operator>| under_way(&operators))
         }
         Some(OperatorCommand::Show { region }) => {
             let answer = cluster.pd(Method::Get, &format!("/operators/{region}"), None).await?;
-            let shown = match plain(&answer) {
-                Some(text) => text,
-                None => one(&read(Whom::Pd, answer.clone())?),
-            };
-            output.show(&answer, || shown)?;
+            match plain(&answer) {
+                Some(text) => output.show(&answer, || text),
+                None => output.show_as(&answer, |state| one(&state)),
+            }
         }
         Some(OperatorCommand::History) => {
             let answer = cluster.pd(Method::Get, "/operators/records?object", None).await?;
-            let shown = match plain(&answer) {
-                Some(text) => text,
-                None => ended(&read::<Vec<_>>(Whom::Pd, answer.clone())?, now_ms),
-            };
-            output.show(&answer, || shown)?;
+            match plain(&answer) {
+                Some(text) => output.show(&answer, || text),
+                None => output.show_as(&answer, |records: Vec<_>| ended(&records, SystemWallClock.unix_ms())),
+            }
         }
         Some(OperatorCommand::Add(new)) => {
-            let (region, request) = request(new, output.keys, output.borders)?;
+            let (region, request) = request(new, output)?;
             if let NewOperator::RemovePeer { store, .. } = new {
-                confirm(
-                    yes,
-                    &format!(
-                        "This deletes the replica of region {region} on store {store}, before another one exists."
-                    ),
-                )?;
+                let replica = format!("the replica of region {region} on store {store}");
+                confirm(args.yes, &format!("This deletes {replica}, before another one exists."))?;
             }
             let answer = cluster.add_operator(request).await?;
             output.show(&answer, || {
                 format!("the operator was added; `raftyard ctl operator show {region}` shows its progress")
-            })?;
+            })
         }
         Some(OperatorCommand::Cancel { region }) => {
             let answer = cluster.pd(Method::Delete, &format!("/operators/{region}"), None).await?;
-            output.show(&answer, || format!("the operator of region {region} is cancelled"))?;
+            output.show(&answer, || format!("the operator of region {region} is cancelled"))
         }
     }
-    Ok(())
 }
 
 /// The region, and the request for its operator, as JSON.
-fn request(new: &NewOperator, keys: Notation, borders: Borders) -> Result<(u64, Value), CtlError> {
+pub fn request(new: &NewOperator, Output { keys, borders, .. }: Output) -> Result<(u64, Value), CtlError> {
     Ok(match new {
         NewOperator::TransferLeader { region, store } => {
             (*region, json!({ "name": "transfer-leader", "region_id": region, "to_store_id": store }))
@@ -79,8 +70,12 @@ fn request(new: &NewOperator, keys: Notation, borders: Borders) -> Result<(u64, 
         NewOperator::RemovePeer { region, store } => {
             (*region, json!({ "name": "remove-peer", "region_id": region, "store_id": store }))
         }
-        NewOperator::Merge { region, into } => (*region, merge(*region, *into)),
-        NewOperator::MovePeer { region, from, to } => (*region, move_peer(*region, *from, *to)),
+        NewOperator::Merge { region, into } => {
+            (*region, json!({ "name": "merge-region", "source_region_id": region, "target_region_id": into }))
+        }
+        NewOperator::MovePeer { region, from, to } => {
+            (*region, json!({ "name": "transfer-peer", "region_id": region, "from_store_id": from, "to_store_id": to }))
+        }
         NewOperator::Split { region, keys: at, .. } if !at.is_empty() => {
             let at: Result<Vec<_>, _> = at.iter().map(|key| keys.parse(key).map(|key| borders.stored(key))).collect();
             let at: Vec<String> = at?.iter().map(|key| HexKey(key).to_string()).collect();
@@ -96,16 +91,6 @@ fn request(new: &NewOperator, keys: Notation, borders: Borders) -> Result<(u64, 
     })
 }
 
-/// The request that a region's peer on one store is replaced by one on another.
-pub fn move_peer(region: u64, from: u64, to: u64) -> Value {
-    json!({ "name": "transfer-peer", "region_id": region, "from_store_id": from, "to_store_id": to })
-}
-
-/// The request that a region ends in its neighbour.
-pub fn merge(region: u64, into: u64) -> Value {
-    json!({ "name": "merge-region", "source_region_id": region, "target_region_id": into })
-}
-
 /// Operators that are told as text and not as objects, as TiKV's `pd-server` does: a line for each.
 fn plain(answer: &Value) -> Option<String> {
     let lines = match answer {
@@ -117,16 +102,14 @@ fn plain(answer: &Value) -> Option<String> {
 
 fn under_way(operators: &[Operator]) -> String {
     let row = |operator: &Operator| {
+        let age = operator.age_seconds.map(|age| duration(Duration::from_secs_f64(age.max(0.0))));
         [
             right("region", operator.region_id),
             left("what", &operator.desc),
             left("asked by", &operator.origin),
             left("priority", &operator.priority),
             left("step", step(operator)),
-            right(
-                "for",
-                operator.age_seconds.map_or_else(String::new, |age| duration(Duration::from_secs_f64(age.max(0.0)))),
-            ),
+            right("for", age.unwrap_or_default()),
         ]
     };
     table(operators.iter().map(row), "no operator is under way")
@@ -181,6 +164,8 @@ fn ended(records: &[OperatorRecord], now_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use client::admin::{Whom, read};
+
     use super::*;
 
     fn operator() -> Operator {
@@ -239,12 +224,12 @@ mod tests {
     #[test]
     fn wishes_are_said_as_the_placement_driver_understands_them() {
         let new = NewOperator::Split { region: 4, keys: vec!["m".to_owned(), r"\xff".to_owned()], policy: None };
-        let (region, body) = request(&new, Notation::Escaped, Borders::default()).unwrap();
+        let (region, body) = request(&new, Output::default()).unwrap();
         assert_eq!(region, 4);
         assert_eq!(body, json!({"name": "split-region", "region_id": 4, "policy": "usekey", "keys": ["6D", "FF"]}));
         let new = NewOperator::Split { region: 4, keys: vec![], policy: Some(SplitBy::Scan) };
-        assert_eq!(request(&new, Notation::Escaped, Borders::default()).unwrap().1["policy"], "scan");
+        assert_eq!(request(&new, Output::default()).unwrap().1["policy"], "scan");
         let new = NewOperator::Split { region: 4, keys: vec![r"\q".to_owned()], policy: None };
-        assert!(matches!(request(&new, Notation::Escaped, Borders::default()), Err(CtlError::Key(_))));
+        assert!(matches!(request(&new, Output::default()), Err(CtlError::Key(_))));
     }
 }

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep};
 
 use super::args::{CtlArgs, CtlCommand};
 use super::backup::{BackupCommand, BulkCommand};
-use super::data::DataCommand;
 use super::error::CtlError;
 use super::output::printable;
 
@@ -47,8 +46,7 @@ pub async fn of_coordinator(args: &CtlArgs, cluster: &Cluster) -> CtlError {
 }
 
 /// Ends when the command should no longer wait for the region with this border.
-pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8]) -> CtlError {
-    let is_write = !matches!(args.command, CtlCommand::Data(DataCommand::Get { .. } | DataCommand::Scan { .. }));
+pub async fn of_region(args: &CtlArgs, cluster: &Cluster, border: &[u8], is_write: bool) -> CtlError {
     let cluster = cluster.with_timeout(STATUS_TIMEOUT);
     let cause = loop {
         sleep(GRACE).await;

@@ -1,13 +1,12 @@
 //! What is shown: tables for people, JSON for machines.
 
-use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
-use client::admin::Borders;
+use client::admin::{Borders, Whom, read};
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::BinaryBytes;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use types::ClusterKind;
 
@@ -16,7 +15,7 @@ use super::keys::Notation;
 use crate::stdout;
 
 /// How it is shown.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Output {
     /// As JSON instead of tables.
     pub json: bool,
@@ -26,6 +25,8 @@ pub struct Output {
     pub borders: Borders,
     /// The id of the cluster that carries out a command. It is shown with the answer: another cluster may have been meant.
     pub cluster: Option<u64>,
+    /// Whether hints name the commands of the playground's prompt.
+    pub at_prompt: bool,
 }
 
 impl Output {
@@ -35,19 +36,11 @@ impl Output {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// The stored border in front of a key, as people write it.
-    ///
-    /// # Errors
-    /// When the text is no key.
-    pub fn border(self, text: &str) -> Result<Bytes, CtlError> {
-        Ok(self.borders.stored(self.keys.parse(text)?))
-    }
-
     /// Shows an answer: as it came, or as a table.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn show(self, answer: &Value, table: impl FnOnce() -> String) -> io::Result<()> {
+    pub fn show(self, answer: &Value, table: impl FnOnce() -> String) -> Result<(), CtlError> {
         let text = match (answer.as_object(), self.cluster) {
             (Some(fields), Some(cluster)) if self.json => {
                 let mut fields = fields.clone();
@@ -62,7 +55,16 @@ impl Output {
                 if self.json { format!("{answer:#}") } else { printable(&table()) }
             }
         };
-        stdout::write(format!("{text}\n").as_bytes())
+        Ok(stdout::write(format!("{text}\n").as_bytes())?)
+    }
+
+    /// The same for an answer that must be a `T`.
+    ///
+    /// # Errors
+    /// When it is something else, or cannot be written.
+    pub fn show_as<T: DeserializeOwned>(self, answer: &Value, table: impl FnOnce(T) -> String) -> Result<(), CtlError> {
+        let typed = read(Whom::Pd, answer.clone())?;
+        self.show(answer, || table(typed))
     }
 }
 

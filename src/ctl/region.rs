@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::admin::{AskError, Watch, annotate, mark_regions};
+use client::admin::{AskError, Cluster, Watch, annotate, mark_regions, read};
 use overview::RegionCondition;
 use serde_json::{Value, json};
 use types::{RegionId, StoreId};
@@ -15,7 +15,6 @@ use super::args::{Measure, RegionArgs, RegionBy};
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
 use super::output::{Output, bytes, card, duration, left, list, right, table};
-use client::admin::{Cluster, read};
 
 /// Shows regions.
 pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result<(), CtlError> {
@@ -28,7 +27,7 @@ pub async fn run(cluster: &Cluster, output: Output, args: &RegionArgs) -> Result
         (Some(RegionBy::Thaw { region }), _) => thaw(cluster, output, RegionId(*region)).await,
         (Some(RegionBy::Top { limit, by }), _) => {
             let regions = cluster.regions_json(&[], usize::MAX).await?;
-            let mut regions = top(regions, *limit, *by)?;
+            let mut regions = top(regions, *limit, *by);
             mark_regions(cluster, &mut regions).await;
             show_many(output, regions, usize::MAX)
         }
@@ -63,7 +62,7 @@ async fn unhealthy(
     let mut regions = cluster.regions_json(&output.borders.stored(from), usize::MAX).await?;
     regions.retain(|region| region["id"].as_u64().is_some_and(|id| ids.contains(&id)));
     if regions.is_empty() {
-        return Ok(output.show(&json!({ "count": 0, "regions": [] }), || "there is no such region".to_owned())?);
+        return output.show(&json!({ "count": 0, "regions": [] }), || "there is no such region".to_owned());
     }
     annotate(&mut regions, &overview);
     show_many(output, regions, limit)
@@ -85,15 +84,14 @@ async fn thaw(cluster: &Cluster, output: Output, region: RegionId) -> Result<(),
         )));
     }
     let answer = cluster.command(region, "thaw", None).await?;
-    output.show(&answer, || format!("region {region} will serve again"))?;
-    Ok(())
+    output.show(&answer, || format!("region {region} will serve again"))
 }
 
 fn show_one(output: Output, answer: Value, none: impl FnOnce() -> AskError) -> Result<(), CtlError> {
     let answer = output.borders.plain_json(answer);
     let region: Option<Region> = read(Whom::Pd, answer.clone())?;
     let region = region.ok_or_else(none)?;
-    Ok(output.show(&answer, || one(&region, output.keys))?)
+    output.show(&answer, || one(&region, output.keys))
 }
 
 fn show_many(output: Output, mut answers: Vec<Value>, limit: usize) -> Result<(), CtlError> {
@@ -101,29 +99,28 @@ fn show_many(output: Output, mut answers: Vec<Value>, limit: usize) -> Result<()
     answers.truncate(limit);
     let answer = output.borders.plain_json(json!({ "count": answers.len(), "regions": answers }));
     let regions: Vec<Region> = read(Whom::Pd, answer["regions"].clone())?;
-    Ok(output.show(&answer, || many(&regions, output.keys, is_cut))?)
+    output.show(&answer, || many(&regions, output.keys, is_cut))
 }
 
 /// The largest ones first.
-fn top(regions: Vec<Value>, limit: usize, by: Measure) -> Result<Vec<Value>, CtlError> {
+fn top(mut regions: Vec<Value>, limit: usize, by: Measure) -> Vec<Value> {
     let field = match by {
         Measure::Size => "approximate_size",
         Measure::Keys => "approximate_keys",
         Measure::Written => "written_bytes",
         Measure::Read => "read_bytes",
     };
-    let mut regions = regions;
     regions.sort_by_key(|region| {
         // Sizes are in whole MiB: among small regions, keys tell which is larger.
         let [amount, keys] = [field, "approximate_keys"].map(|field| Reverse(region[field].as_u64()));
         (amount, keys, region["id"].as_u64())
     });
     regions.truncate(limit);
-    Ok(regions)
+    regions
 }
 
 /// A table of regions, as the coordinator knows them.
-pub fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
+fn many(regions: &[Region], keys: Notation, is_cut: bool) -> String {
     let row = |region: &Region| {
         [
             right("region", region.id),
@@ -302,7 +299,7 @@ mod tests {
     fn the_largest_come_first() {
         let regions = vec![answer(1, 10, 5), answer(2, 30, 1), answer(3, 20, 9), answer(4, 30, 2)];
         let ids = |by| {
-            let top = top(regions.clone(), 3, by).unwrap();
+            let top = top(regions.clone(), 3, by);
             top.iter().map(|region| region["id"].as_u64().unwrap()).collect::<Vec<_>>()
         };
         assert_eq!(ids(Measure::Size), [4, 2, 3]);

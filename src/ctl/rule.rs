@@ -9,7 +9,7 @@ use overview::answers::HexBytes;
 use overview::balance::Rule;
 use serde_json::json;
 
-use super::args::RuleCommand;
+use super::args::{CtlArgs, RuleCommand};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::keys::Notation;
@@ -17,16 +17,21 @@ use super::output::Output;
 use super::rule_file;
 use crate::stdout;
 
-/// Shows, sets or removes rules. `yes` answers the question before fewer replicas.
-pub async fn run(cluster: &Cluster, output: Output, command: Option<&RuleCommand>, yes: bool) -> Result<(), CtlError> {
+/// Shows, sets or removes rules.
+pub async fn run(
+    args: &CtlArgs,
+    cluster: &Cluster,
+    output: Output,
+    command: Option<&RuleCommand>,
+) -> Result<(), CtlError> {
     match command {
         None | Some(RuleCommand::Show) => {
             let keys = if output.json { Notation::Hex } else { output.keys };
             stdout::write(rule_file::write(&rules(cluster, output).await?, keys).as_bytes())?;
         }
-        Some(RuleCommand::Set { file }) => set(cluster, output, file, yes).await?,
+        Some(RuleCommand::Set { file }) => set(cluster, output, file, args.yes).await?,
         Some(RuleCommand::Remove { id }) => {
-            confirm_change(cluster, output, yes, |rules| rules.retain(|rule| rule.id != *id)).await?;
+            confirm_change(cluster, output, args.yes, |rules| rules.retain(|rule| rule.id != *id)).await?;
             let answer = cluster.remove_rule(id).await?;
             output.show(&answer, || format!("rule {id} is removed"))?;
         }
@@ -50,7 +55,7 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
     confirm_change(cluster, output, yes, replace).await?;
     if new.is_empty() {
         let text = "the list is empty, so nothing was changed; `raftyard ctl rule remove ID` removes a rule";
-        return Ok(output.show(&json!({ "message": text }), || text.to_owned())?);
+        return output.show(&json!({ "message": text }), || text.to_owned());
     }
     let border = |key: &HexBytes| HexBytes(output.borders.stored(key.0.clone()));
     let stored =
@@ -60,7 +65,7 @@ async fn set(cluster: &Cluster, output: Output, file: &Path, yes: bool) -> Resul
         let (from, to) = (output.keys.start(&rule.start_key.0), output.keys.end(&rule.end_key.0));
         format!("rule {} is set for the keys from {from} to {to}", rule.id)
     };
-    Ok(output.show(&answer, || new.iter().map(line).collect::<Vec<_>>().join("\n"))?)
+    output.show(&answer, || new.iter().map(line).collect::<Vec<_>>().join("\n"))
 }
 
 /// Asks before a change of the rules that deletes replicas.

@@ -18,46 +18,45 @@ use crate::waiting::Waiting;
 /// The pause between two looks at an evicted store.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Shows the schedulers, or gives them a command. An eviction may stand still for `patience`.
-pub(super) async fn run(
+/// Shows the schedulers, or gives them a command. An eviction may stand still for `timeout`.
+pub async fn run(
     cluster: &Cluster,
     output: Output,
     command: Option<&SchedulerCommand>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), CtlError> {
     match command {
         None | Some(SchedulerCommand::Show) => {
             let answer = cluster.balance_json().await?;
-            let balance: Balance = read(Whom::Pd, answer.clone())?;
-            output.show(&answer, || told(&balance))?;
+            output.show_as(&answer, |balance| told(&balance))
         }
         Some(SchedulerCommand::Pause { name, duration: time }) => {
             let answer = cluster.pause(name, *time).await?;
             let end = match time {
                 Some(time) => format!("for {}", duration(*time)),
+                None if output.at_prompt => format!("until `scheduler resume {name}`"),
                 None => format!("until `raftyard ctl scheduler resume {name}`"),
             };
-            output.show(&answer, || format!("{} paused {end}", subject(name)))?;
+            output.show(&answer, || format!("{} paused {end}", subject(name)))
         }
         Some(SchedulerCommand::Resume { name }) => {
             let answer = cluster.resume(name).await?;
-            output.show(&answer, || format!("{} resumed", subject(name)))?;
+            output.show(&answer, || format!("{} resumed", subject(name)))
         }
         Some(SchedulerCommand::Evict { store }) => {
             cluster.evict(StoreId(*store)).await?;
-            until_it_may_stop(cluster, StoreId(*store), patience).await?;
+            until_it_may_stop(cluster, StoreId(*store), timeout).await?;
             output.show(&json!({ "store_id": store, "leaders": 0 }), || {
                 format!(
                     "store {store} leads no region: maintenance can begin; afterwards run `raftyard ctl scheduler unevict {store}`"
                 )
-            })?;
+            })
         }
         Some(SchedulerCommand::Unevict { store }) => {
             let answer = cluster.unevict(StoreId(*store)).await?;
-            output.show(&answer, || format!("store {store} may lead again"))?;
+            output.show(&answer, || format!("store {store} may lead again"))
         }
     }
-    Ok(())
 }
 
 fn subject(name: &str) -> String {
@@ -65,7 +64,7 @@ fn subject(name: &str) -> String {
 }
 
 /// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become fewer.
-async fn until_it_may_stop(cluster: &Cluster, store: StoreId, patience: Duration) -> Result<(), CtlError> {
+async fn until_it_may_stop(cluster: &Cluster, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
     let (mut fewest, mut since) = (u64::MAX, Instant::now());
     loop {
@@ -82,7 +81,7 @@ async fn until_it_may_stop(cluster: &Cluster, store: StoreId, patience: Duration
         if leaders < fewest {
             (fewest, since) = (leaders, Instant::now());
         }
-        if since.elapsed() >= patience || balance.evictor().is_some_and(SchedulerNow::is_stopped) {
+        if since.elapsed() >= timeout || balance.evictor().is_some_and(SchedulerNow::is_stopped) {
             return Err(match leaders {
                 0 => CtlError::StillNeeded { store, regions: needed_by },
                 _ => CtlError::StillLeads { store, leaders, why: balance.eviction_obstacle() },
@@ -100,7 +99,7 @@ async fn own_leaders(cluster: &Cluster, store: StoreId) -> Result<u64, AskError>
 }
 
 /// The schedulers, their best refused moves, and the stores.
-pub fn told(balance: &Balance) -> String {
+fn told(balance: &Balance) -> String {
     let refusal = |scheduler: &SchedulerNow| Some(format!("{}: {}", scheduler.name, scheduler.refusal.as_ref()?));
     let refusals: Vec<String> = balance.schedulers.iter().filter_map(refusal).collect();
     let parts = [schedulers(&balance.schedulers), refusals.join("\n"), stores(&balance.stores)];

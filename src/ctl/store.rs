@@ -2,68 +2,60 @@
 
 use std::time::Duration;
 
-use client::admin::mark_stores;
+use client::admin::{Cluster, mark_stores, read};
 use client::http::Method;
+use runtime::clock::{SystemWallClock, WallClock};
 use types::StoreId;
 
 use super::answers::{Draining, Store, StoreStatus, Stores};
-use super::args::{SchedulerCommand, StoreArgs, StoreCommand};
+use super::args::{CtlArgs, SchedulerCommand, StoreArgs, StoreCommand};
 use super::confirm::confirm;
 use super::error::{CtlError, Whom};
 use super::output::{Output, bytes, card, duration, left, list, right, table};
 use super::scheduler;
-use client::admin::{Cluster, read};
 
-/// Shows stores, or lets one leave or stay. `yes` answers the question before a store is given up. `now_ms` is the time of day.
-pub async fn run(
-    cluster: &Cluster,
-    output: Output,
-    args: &StoreArgs,
-    yes: bool,
-    timeout: Duration,
-    now_ms: u64,
-) -> Result<(), CtlError> {
-    match (&args.command, args.store) {
+/// Shows stores, or lets one leave or stay.
+pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &StoreArgs) -> Result<(), CtlError> {
+    let now_ms = SystemWallClock.unix_ms();
+    match (&wanted.command, wanted.store) {
         (Some(StoreCommand::Remove { store, lost: true }), _) => {
-            confirm(yes, &format!("This gives up store {store} and its replicas for good. It cannot be undone."))?;
+            confirm(args.yes, &format!("This gives up store {store} and its replicas for good. It cannot be undone."))?;
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}?force=true"), None).await?;
             output.show(&answer, || {
                 format!("store {store} is given up, and its address is free; its regions lack a replica until other stores have taken them")
-            })?;
+            })
         }
         (Some(StoreCommand::Remove { store, lost: false }), _) => {
             let answer = cluster.pd(Method::Delete, &format!("/store/{store}"), None).await?;
             output.show(&answer, || {
                 format!("store {store} is being drained; `raftyard ctl store {store}` shows how many regions are left")
-            })?;
+            })
         }
         (Some(StoreCommand::Keep { store }), _) => {
             let answer = cluster.pd(Method::Post, &format!("/store/{store}/state?state=Up"), None).await?;
-            output.show(&answer, || format!("store {store} stays"))?;
+            output.show(&answer, || format!("store {store} stays"))
         }
         (&Some(StoreCommand::Evict { store }), _) => {
-            scheduler::run(cluster, output, Some(&SchedulerCommand::Evict { store }), timeout).await?;
+            scheduler::run(cluster, output, Some(&SchedulerCommand::Evict { store }), args.timeout()).await
         }
         (&Some(StoreCommand::Unevict { store }), _) => {
-            scheduler::run(cluster, output, Some(&SchedulerCommand::Unevict { store }), timeout).await?;
+            scheduler::run(cluster, output, Some(&SchedulerCommand::Unevict { store }), args.timeout()).await
         }
         (None, Some(store)) => {
             let mut answer = cluster.pd(Method::Get, &format!("/store/{store}"), None).await?;
             mark_stores(cluster, std::slice::from_mut(&mut answer)).await;
             let store: Store = read(Whom::Pd, answer.clone())?;
             let directory = if output.json { None } else { data_directory(cluster, &store).await };
-            output.show(&answer, || one(&store, directory, now_ms))?;
+            output.show(&answer, || one(&store, directory, now_ms))
         }
         (None, None) => {
             let mut answer = cluster.pd(Method::Get, "/stores", None).await?;
             if let Some(stores) = answer.get_mut("stores").and_then(|stores| stores.as_array_mut()) {
                 mark_stores(cluster, stores).await;
             }
-            let stores: Stores = read(Whom::Pd, answer.clone())?;
-            output.show(&answer, || all(&stores.stores, now_ms))?;
+            output.show_as(&answer, |stores: Stores| all(&stores.stores, now_ms))
         }
     }
-    Ok(())
 }
 
 /// Where a store has its data, on its machine: ids are given by arrival, so a directory's name may say another number. `None` when

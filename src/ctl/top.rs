@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
 
-use client::admin::Watch;
+use client::admin::{Cluster, Watch};
 use overview::{Overview, RegionRow, StoreRow};
 use runtime::spawn::{Spawner, ThreadSpawner};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
@@ -16,7 +16,6 @@ use super::health::told;
 use super::keys::Notation;
 use super::output::{Output, bytes, duration, left, list, printable, right, table};
 use crate::commands::signals::Signals;
-use client::admin::Cluster;
 
 /// The pause between two pictures.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -40,7 +39,7 @@ pub async fn run(cluster: &Cluster, output: Output) -> Result<(), CtlError> {
         let overview = watch.overview().await;
         let mut answer = json!(&*overview);
         answer["busiest_regions"] = json!(overview.busiest(REGIONS));
-        return Ok(output.show(&answer, || picture(&overview, output.keys))?);
+        return output.show(&answer, || picture(&overview, output.keys));
     }
     let signals = Signals::listen(&observe::discard_logger(), None)?;
     let _screen = Screen::enter()?;

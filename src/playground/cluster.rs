@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use client::admin::Borders;
@@ -13,15 +13,13 @@ use runtime::spawn::{Spawner, ThreadSpawner};
 use server::config::{Config, Machine};
 use server::data_dir::intent;
 use server::{CoordinatorNode, NodeError, StoreNode};
-use slog::{Logger, info};
+use slog::info;
 use store::StopProgress;
-use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
-use types::{ClusterKind, RegionId, RequestError, Responder, StoreId};
+use types::{ClusterKind, StoreId};
 
 use super::entrance::Entrance;
+use super::env::PlaygroundEnv;
 use super::error::PlaygroundError;
-use super::interrupt::Interrupt;
 use super::network::Network;
 use super::status::{self, RegionRow, StoreRow};
 use super::{MAX_STORES, keys, ports};
@@ -39,12 +37,6 @@ const COORDINATOR_DIR: &str = "coordinator";
 /// What the directories of stores are called, but for their numbers.
 const STORE_DIR: &str = "store-";
 
-/// How long a transfer of a leader may take.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How often a transfer is begun while its target does not take over. Each attempt lasts for an election timeout.
-const TRANSFER_ATTEMPTS: usize = 4;
-
 /// What the cluster shall be.
 #[derive(Clone, Debug)]
 pub struct ClusterPlan {
@@ -58,28 +50,16 @@ pub struct ClusterPlan {
     pub data_dir: PathBuf,
 }
 
-/// What a cluster needs of the process around it.
-#[derive(Clone)]
-pub struct Surroundings {
-    /// Runs clients.
-    pub runtime: Handle,
-    /// Told when the process shall end.
-    pub interrupt: Interrupt,
-    /// The log.
-    pub logger: Logger,
-    /// The level of that log, which all nodes share.
-    pub log_level: observe::LevelControl,
-}
-
 /// The running cluster. Each process of it has a metric registry of its own, as if it were one.
-pub struct Cluster {
+pub struct LocalCluster {
     entrance: Entrance,
     /// The kind, once a client has decided it.
     pub(super) decided: OnceLock<ClusterKind>,
     data_dir: PathBuf,
     pub(super) members: BTreeMap<StoreId, Member>,
-    network: Network,
-    pub(super) around: Surroundings,
+    /// The network between the stores.
+    pub(super) network: Network,
+    pub(super) env: PlaygroundEnv,
 }
 
 /// A store, whether it runs or not.
@@ -91,29 +71,29 @@ pub(super) struct Member {
     pub(super) number: usize,
 }
 
-impl Cluster {
+impl LocalCluster {
     /// Starts the stores, and waits until the cluster serves. Blocks; not to be called in a tokio runtime.
     ///
     /// # Errors
     /// When one of them cannot start, the data are of another kind, or the process shall end.
-    pub fn start(plan: &ClusterPlan, around: Surroundings) -> Result<Self, PlaygroundError> {
+    pub fn start(plan: &ClusterPlan, env: PlaygroundEnv) -> Result<Self, PlaygroundError> {
         let known = stores_in(&plan.data_dir)?;
         let numbers = numbers(plan.stores, &known);
         let mut settings = coordinator_config(plan, numbers.len());
         let entrance = if settings.coordinator.data_dir.is_dir() {
             let start = |config: &Config| {
-                CoordinatorNode::start(config, &Registry::new(), &around.logger)
-                    .inspect(|node| node.offer_log_level(&around.log_level))
+                CoordinatorNode::start(config, &Registry::new(), &env.logger)
+                    .inspect(|node| node.offer_log_level(&env.log_level))
             };
             Entrance::Single(Box::new(ports::start_at_free_ports(&mut settings, start)?))
         } else {
-            Entrance::hosted(&around.runtime)?
+            Entrance::hosted(&env.runtime)?
         };
         // A store that lacks its data must not found a second cluster beside the other stores.
         let may_found = matches!(entrance, Entrance::Hosted { .. }) && known.iter().all(|number| *number == 1);
-        let (members, network) = (BTreeMap::new(), Network::new(around.runtime.clone()));
+        let (members, network) = (BTreeMap::new(), Network::new(env.runtime.clone()));
         let data_dir = plan.data_dir.clone();
-        let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, around };
+        let mut cluster = Self { entrance, decided: OnceLock::new(), data_dir, members, network, env };
         let (sender, started) = sync_channel(numbers.len());
         for (before, number) in numbers.iter().enumerate() {
             let mut config = store_config(&plan.data_dir, cluster.entrance.addresses().0, *number, numbers.len());
@@ -176,11 +156,6 @@ impl Cluster {
         }
     }
 
-    /// The network between the stores.
-    pub fn network(&self) -> &Network {
-        &self.network
-    }
-
     /// A start waits for the others to join, so each has a thread.
     fn start_in_background(
         &self,
@@ -188,8 +163,8 @@ impl Cluster {
         number: usize,
         started: SyncSender<Started>,
     ) -> Result<(), PlaygroundError> {
-        let (logger, network) = (self.around.logger.clone(), self.network.clone());
-        let level = self.around.log_level.clone();
+        let (logger, network) = (self.env.logger.clone(), self.network.clone());
+        let level = self.env.log_level.clone();
         let start = move || {
             let node = ports::start_at_free_ports(&mut config, |config| {
                 let through = |from, outside| network.seen_from(from, outside);
@@ -219,14 +194,8 @@ impl Cluster {
 
     /// Takes in a store that has started, if one has lately.
     fn take_started(&mut self, started: &Receiver<Started>) -> Result<(), PlaygroundError> {
-        self.around.interrupt.check()?;
-        match started.recv_timeout(LOOK_INTERVAL) {
-            Ok(started) => self.take_in(started),
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => Ok(()),
-        }
-    }
-
-    fn take_in(&mut self, Started { mut config, number, node }: Started) -> Result<(), PlaygroundError> {
+        self.env.check_signals()?;
+        let Ok(Started { mut config, number, node }) = started.recv_timeout(LOOK_INTERVAL) else { return Ok(()) };
         let node = node?;
         node.address().clone_into(&mut config.server.addr);
         node.status_address().clone_into(&mut config.server.status_addr);
@@ -311,51 +280,6 @@ impl Cluster {
         self.members.get_mut(&store).ok_or(PlaygroundError::UnknownStore { given: store, known })
     }
 
-    /// Has a region led by its peer on a store.
-    ///
-    /// # Errors
-    /// When the region is not led, or refuses.
-    pub fn transfer(&mut self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
-        self.member(to)?;
-        // A peer refuses to lead for a moment after its start, and until it has learned that it is a voter.
-        for _ in 1..TRANSFER_ATTEMPTS {
-            match self.transfer_once(region, to) {
-                Err(PlaygroundError::Request(RequestError::ServerIsBusy { .. } | RequestError::NotLeader { .. })) => {}
-                outcome => return outcome,
-            }
-            // An election may follow a transfer that has failed.
-            let deadline = Instant::now() + TRANSFER_TIMEOUT;
-            while self.leader_of(region).is_err() && Instant::now() < deadline {
-                self.around.runtime.block_on(async { sleep(LOOK_INTERVAL).await });
-            }
-            self.around.interrupt.check()?;
-        }
-        self.transfer_once(region, to)
-    }
-
-    fn leader_of(&self, region: RegionId) -> Result<&StoreNode, PlaygroundError> {
-        let views = self.nodes().filter_map(|node| Some((node, node.handle().region(region)?)));
-        let views: Vec<_> = views.collect();
-        if views.is_empty() {
-            return Err(PlaygroundError::UnknownRegion(region));
-        }
-        let leaders = views.iter().filter(|(_, view)| view.role == region::Role::Leader);
-        let (leader, _) = leaders.max_by_key(|(_, view)| view.term).ok_or(PlaygroundError::NoLeader(region))?;
-        Ok(leader)
-    }
-
-    fn transfer_once(&self, region: RegionId, to: StoreId) -> Result<(), PlaygroundError> {
-        let leader = self.leader_of(region)?;
-        let (sender, answer) = sync_channel(1);
-        let responder = Responder::new(move |result: Result<(), RequestError>| {
-            // A late answer is dropped.
-            let _ = sender.send(result);
-        });
-        leader.handle().transfer_leader(region, to, responder);
-        let answer = answer.recv_timeout(TRANSFER_TIMEOUT).map_err(|_| PlaygroundError::NoAnswer(region))?;
-        Ok(answer?)
-    }
-
     /// Stops every store gracefully, then a single coordinator.
     ///
     /// # Errors
@@ -365,7 +289,7 @@ impl Cluster {
         for (id, member) in self.members {
             if let Some(node) = member.node {
                 let stopped = node.stop(&mut |step| {
-                    info!(self.around.logger, "stopping"; "store_id" => id.0, "step" => ?step);
+                    info!(self.env.logger, "stopping"; "store_id" => id.0, "step" => ?step);
                     progress(id, step);
                 });
                 result = result.and(stopped);

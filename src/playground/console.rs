@@ -5,28 +5,18 @@ use std::time::Duration;
 
 use runtime::spawn::{Spawner, ThreadSpawner};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::editor::Editor;
+use super::env::PlaygroundEnv;
 use super::error::PlaygroundError;
-use super::interrupt::Interrupt;
 
 /// Longest line.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
 /// What stands in front of a command.
 pub const PROMPT: &str = "raftyard> ";
-
-/// What came from the console.
-#[derive(Debug)]
-pub enum Said {
-    /// A line.
-    Line(String),
-    /// Nothing more will come.
-    Nothing,
-}
 
 /// What the thread that reads is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,17 +82,17 @@ impl Console {
         line.transpose()
     }
 
-    /// Waits for the next line.
+    /// Waits for the next line; `None` behind the last.
     ///
     /// # Errors
     /// When reading fails, or the process shall end.
-    pub fn next(&mut self, runtime: &Handle, interrupt: &Interrupt) -> Result<Said, PlaygroundError> {
+    pub fn next(&mut self, env: &PlaygroundEnv) -> Result<Option<String>, PlaygroundError> {
         let (is_terminal, is_edited) = (self.is_terminal, self.edited.is_some());
         if is_terminal && !is_edited {
             write!(io::stdout(), "{PROMPT}")?;
             io::stdout().flush()?;
         }
-        let line = runtime.block_on(interrupt.or(self.line(Ask::Command)));
+        let line = env.wait(self.line(Ask::Command)).and_then(|line| Ok(line?));
         match &line {
             Ok(Some(line)) if !is_terminal => writeln!(io::stdout(), "{PROMPT}{line}")?,
             // What follows begins on a line of its own. The editor sees to that, unless the process shall end.
@@ -110,25 +100,16 @@ impl Console {
             Err(_) if is_terminal => writeln!(io::stdout())?,
             _ => {}
         }
-        Ok(line?.map_or(Said::Nothing, Said::Line))
+        line
     }
 
     /// Waits for Enter, or the end, for this long at most; says whether it came.
     ///
     /// # Errors
     /// When reading fails, or the process shall end.
-    pub fn entered(
-        &mut self,
-        runtime: &Handle,
-        interrupt: &Interrupt,
-        within: Duration,
-    ) -> Result<bool, PlaygroundError> {
-        runtime.block_on(interrupt.or(async {
-            match timeout(within, self.line(Ask::Enter)).await {
-                Ok(line) => line.map(|_| true),
-                Err(_) => Ok::<_, io::Error>(false),
-            }
-        }))
+    pub fn entered(&mut self, env: &PlaygroundEnv, within: Duration) -> Result<bool, PlaygroundError> {
+        let line = env.wait(async { timeout(within, self.line(Ask::Enter)).await })?;
+        Ok(line.ok().transpose()?.is_some())
     }
 }
 

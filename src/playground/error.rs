@@ -2,15 +2,14 @@
 
 use std::io;
 
-use client::PdError;
 use client::admin::AskError;
 use observe::LogError;
 use server::NodeError;
-use types::{ClusterKind, ErrorCode, RegionId, RequestError, StoreId};
+use types::{ClusterKind, ErrorCode, RegionId, StoreId};
 
 use super::prompt::PromptError;
 use crate::commands::Failure;
-use crate::key_client::KeyClientError;
+use crate::ctl::CtlError;
 
 /// Why something that was asked of the playground was not done.
 #[derive(Debug, thiserror::Error)]
@@ -18,15 +17,9 @@ pub enum PlaygroundError {
     /// A process of the cluster cannot start or stop.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The cluster did not serve a request.
+    /// The cluster did not serve a request, or refused a command.
     #[error(transparent)]
-    Client(#[from] KeyClientError),
-    /// A region refused.
-    #[error(transparent)]
-    Request(#[from] RequestError),
-    /// The coordinator or a store refused what it was asked over HTTP.
-    #[error(transparent)]
-    Ctl(#[from] AskError),
+    Ctl(#[from] CtlError),
     /// A region was not moved.
     #[error("region {region} was not moved: {reason}; `regions` shows where it is")]
     NotMoved {
@@ -60,21 +53,12 @@ pub enum PlaygroundError {
         /// Those that there are.
         known: Vec<StoreId>,
     },
-    /// No store that runs has a peer of such a region.
-    #[error("there is no region {0} on a store that runs: `regions` lists the regions")]
-    UnknownRegion(RegionId),
     /// The store is running.
     #[error("store {0} is running: `kill {0}` ends it")]
     Running(StoreId),
     /// The store is not running.
     #[error("store {0} is not running: `restart {0}` starts it")]
     NotRunning(StoreId),
-    /// The region has no leader on a running store.
-    #[error("region {0} has no leader just now: `regions` shows the leaders, `stores` the stores that are down")]
-    NoLeader(RegionId),
-    /// A region gave no answer.
-    #[error("region {0} gave no answer in time: see the log")]
-    NoAnswer(RegionId),
     /// Keys were not read back as they were written.
     #[error("{wrong} of {keys} keys were not read back as they were written, such as {example}: see the log")]
     Lost {
@@ -119,9 +103,9 @@ fn list(stores: &[StoreId]) -> String {
     stores.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-impl From<PdError> for PlaygroundError {
-    fn from(error: PdError) -> Self {
-        Self::Client(KeyClientError::Raw(error.into()))
+impl From<AskError> for PlaygroundError {
+    fn from(error: AskError) -> Self {
+        Self::Ctl(error.into())
     }
 }
 
@@ -130,16 +114,12 @@ impl PlaygroundError {
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {
             Self::Node(error) => return error.code(),
-            Self::Client(error) => return error.code(),
-            Self::Request(error) => return error.code(),
             Self::Ctl(error) => return error.code(),
             Self::Prompt(_) => "RY-PLAY-001",
             Self::Log(_) => "RY-PLAY-002",
             Self::UnknownStore { .. } => "RY-PLAY-003",
             Self::Running(_) => "RY-PLAY-004",
             Self::NotRunning(_) => "RY-PLAY-005",
-            Self::NoLeader(_) => "RY-PLAY-006",
-            Self::NoAnswer(_) => "RY-PLAY-007",
             Self::Lost { .. } => "RY-PLAY-008",
             Self::DataDir { .. } => "RY-PLAY-009",
             Self::Threads(_) => "RY-PLAY-010",
@@ -147,7 +127,6 @@ impl PlaygroundError {
             Self::Interrupted(_) => "RY-PLAY-012",
             Self::NotMoved { .. } => "RY-PLAY-013",
             Self::TooMany(_) => "RY-PLAY-014",
-            Self::UnknownRegion(_) => "RY-PLAY-015",
             Self::Commands { .. } => "RY-PLAY-016",
             Self::OtherKind { .. } => "RY-PLAY-017",
         })

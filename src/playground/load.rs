@@ -11,9 +11,10 @@ use types::seed::Seed;
 
 use super::error::PlaygroundError;
 use super::keys::{load_key, load_value};
-use super::progress::Progress;
-use super::words::Readable;
-use crate::key_client::{KeyClient, KeyClientError};
+use crate::ctl::CtlError;
+use crate::ctl::key_client::KeyClient;
+use crate::ctl::keys::Notation;
+use crate::progress;
 
 /// Most keys in a transaction, and most bytes of their values.
 const TRANSACTION_KEYS: u64 = 128;
@@ -48,8 +49,9 @@ impl Load {
         let (began, group) = (Instant::now(), self.group(matches!(client, KeyClient::Txn(_))));
         let value = move |number| load_value(self.run, number, self.value_bytes);
         self.for_each("writing", group, |numbers| {
-            let (client, pairs) = (client.clone(), numbers.map(|number| (load_key(number), value(number))).collect());
-            async move { client.put_all(pairs).await.map(|()| Vec::new()) }
+            let client = client.clone();
+            let writes = numbers.map(|number| (load_key(number), Some(value(number)))).collect();
+            async move { client.write_all(writes).await.map(|()| Vec::new()) }
         })
         .await?;
         self.tell("wrote", began.elapsed(), logger)?;
@@ -78,9 +80,20 @@ impl Load {
         request: impl Fn(Range<u64>) -> F,
     ) -> Result<Vec<WrongKey>, PlaygroundError>
     where
-        F: Future<Output = Result<Vec<WrongKey>, KeyClientError>> + Send + 'static,
+        F: Future<Output = Result<Vec<WrongKey>, CtlError>> + Send + 'static,
     {
-        let mut progress = Progress::begin(doing, self.keys);
+        let began = Instant::now();
+        let bar = progress::bar();
+        let mut tenths = Tenths { doing, total: self.keys, told: 0 };
+        let mut update = |done: u64| {
+            let Some(bar) = &bar else {
+                return tenths.line(done).map_or(Ok(()), |line| writeln!(io::stdout(), "{line}"));
+            };
+            let rate = done as f64 / began.elapsed().as_secs_f64().max(f64::EPSILON);
+            let estimate = progress::estimate(done, self.keys, began.elapsed());
+            progress::show(bar, done, self.keys, format!("{doing}: {done} keys, {rate:.0}/s{estimate}"));
+            Ok(())
+        };
         let mut show = tokio::time::interval(SHOW_INTERVAL);
         let mut under_way = JoinSet::new();
         let mut wrong = Vec::new();
@@ -98,11 +111,10 @@ impl Load {
                     wrong.extend(found?);
                     done += count;
                 }
-                _ = show.tick() => progress.update(done)?,
+                _ = show.tick() => update(done)?,
             }
         }
-        progress.update(done)?;
-        progress.end();
+        update(done)?;
         Ok(wrong)
     }
 
@@ -124,6 +136,22 @@ impl Load {
     }
 }
 
+/// The progress where there is no terminal: a line for each tenth of the keys.
+struct Tenths {
+    doing: &'static str,
+    total: u64,
+    told: u64,
+}
+
+impl Tenths {
+    /// The line that is due now that `done` keys are done.
+    fn line(&mut self, done: u64) -> Option<String> {
+        let tenths = done.saturating_mul(10).checked_div(self.total).filter(|tenths| *tenths > self.told)?;
+        self.told = tenths;
+        Some(format!("{}: {done} of {} keys", self.doing, self.total))
+    }
+}
+
 /// A key that was not read back as it was written.
 #[derive(Clone, Copy, Debug)]
 struct WrongKey {
@@ -134,7 +162,7 @@ struct WrongKey {
 impl WrongKey {
     fn log(&self, logger: &Logger) {
         let (key, problem) = (load_key(self.number), if self.is_missing { "is missing" } else { "has another value" });
-        error!(logger, "a key was not read back as it was written"; "key" => %Readable(&key), "problem" => problem);
+        error!(logger, "a key was not read back as it was written"; "key" => Notation::Escaped.show(&key), "problem" => problem);
     }
 }
 
@@ -142,13 +170,24 @@ fn lost(wrong: &[WrongKey], keys: u64) -> Result<(), PlaygroundError> {
     let Some(first) = wrong.first() else {
         return Ok(());
     };
-    let example = Readable(&load_key(first.number)).to_string();
+    let example = Notation::Escaped.show(&load_key(first.number));
     Err(PlaygroundError::Lost { wrong: wrong.len() as u64, keys, example })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_is_said_for_each_tenth() {
+        let mut lines = Tenths { doing: "writing", total: 1000, told: 0 };
+        assert_eq!(lines.line(99), None);
+        assert_eq!(lines.line(120).as_deref(), Some("writing: 120 of 1000 keys"));
+        assert_eq!(lines.line(199), None);
+        assert!(lines.line(1000).is_some());
+        assert_eq!(lines.line(1000), None);
+        assert_eq!(Tenths { doing: "writing", total: 0, told: 0 }.line(0), None);
+    }
 
     #[test]
     fn wrong_keys_fail_the_load() {

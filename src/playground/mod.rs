@@ -3,6 +3,9 @@
 //! The thread that runs it stays outside of any tokio runtime, because starting and ending a node blocks; what a client
 //! does runs on a small runtime of the playground's own.
 //!
+//! The prompt has commands of its own for what only a playground can do, such as `kill` and `partition`. For keys, splits, transfers and
+//! schedulers it calls [`crate::ctl`]. Its tables come from the stores in this process, so they need no coordinator.
+//!
 //! Reading order: [`run`], [`cluster`], [`entrance`], [`session`], [`prompt`], [`moves`], [`network`], [`load`], [`traffic`], then the helpers.
 
 mod cluster;
@@ -10,15 +13,15 @@ mod console;
 mod data_dir;
 mod editor;
 mod entrance;
+mod env;
 mod error;
-mod interrupt;
 mod keys;
 mod load;
 mod moves;
 mod network;
 mod ports;
-mod progress;
 mod prompt;
+mod proxy;
 mod session;
 mod status;
 mod tables;
@@ -35,10 +38,10 @@ use slog::{error, info};
 use types::limits::MAX_VALUE_BYTES;
 use types::seed::Seed;
 
-use cluster::{Cluster, ClusterPlan, Surroundings};
+use cluster::{ClusterPlan, LocalCluster};
 use data_dir::DataDir;
+use env::PlaygroundEnv;
 pub use error::PlaygroundError;
-use interrupt::Interrupt;
 use load::Load;
 use session::Session;
 
@@ -93,20 +96,20 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
     let log_file = data_dir.path().join("playground.log");
     let logging = Logging::start(&LogConfig { file: Some(log_file.clone()), ..LogConfig::default() })?;
     let logger = logging.logger().clone();
-    let interrupt = Interrupt(Signals::listen(&logger, None).map_err(PlaygroundError::Threads)?);
+    let signals = Signals::listen(&logger, None).map_err(PlaygroundError::Threads)?;
     info!(logger, "raftyard playground"; "version" => env!("CARGO_PKG_VERSION"), "args" => ?args);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(CLIENT_THREADS).thread_name("playground").enable_all().build();
     let runtime = runtime.map_err(PlaygroundError::Threads)?;
-    let around = Surroundings {
+    let env = PlaygroundEnv {
         runtime: runtime.handle().clone(),
-        interrupt,
+        signals,
         logger: logger.clone(),
         log_level: logging.level().clone(),
     };
 
     writeln!(io::stdout(), "data in {}, log in {}", data_dir.path().display(), log_file.display())?;
-    let result = play(args, &data_dir, around);
+    let result = play(args, &data_dir, env);
     if let Err(error) = &result {
         error!(logger, "the playground ends by an error"; "reason" => %error, "code" => %error.code());
     }
@@ -116,15 +119,15 @@ pub fn run(args: &PlaygroundArgs) -> Result<(), PlaygroundError> {
     }
 }
 
-fn play(args: &PlaygroundArgs, data_dir: &DataDir, around: Surroundings) -> Result<(), PlaygroundError> {
+fn play(args: &PlaygroundArgs, data_dir: &DataDir, env: PlaygroundEnv) -> Result<(), PlaygroundError> {
     let plan = ClusterPlan {
         api: args.api,
         stores: args.stores.into(),
         regions: args.regions as usize,
         data_dir: data_dir.path().to_owned(),
     };
-    let cluster = Cluster::start(&plan, around.clone())?;
-    let mut session = Session::begin(cluster, around)?;
+    let cluster = LocalCluster::start(&plan, env.clone())?;
+    let mut session = Session::begin(cluster, env)?;
     let played = load_and_run(args, &mut session);
     let ended = session.end();
     played.and(ended)

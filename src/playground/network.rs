@@ -4,22 +4,24 @@
 //! While two stores are apart their connections are broken, and new ones end as soon as they are made. The coordinator
 //! and clients reach every store all the time.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use tokio::net::{TcpListener, TcpStream};
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use transport::{AddressResolver, ResolveError};
 use types::StoreId;
 
+use super::ports;
+use super::proxy::{Proxy, pass};
+
 /// An address, once it is found.
 type Found = Pin<Box<dyn Future<Output = Result<String, ResolveError>> + Send>>;
-
-/// Bytes that wait in a proxy, for each direction.
-const BUFFER_BYTES: usize = 64 << 10;
 
 /// The partition: stores of different sides are apart. The stores that are on no side form one more side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,9 +40,9 @@ impl Sides {
 
 /// The network; clones are the same. Its proxies end with the runtime.
 #[derive(Clone)]
-pub struct Network(Arc<Shared>);
+pub struct Network(Arc<NetworkState>);
 
-struct Shared {
+struct NetworkState {
     runtime: Handle,
     sides: watch::Sender<Sides>,
     /// How many connections there are from one store to another.
@@ -52,18 +54,11 @@ struct Shared {
 /// From one store to another.
 type Pair = (StoreId, StoreId);
 
-/// A way from one store to another.
-struct Proxy {
-    address: String,
-    /// Where it leads.
-    target: watch::Sender<String>,
-}
-
 impl Network {
     /// A whole network, whose proxies are kept by `runtime`.
     pub fn new(runtime: Handle) -> Self {
         let (sides, connections) = (watch::Sender::default(), watch::Sender::default());
-        Self(Arc::new(Shared { runtime, sides, connections, proxies: Mutex::default() }))
+        Self(Arc::new(NetworkState { runtime, sides, connections, proxies: Mutex::default() }))
     }
 
     /// Parts the stores, and waits until their connections are broken. An earlier partition ends.
@@ -88,21 +83,31 @@ impl Network {
     }
 
     /// The address of the proxy from one store to another, which leads to `target` from now on.
-    fn proxy(&self, pair: Pair, target: String) -> io::Result<String> {
-        let mut proxies = self.0.proxies.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(proxy) = proxies.get(&pair) {
-            proxy.target.send_replace(target);
-            return Ok(proxy.address.clone());
+    fn proxy(&self, pair: Pair, target: &str) -> io::Result<String> {
+        let mut proxies = self.0.proxies.lock();
+        let proxy = match proxies.entry(pair) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let network = self.clone();
+                let carry = move |caller, target| network.clone().carry(pair, caller, target);
+                new.insert(Proxy::open(&self.0.runtime, ports::ANY, carry)?)
+            }
+        };
+        proxy.lead_to(Some(target));
+        Ok(proxy.address.clone())
+    }
+
+    /// Passes a connection on, until its two stores are apart.
+    async fn carry(self, (from, to): Pair, caller: TcpStream, target: String) -> io::Result<()> {
+        // Counted before it reads the partition, so that a new partition waits for this connection.
+        let _counted = Counted::new((from, to), self.0.connections.clone());
+        let mut sides = self.0.sides.subscribe();
+        tokio::select! {
+            // The partition comes first, so that no byte passes between stores that are apart.
+            biased;
+            _ = sides.wait_for(|sides| !sides.joins(from, to)) => Ok(()),
+            passed = pass(caller, target) => passed,
         }
-        let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-        listener.set_nonblocking(true)?;
-        let address = listener.local_addr()?.to_string();
-        let (target, leads_to) = watch::channel(target);
-        let connections = self.0.connections.clone();
-        let keeper = Keeper { pair, target: leads_to, sides: self.0.sides.subscribe(), connections };
-        self.0.runtime.spawn(keeper.keep(listener));
-        proxies.insert(pair, Proxy { address: address.clone(), target });
-        Ok(address)
     }
 }
 
@@ -117,19 +122,10 @@ impl AddressResolver for View {
     fn resolve(&self, to: StoreId) -> Found {
         let (network, pair, target) = (self.network.clone(), (self.from, to), self.outside.resolve(to));
         Box::pin(async move {
-            let proxy = network.proxy(pair, target.await?);
+            let proxy = network.proxy(pair, &target.await?);
             proxy.map_err(|error| ResolveError::Unavailable { store: to, cause: error.to_string() })
         })
     }
-}
-
-/// Passes on what comes through one proxy.
-#[derive(Clone)]
-struct Keeper {
-    pair: Pair,
-    target: watch::Receiver<String>,
-    sides: watch::Receiver<Sides>,
-    connections: watch::Sender<BTreeMap<Pair, usize>>,
 }
 
 /// A connection that counts until it ends.
@@ -151,47 +147,11 @@ impl Drop for Counted {
     }
 }
 
-impl Keeper {
-    async fn keep(self, listener: std::net::TcpListener) {
-        let Ok(listener) = TcpListener::from_std(listener) else { return };
-        loop {
-            // A caller may be gone before it is accepted.
-            let Ok((caller, _)) = listener.accept().await else { continue };
-            let keeper = self.clone();
-            tokio::spawn(async move {
-                // Both ends learn of it by their own sockets.
-                let _ = keeper.pass(caller).await;
-            });
-        }
-    }
-
-    async fn pass(mut self, mut caller: TcpStream) -> io::Result<()> {
-        let (from, to) = self.pair;
-        // Counted before it reads the partition, so that a new partition waits for this connection.
-        let _counted = Counted::new(self.pair, self.connections.clone());
-        if !self.sides.borrow_and_update().joins(from, to) {
-            return Ok(());
-        }
-        let address = self.target.borrow().clone();
-        let mut target = TcpStream::connect(address).await?;
-        caller.set_nodelay(true)?;
-        target.set_nodelay(true)?;
-        let (mut sides, passed) = (
-            self.sides,
-            tokio::io::copy_bidirectional_with_sizes(&mut caller, &mut target, BUFFER_BYTES, BUFFER_BYTES),
-        );
-        tokio::select! {
-            passed = passed => passed.map(drop),
-            // Also when the network is gone.
-            _ = sides.wait_for(|sides| !sides.joins(from, to)) => Ok(()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -208,7 +168,7 @@ mod tests {
         assert!(joins(&Sides::default(), 1, 2));
     }
 
-    /// Says where everybody is: at one address.
+    /// Finds all stores at one address.
     struct At(String);
 
     impl AddressResolver for At {

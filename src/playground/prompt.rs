@@ -1,14 +1,16 @@
 //! The commands of the prompt.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
-use types::StoreId;
+use types::units::duration;
+use types::{KeyRange, StoreId};
 
 use super::network::Sides;
 use super::words::{OpenQuote, split_words};
+use crate::ctl::args::{CtlCommand, SchedulerCommand};
+use crate::ctl::data::KeyRequest;
 
 /// Pairs that `scan` shows unless it is told otherwise.
 const SCAN_LIMIT: usize = 20;
@@ -82,7 +84,7 @@ pub enum PromptCommand {
     },
     /// Show the schedulers; or pause NAME [TIME], resume NAME, evict STORE, unevict STORE.
     Scheduler {
-        /// What is asked for; see [`SchedulerRequest::new`].
+        /// What is asked for; see [`scheduler_command`].
         #[arg(value_name = "[ACTION…]")]
         words: Vec<String>,
     },
@@ -119,8 +121,14 @@ pub enum PromptCommand {
     },
     /// List keys from START on, before END; a number at the end is the LIMIT.
     Scan {
-        /// The range and the limit; see [`ScanRequest::new`].
+        /// The range and the limit; see [`scan_request`].
         #[arg(value_name = "[START [END]] [LIMIT]", num_args = 0..=3, allow_hyphen_values = true)]
+        words: Vec<String>,
+    },
+    /// Run any command of `raftyard ctl` on this cluster; `ctl help` lists them.
+    Ctl {
+        /// The command and its own flags; see [`CtlLine`].
+        #[arg(value_name = "COMMAND…", required = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
     /// Show this list.
@@ -135,6 +143,14 @@ pub enum PromptCommand {
 struct Line {
     #[command(subcommand)]
     command: PromptCommand,
+}
+
+/// The commands of `raftyard ctl`, for this playground. The options of every command, such as `--pd`, are left out.
+#[derive(Parser)]
+#[command(bin_name = "ctl", no_binary_name = true)]
+pub struct CtlLine {
+    #[command(subcommand)]
+    pub command: CtlCommand,
 }
 
 /// A line that is no command.
@@ -243,7 +259,8 @@ fn usage(command: &clap::Command) -> String {
 pub fn sides(words: &[String]) -> Result<Sides, PromptError> {
     let mut named = BTreeSet::new();
     let mut one = |text: &str| {
-        let id = text.parse().map(StoreId).ok().filter(|store| named.insert(*store));
+        let id = text.parse().map(StoreId).ok().filter(|store| !named.contains(store));
+        named.extend(id);
         id.ok_or_else(|| PromptError::Sides(text.to_owned()))
     };
     let said = words.join(" ");
@@ -268,79 +285,49 @@ pub fn help() -> String {
     rows.collect::<String>() + "Quote words with spaces: put \"two words\" \"a value\"."
 }
 
-/// What `scheduler` is asked for. The coordinator checks the names of schedulers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SchedulerRequest {
-    /// What each scheduler does, and the scores of the stores.
-    Show,
-    /// Pause a scheduler or all of them; without a duration, until `resume`.
-    Pause(String, Option<Duration>),
-    /// End a pause.
-    Resume(String),
-    /// Take all leaders from a store.
-    Evict(StoreId),
-    /// Let a store lead again.
-    Unevict(StoreId),
-}
-
-impl SchedulerRequest {
-    /// From the words behind `scheduler`, which are those of `raftyard ctl scheduler`.
-    ///
-    /// # Errors
-    /// When they ask for nothing of this.
-    pub fn new(words: &[String]) -> Result<Self, PromptError> {
-        let request = || {
-            Some(match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-                [] | ["show"] => Self::Show,
-                ["pause", name] => Self::Pause(name.to_owned(), None),
-                ["pause", name, time] => Self::Pause(name.to_owned(), Some(types::units::duration(time)?)),
-                ["resume", name] => Self::Resume(name.to_owned()),
-                ["evict", store] => Self::Evict(StoreId(store.parse().ok()?)),
-                ["unevict", store] => Self::Unevict(StoreId(store.parse().ok()?)),
-                _ => return None,
-            })
-        };
-        request().ok_or_else(|| PromptError::Usage {
-            problem: format!("{:?} is not valid", words.join(" ")),
-            usage: "scheduler [pause NAME|all [90s] | resume NAME|all | evict STORE | unevict STORE]".to_owned(),
+/// The command in the words behind `scheduler`. The coordinator checks the names of schedulers, and rounds a pause up.
+///
+/// # Errors
+/// When they are no such command.
+pub fn scheduler_command(words: &[String]) -> Result<SchedulerCommand, PromptError> {
+    let command = || {
+        Some(match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            [] | ["show"] => SchedulerCommand::Show,
+            ["pause", name] => SchedulerCommand::Pause { name: name.into(), duration: None },
+            ["pause", name, time] => SchedulerCommand::Pause { name: name.into(), duration: Some(duration(time)?) },
+            ["resume", name] => SchedulerCommand::Resume { name: name.into() },
+            ["evict", store] => SchedulerCommand::Evict { store: store.parse().ok()? },
+            ["unevict", store] => SchedulerCommand::Unevict { store: store.parse().ok()? },
+            _ => return None,
         })
-    }
+    };
+    command().ok_or_else(|| PromptError::Usage {
+        problem: format!("{:?} is not valid", words.join(" ")),
+        usage: "scheduler [pause NAME|all [90s] | resume NAME|all | evict STORE | unevict STORE]".to_owned(),
+    })
 }
 
-/// What a scan covers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScanRequest {
-    /// The first key; empty for the first there is.
-    pub start: String,
-    /// The key behind the last; empty for no bound.
-    pub end: String,
-    /// Most pairs.
-    pub limit: usize,
-}
-
-impl ScanRequest {
-    /// From the words behind `scan`: `[START [END]] [LIMIT]`. A last word that is a number is the limit; to begin at a
-    /// key that is a number, name a limit behind it.
-    pub fn new(words: &[String]) -> Self {
-        let number =
-            |word: &String| word.bytes().all(|byte| byte.is_ascii_digit()).then(|| word.parse().ok()).flatten();
-        let (limit, keys) = match words.split_last().and_then(|(last, before)| Some((number(last)?, before))) {
-            Some((limit, before)) => (limit, before),
-            None => (SCAN_LIMIT, words),
-        };
-        let key = |position: usize| keys.get(position).cloned().unwrap_or_default();
-        Self { start: key(0), end: key(1), limit: limit.min(MAX_SCAN_LIMIT) }
-    }
+/// The request in the words behind `scan`: `[START [END]] [LIMIT]`. A last word that is a number is the limit; to begin at a key that
+/// is a number, name a limit behind it.
+pub fn scan_request(words: &[String]) -> KeyRequest {
+    let number = |word: &String| word.bytes().all(|byte| byte.is_ascii_digit()).then(|| word.parse().ok()).flatten();
+    let limited = words.split_last().and_then(|(last, before)| Some((number(last)?, before)));
+    let (limit, keys) = limited.unwrap_or((SCAN_LIMIT, words));
+    let key = |position: usize| keys.get(position).cloned().unwrap_or_default();
+    KeyRequest::Scan { range: KeyRange::new(key(0), key(1)), limit: limit.min(MAX_SCAN_LIMIT), reverse: false }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn the_command_line_is_sound() {
         Line::command().debug_assert();
+        CtlLine::command().debug_assert();
     }
 
     #[test]
@@ -363,6 +350,7 @@ mod tests {
             ("get --help", PromptCommand::Get { key: "--help".into() }),
             ("delete fruit", PromptCommand::Delete { key: "fruit".into() }),
             ("scan", PromptCommand::Scan { words: vec![] }),
+            ("ctl region --limit 2", PromptCommand::Ctl { words: vec!["region".into(), "--limit".into(), "2".into()] }),
             ("help", PromptCommand::Help),
             ("exit", PromptCommand::Quit),
         ];
@@ -431,15 +419,18 @@ mod tests {
     fn schedulers_are_asked_with_the_words_of_ctl() {
         let asked = |line: &str| {
             let Some(PromptCommand::Scheduler { words }) = parse(line).unwrap() else { panic!("{line}") };
-            SchedulerRequest::new(&words)
+            scheduler_command(&words)
         };
         for (line, request) in [
-            ("scheduler", SchedulerRequest::Show),
-            ("scheduler pause all", SchedulerRequest::Pause("all".into(), None)),
-            ("scheduler pause fill 2m", SchedulerRequest::Pause("fill".into(), Some(Duration::from_secs(120)))),
-            ("scheduler resume fill", SchedulerRequest::Resume("fill".into())),
-            ("scheduler evict 2", SchedulerRequest::Evict(StoreId(2))),
-            ("scheduler unevict 2", SchedulerRequest::Unevict(StoreId(2))),
+            ("scheduler", SchedulerCommand::Show),
+            ("scheduler pause all", SchedulerCommand::Pause { name: "all".into(), duration: None }),
+            (
+                "scheduler pause fill 2m",
+                SchedulerCommand::Pause { name: "fill".into(), duration: Some(Duration::from_secs(120)) },
+            ),
+            ("scheduler resume fill", SchedulerCommand::Resume { name: "fill".into() }),
+            ("scheduler evict 2", SchedulerCommand::Evict { store: 2 }),
+            ("scheduler unevict 2", SchedulerCommand::Unevict { store: 2 }),
         ] {
             assert_eq!(asked(line), Ok(request), "{line}");
         }
@@ -453,10 +444,13 @@ mod tests {
     fn a_last_number_limits_a_scan() {
         let scan = |line: &str| {
             let Some(PromptCommand::Scan { words }) = parse(line).unwrap() else { panic!("{line} is a scan") };
-            let ScanRequest { start, end, limit } = ScanRequest::new(&words);
-            (start, end, limit)
+            scan_request(&words)
         };
-        let request = |start: &str, end: &str, limit| (start.to_owned(), end.to_owned(), limit);
+        let request = |start: &'static str, end: &'static str, limit| KeyRequest::Scan {
+            range: KeyRange::new(start, end),
+            limit,
+            reverse: false,
+        };
         assert_eq!(scan("scan"), request("", "", SCAN_LIMIT));
         assert_eq!(scan("scan 5"), request("", "", 5));
         assert_eq!(scan("scan a"), request("a", "", SCAN_LIMIT));

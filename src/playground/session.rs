@@ -4,54 +4,42 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use clap::Parser;
 use client::{ClientConfig, PdClient, PdConfig};
 use slog::{info, warn};
 use store::StopProgress;
-use tokio::time::timeout;
-use types::{ClusterKind, KeyRange, StoreId};
+use types::{ClusterKind, RegionId, StoreId};
 
-use super::cluster::{Cluster, Surroundings};
-use super::console::{Console, Said};
+use super::cluster::LocalCluster;
+use super::console::Console;
+use super::env::PlaygroundEnv;
 use super::error::PlaygroundError;
 use super::load::Load;
-use super::moves::Removal;
+use super::moves::ELECTION_TIMEOUT;
 use super::network::Sides;
-use super::prompt::{self, PromptCommand, ScanRequest, SchedulerRequest};
+use super::prompt::{self, CtlLine, PromptCommand};
 use super::traffic::Traffic;
 use super::watch::Watch;
-use super::words::Readable;
 use super::{ports, tables};
-use crate::key_client::{KeyClient, KeyClientError};
-use crate::waiting::Waiting;
+use crate::ctl::args::{NewOperator, SchedulerCommand, TIMEOUT};
+use crate::ctl::data::KeyRequest;
+use crate::ctl::key_client::KeyClient;
+use crate::ctl::output::Output;
+use crate::ctl::{self, CtlArgs, CtlError};
+use crate::waiting::{Waiting, poll};
 
 /// Regions that are shown without being asked for.
 const REGIONS_AT_START: usize = 64;
 
-/// Bytes of a value that a scan shows.
-const SCAN_VALUE_BYTES: usize = 64;
-
-/// How long regions get to elect their leaders before they are shown all the same.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often the elections are checked.
-const ELECTION_LOOK: Duration = Duration::from_millis(20);
-
 /// How often `watch` refreshes.
 const WATCH_LOOK: Duration = Duration::from_millis(500);
 
-/// Whether the session goes on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flow {
-    Continue,
-    Quit,
-}
-
 /// A cluster and its user.
 pub struct Session {
-    cluster: Cluster,
+    cluster: LocalCluster,
     raw: KeyClient,
     txn: KeyClient,
-    around: Surroundings,
+    env: PlaygroundEnv,
     /// Stores whose failure was told.
     told_failures: BTreeSet<StoreId>,
 }
@@ -61,34 +49,22 @@ impl Session {
     ///
     /// # Errors
     /// When the coordinator does not answer, or the process shall end meanwhile.
-    pub fn begin(cluster: Cluster, around: Surroundings) -> Result<Self, PlaygroundError> {
+    pub fn begin(cluster: LocalCluster, env: PlaygroundEnv) -> Result<Self, PlaygroundError> {
         let config = ClientConfig { batch_commands: true, ..ClientConfig::default() };
-        let pd = PdClient::connect(PdConfig::new([cluster.coordinator_addresses().0]), around.logger.clone());
-        let pd = around.runtime.block_on(around.interrupt.or(pd))?;
+        let pd = PdClient::connect(PdConfig::new([cluster.coordinator_addresses().0]), env.logger.clone());
+        let pd = env.wait(pd)?.map_err(CtlError::from)?;
         let client = |kind| KeyClient::new(kind, pd.clone(), config.clone());
-        let [raw, txn] = around.runtime.block_on(async { [ClusterKind::Raw, ClusterKind::TXN].map(client) });
-        let session = Self { cluster, raw, txn, around, told_failures: BTreeSet::new() };
-        session.around.runtime.block_on(session.around.interrupt.or(session.wait_led()))?;
-        Ok(session)
-    }
-
-    /// Regions without a leader are shown as such when it takes them too long.
-    async fn wait_led(&self) -> Result<(), PlaygroundError> {
-        let led = async {
-            let mut look = tokio::time::interval(ELECTION_LOOK);
-            while !self.cluster.all_led() {
-                look.tick().await;
-            }
-        };
-        if timeout(ELECTION_TIMEOUT, led).await.is_err() {
-            warn!(self.around.logger, "some regions have no leader yet");
+        let [raw, txn] = env.wait(async { [ClusterKind::Raw, ClusterKind::TXN].map(client) })?;
+        // Regions without a leader are shown as such when their elections take too long.
+        if !env.wait(poll(ELECTION_TIMEOUT, async || cluster.all_led(), |all_led| *all_led))? {
+            warn!(env.logger, "some regions have no leader yet");
         }
-        Ok(())
+        Ok(Self { cluster, raw, txn, env, told_failures: BTreeSet::new() })
     }
 
-    /// The client for the present kind of the cluster.
-    fn client(&self) -> Result<&KeyClient, PlaygroundError> {
-        Ok(if self.cluster.kind()? == ClusterKind::TXN { &self.txn } else { &self.raw })
+    /// The client for a kind of the cluster.
+    fn client(&self, kind: ClusterKind) -> &KeyClient {
+        if kind == ClusterKind::TXN { &self.txn } else { &self.raw }
     }
 
     /// Loads keys and reads them back.
@@ -96,8 +72,7 @@ impl Session {
     /// # Errors
     /// When a request fails, a key is not as it was written, or the process shall end meanwhile.
     pub fn load(&self, load: Load) -> Result<(), PlaygroundError> {
-        let client = self.client()?;
-        self.around.runtime.block_on(self.around.interrupt.or(load.run(client, &self.around.logger)))
+        self.env.wait(load.run(self.client(self.cluster.kind()?), &self.env.logger))?
     }
 
     /// Reads and writes so many times in a second, until the answer is dropped.
@@ -105,7 +80,7 @@ impl Session {
     /// # Errors
     /// When the coordinator does not tell the kind.
     pub fn traffic(&self, rate: u32) -> Result<Traffic, PlaygroundError> {
-        Ok(Traffic::begin(&self.around.runtime, self.client()?.clone(), rate))
+        Ok(Traffic::begin(&self.env.runtime, self.client(self.cluster.kind()?).clone(), rate))
     }
 
     /// Shows where everything is and how it is.
@@ -141,24 +116,28 @@ impl Session {
         let (mut all, mut failed) = (0, 0);
         loop {
             self.tell_failures()?;
-            match console.next(&self.around.runtime, &self.around.interrupt) {
-                Ok(Said::Line(line)) => {
-                    all += usize::from(!line.is_empty());
-                    match self.execute(&line, &mut console) {
-                        Ok(Flow::Continue) => {}
-                        Ok(Flow::Quit) => break,
-                        Err(PlaygroundError::Interrupted(_)) => return Ok(()),
-                        Err(PlaygroundError::Terminal(error)) => return Err(error.into()),
-                        Err(error) => {
-                            failed += 1;
-                            writeln!(io::stdout(), "error: {error} ({})", error.code())?;
-                        }
-                    }
-                }
-                Ok(Said::Nothing) if console.is_terminal() || all > 0 => break,
-                Ok(Said::Nothing) => return self.serve(),
+            let line = match console.next(&self.env) {
+                Ok(Some(line)) => line,
+                Ok(None) if console.is_terminal() || all > 0 => break,
+                Ok(None) => return self.serve(),
                 Err(PlaygroundError::Interrupted(_)) => return Ok(()),
                 Err(error) => return Err(error),
+            };
+            all += usize::from(!line.is_empty());
+            let outcome = match prompt::parse(&line) {
+                Ok(None) => Ok(()),
+                Ok(Some(PromptCommand::Quit)) => break,
+                Ok(Some(command)) => self.execute(command, &mut console),
+                Err(error) => Err(error.into()),
+            };
+            match outcome {
+                Ok(()) => {}
+                Err(PlaygroundError::Interrupted(_)) => return Ok(()),
+                Err(PlaygroundError::Terminal(error)) => return Err(error.into()),
+                Err(error) => {
+                    failed += 1;
+                    writeln!(io::stdout(), "error: {error} ({})", error.code())?;
+                }
             }
         }
         if failed > 0 && !console.is_terminal() { Err(PlaygroundError::Commands { failed, all }) } else { Ok(()) }
@@ -167,7 +146,7 @@ impl Session {
     /// Serves until the process shall end.
     fn serve(&self) -> Result<(), PlaygroundError> {
         writeln!(io::stdout(), "serving until SIGTERM")?;
-        self.around.runtime.block_on(self.around.interrupt.wait());
+        self.env.runtime.block_on(self.env.signals.wait());
         Ok(())
     }
 
@@ -175,8 +154,9 @@ impl Session {
     fn tell_failures(&mut self) -> io::Result<()> {
         for row in self.cluster.stores() {
             match row.running.and_then(|running| running.failure) {
-                Some(reason) if self.told_failures.insert(row.id) => {
-                    warn!(self.around.logger, "a store failed"; "store_id" => row.id.0, "reason" => &reason);
+                Some(reason) if !self.told_failures.contains(&row.id) => {
+                    self.told_failures.insert(row.id);
+                    warn!(self.env.logger, "a store failed"; "store_id" => row.id.0, "reason" => &reason);
                     writeln!(io::stdout(), "store {} failed: {reason}", row.id)?;
                 }
                 Some(_) => {}
@@ -188,31 +168,42 @@ impl Session {
         Ok(())
     }
 
-    fn execute(&mut self, line: &str, console: &mut Console) -> Result<Flow, PlaygroundError> {
-        let Some(command) = prompt::parse(line)? else {
-            return Ok(Flow::Continue);
-        };
-        info!(self.around.logger, "command"; "command" => ?command);
-        let is_shown_all_the_while = command == PromptCommand::Watch;
-        let _waiting = (!is_shown_all_the_while).then(|| Waiting::begin(&self.around.runtime, "the cluster"));
+    fn execute(&mut self, command: PromptCommand, console: &mut Console) -> Result<(), PlaygroundError> {
+        info!(self.env.logger, "command"; "command" => ?command);
+        let tells_of_waits = matches!(command, PromptCommand::Watch | PromptCommand::Ctl { .. });
+        let _waiting = (!tells_of_waits).then(|| Waiting::begin(&self.env.runtime, "the cluster"));
         let answer = match command {
-            PromptCommand::Quit => return Ok(Flow::Quit),
+            // These show their answers themselves.
+            PromptCommand::Put { key, value } => {
+                return self.keys(KeyRequest::Write { key: key.into(), value: Some(value.into()) });
+            }
+            PromptCommand::Delete { key } => return self.keys(KeyRequest::Write { key: key.into(), value: None }),
+            PromptCommand::Get { key } => return self.keys(KeyRequest::Get { key: key.into(), raw: false }),
+            PromptCommand::Scan { words } => return self.keys(prompt::scan_request(&words)),
+            PromptCommand::Split { keys } => return self.split(keys),
+            PromptCommand::Transfer { region, store } => return self.transfer(region.into(), store.into()),
+            PromptCommand::Scheduler { words } => return self.scheduler(&prompt::scheduler_command(&words)?),
+            PromptCommand::Ctl { words } => return self.ctl(&words),
+            PromptCommand::Watch => return self.watch(console),
+            PromptCommand::Quit => return Ok(()),
+
             PromptCommand::Help => prompt::help(),
             PromptCommand::Stores => self.stores(),
             PromptCommand::Regions => tables::regions(&self.cluster.regions(), usize::MAX),
-            PromptCommand::Kill { store } => self.kill(store.into())?,
-            PromptCommand::Restart { store } => self.restart(store.into())?,
-            PromptCommand::Transfer { region, store } => {
-                self.cluster.transfer(region.into(), store.into())?;
-                format!("region {region} is led by store {store}")
+            PromptCommand::Kill { store } => {
+                self.cluster.kill(store.into())?;
+                format!("store {store} is dead; `restart {store}` brings it back")
             }
-            PromptCommand::Split { keys } => self.split(keys)?,
+            PromptCommand::Restart { store } => {
+                self.cluster.restart(store.into())?;
+                format!("store {store} is back")
+            }
             PromptCommand::Merge { region, into } => {
-                self.cluster.merge(region.into(), into.into())?;
+                self.cluster.operate(&NewOperator::Merge { region, into })?;
                 format!("region {region} has ended, and region {into} has its keys")
             }
             PromptCommand::Move { region, from, to } => {
-                self.cluster.move_peer(region.into(), from.into(), to.into())?;
+                self.cluster.operate(&NewOperator::MovePeer { region, from, to })?;
                 format!("region {region} has moved from store {from} to store {to}")
             }
             PromptCommand::AddStore => {
@@ -220,26 +211,58 @@ impl Session {
                 format!("store {store} has joined; `watch` shows how the coordinator fills it")
             }
             PromptCommand::RemoveStore { store } => self.remove_store(store.into())?,
-            PromptCommand::Scheduler { words } => self.cluster.scheduler(SchedulerRequest::new(&words)?)?,
             PromptCommand::Partition { words } => self.partition(prompt::sides(&words)?)?,
             PromptCommand::Heal => {
-                self.cluster.network().heal();
+                self.cluster.network.heal();
                 "all stores reach each other".to_owned()
             }
-            PromptCommand::Watch => {
-                self.watch(console)?;
-                return Ok(Flow::Continue);
-            }
-            PromptCommand::Put { key, value } => self.write(key, Some(value))?,
-            PromptCommand::Get { key } => match self.ask(self.client()?.get(key.into()))? {
-                Some(value) => Readable(&value).to_string(),
-                None => "(there is no such key)".to_owned(),
-            },
-            PromptCommand::Delete { key } => self.write(key, None)?,
-            PromptCommand::Scan { words } => self.scan(ScanRequest::new(&words))?,
         };
-        writeln!(io::stdout(), "{answer}")?;
-        Ok(Flow::Continue)
+        Ok(writeln!(io::stdout(), "{answer}")?)
+    }
+
+    /// The prompt keeps its clients, which know their routes, and repeat a write that a killed leader has not answered.
+    fn keys(&self, request: KeyRequest) -> Result<(), PlaygroundError> {
+        let kind = self.cluster.kind()?;
+        match self.env.wait(request.run(self.client(kind), kind, output()))? {
+            // No failure: it would change the exit status of a playground that reads a pipe.
+            Err(CtlError::Missing(_)) => Ok(writeln!(io::stdout(), "(there is no such key)")?),
+            outcome => Ok(outcome?),
+        }
+    }
+
+    fn split(&self, keys: Vec<String>) -> Result<(), PlaygroundError> {
+        let kind = self.cluster.kind()?;
+        let keys = keys.into_iter().map(Into::into).collect();
+        Ok(self.env.wait(ctl::split(&self.cluster.ctl(), kind, output(), keys))??)
+    }
+
+    fn transfer(&mut self, region: RegionId, store: StoreId) -> Result<(), PlaygroundError> {
+        self.cluster.member(store)?;
+        // After `kill` or `partition` the coordinator may need an election first.
+        let cluster = self.cluster.retry(async |cluster| cluster.region(region).await.map(|_| cluster))?;
+        Ok(self.env.wait(ctl::transfer(&cluster, output(), region, store))??)
+    }
+
+    fn scheduler(&self, command: &SchedulerCommand) -> Result<(), PlaygroundError> {
+        let cluster = self.cluster.ctl();
+        let SchedulerCommand::Evict { store } = *command else {
+            return Ok(self.env.wait(ctl::scheduler::run(&cluster, output(), Some(command), TIMEOUT))??);
+        };
+        // `ctl` would wait until the store may stop. Here `watch` shows the leaders leave.
+        self.env.wait(cluster.evict(store.into()))??;
+        Ok(writeln!(
+            io::stdout(),
+            "store {store} gives its leaders away; `scheduler unevict {store}` lets it lead again"
+        )?)
+    }
+
+    fn ctl(&self, words: &[String]) -> Result<(), PlaygroundError> {
+        let pd = self.cluster.coordinator_addresses().0.to_owned();
+        match CtlLine::try_parse_from(words) {
+            Ok(line) => Ok(self.env.wait(ctl::run_async(CtlArgs::new(pd, line.command)))??),
+            Err(help) if !help.use_stderr() => Ok(help.print()?),
+            Err(error) => Err(CtlError::Usage(error.to_string().trim_start_matches("error:").trim().to_owned()).into()),
+        }
     }
 
     /// The table of the stores, and the store that leads a hosted coordinator.
@@ -247,23 +270,8 @@ impl Session {
         let table = tables::stores(&self.cluster.stores());
         match self.cluster.coordinator_leader() {
             Some(node) => format!("{table}\nthe stores host the coordinator, and store {} leads it", node.store_id()),
-            None => table.to_string(),
+            None => table,
         }
-    }
-
-    fn kill(&mut self, store: StoreId) -> Result<String, PlaygroundError> {
-        self.cluster.kill(store)?;
-        Ok(format!("store {store} is dead; `restart {store}` brings it back"))
-    }
-
-    fn restart(&mut self, store: StoreId) -> Result<String, PlaygroundError> {
-        self.cluster.restart(store)?;
-        Ok(format!("store {store} is back"))
-    }
-
-    fn split(&self, keys: Vec<String>) -> Result<String, PlaygroundError> {
-        let parts = self.cluster.split(keys.into_iter().map(Into::into).collect())?;
-        Ok(tables::parts(&parts).to_string())
     }
 
     fn remove_store(&mut self, store: StoreId) -> Result<String, PlaygroundError> {
@@ -272,10 +280,8 @@ impl Session {
             let _ = writeln!(io::stdout(), "store {store} still holds {}", counted(regions));
         };
         Ok(match self.cluster.remove(store, left)? {
-            Removal::Left => format!("store {store} is empty and gone"),
-            Removal::Emptying(regions) => {
-                format!("store {store} still holds {}; `remove-store {store}` waits again", counted(regions))
-            }
+            0 => format!("store {store} is empty and gone"),
+            regions => format!("store {store} still holds {}; `remove-store {store}` waits again", counted(regions)),
         })
     }
 
@@ -283,11 +289,7 @@ impl Session {
         for store in sides.0.iter().flatten() {
             self.cluster.member(*store)?;
         }
-        let parted = async {
-            self.cluster.network().part(sides).await;
-            Ok::<_, PlaygroundError>(())
-        };
-        self.around.runtime.block_on(self.around.interrupt.or(parted))?;
+        self.env.wait(self.cluster.network.part(sides))?;
         Ok("the network is cut; `heal` reconnects the stores".to_owned())
     }
 
@@ -299,7 +301,7 @@ impl Session {
         let mut watch = Watch::begin();
         loop {
             watch.show(self.glance(watch.rows())?)?;
-            match console.entered(&self.around.runtime, &self.around.interrupt, WATCH_LOOK) {
+            match console.entered(&self.env, WATCH_LOOK) {
                 Ok(false) => {}
                 ended => {
                     // What was typed to end it stands in the way of what is shown.
@@ -322,30 +324,6 @@ impl Session {
         Ok(format!("{above}\n{}", tables::regions(&self.cluster.regions(), limit)))
     }
 
-    fn write(&self, key: String, value: Option<String>) -> Result<String, PlaygroundError> {
-        self.ask(self.client()?.write(key.into(), value.map(Into::into)))?;
-        Ok("ok".to_owned())
-    }
-
-    fn scan(&self, request: ScanRequest) -> Result<String, PlaygroundError> {
-        let range = KeyRange::new(request.start, request.end);
-        let scanner = self.ask(self.client()?.scanner())?;
-        let pairs = self.ask(scanner.page(range, request.limit, false))?;
-        let lines = pairs.iter().map(|(key, value)| {
-            let shown = Readable(&value[..value.len().min(SCAN_VALUE_BYTES)]);
-            let rest =
-                if value.len() > SCAN_VALUE_BYTES { format!("… ({} bytes)", value.len()) } else { String::new() };
-            format!("{} = {shown}{rest}\n", Readable(key))
-        });
-        let lines: String = lines.collect();
-        let keys = if pairs.len() == 1 { "key" } else { "keys" };
-        Ok(format!("{lines}({} {keys})", pairs.len()))
-    }
-
-    fn ask<T>(&self, request: impl Future<Output = Result<T, KeyClientError>>) -> Result<T, PlaygroundError> {
-        self.around.runtime.block_on(self.around.interrupt.or(request))
-    }
-
     /// Stops everything gracefully.
     ///
     /// # Errors
@@ -359,6 +337,11 @@ impl Session {
             }
         })
     }
+}
+
+/// How `ctl` shows its answers at the prompt.
+fn output() -> Output {
+    Output { at_prompt: true, ..Output::default() }
 }
 
 /// A line about the clients that a cluster serves.

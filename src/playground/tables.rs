@@ -2,34 +2,37 @@
 
 use std::collections::BTreeMap;
 
-use comfy_table::presets::UTF8_FULL_CONDENSED;
-use comfy_table::{CellAlignment, ContentArrangement, Table};
-use indicatif::BinaryBytes;
 use overview::answers::Operator;
 use store::StoreState;
-use types::{KeyRange, RegionId, StoreId};
+use types::StoreId;
 
 use super::status::{RegionRow, RunningStoreRow, StoreRow};
-use super::words::Readable;
+use crate::ctl::keys::Notation;
+use crate::ctl::output::{bytes, left, list, right, table};
 
 /// Lines of a table of regions that are not regions, with the line that says how many more there are, and one for the cursor.
-pub const LINES_AROUND_REGIONS: usize = 6;
+pub const LINES_AROUND_REGIONS: usize = 3;
 
 /// The length of the bar of the store with the most replicas.
 const BAR_WIDTH: usize = 24;
 
 /// A table of stores.
-pub fn stores(rows: &[StoreRow]) -> Table {
-    let mut table = table(&["store", "state", "address", "status", "regions", "leaders", "on disk"], &[0, 4, 5, 6]);
-    for row in rows {
-        let [regions, leaders, disk] = row.running.as_ref().map_or_else(Default::default, |running| {
-            [running.regions.to_string(), running.leaders.to_string(), BinaryBytes(running.disk_bytes).to_string()]
+pub fn stores(rows: &[StoreRow]) -> String {
+    let row = |row: &StoreRow| {
+        let [regions, leaders, used] = row.running.as_ref().map_or_else(Default::default, |running| {
+            [running.regions.to_string(), running.leaders.to_string(), bytes(running.disk_bytes)]
         });
-        let status = format!("http://{}", row.status_address);
-        let state = state(row.running.as_ref());
-        table.add_row([row.id.to_string(), state, row.address.clone(), status, regions, leaders, disk]);
-    }
-    table
+        [
+            right("store", row.id),
+            left("state", state(row.running.as_ref())),
+            left("address", &row.address),
+            left("status", &row.status_address),
+            right("regions", regions),
+            right("leaders", leaders),
+            right("used", used),
+        ]
+    };
+    table(rows.iter().map(row), "there is no store")
 }
 
 /// A line for each store, with its replicas and leaders as numbers and as a bar. The solid part of the bar is the leaders.
@@ -73,64 +76,41 @@ fn state(running: Option<&RunningStoreRow>) -> String {
 
 /// A table of the first `limit` regions, with a line about those that were left out.
 pub fn regions(rows: &[RegionRow], limit: usize) -> String {
-    let mut table = table(&["region", "from", "to", "leader", "peers", "term", "applied", "size"], &[0, 3, 5, 6, 7]);
-    for row in rows.iter().take(limit) {
-        table.add_row([
-            row.id.to_string(),
-            bound(&row.range.start, "(first)"),
-            bound(&row.range.end, "(last)"),
-            row.leader.map_or_else(|| "none".to_owned(), |store| store.to_string()),
-            peers(&row.peers),
-            row.term.to_string(),
-            row.applied.to_string(),
-            BinaryBytes(row.bytes).to_string(),
-        ]);
-    }
+    let row = |row: &RegionRow| {
+        [
+            right("region", row.id),
+            left("from", bound(&row.range.start, "(first)")),
+            left("to", bound(&row.range.end, "(last)")),
+            right("leader", row.leader.map_or_else(|| "none".to_owned(), |store| store.to_string())),
+            left("peers", list(row.peers.iter().map(peer))),
+            right("term", row.term),
+            right("applied", row.applied),
+            right("size", bytes(row.bytes)),
+        ]
+    };
+    let table = table(rows.iter().take(limit).map(row), "no region is shown");
     match rows.len().saturating_sub(limit) {
-        0 => table.to_string(),
+        0 => table,
         more => format!("{table}\n… and {more} more: `regions` shows them all"),
     }
-}
-
-/// A table of what there is behind a split.
-pub fn parts(parts: &[(RegionId, KeyRange)]) -> Table {
-    let mut table = table(&["region", "from", "to"], &[0]);
-    for (region, range) in parts {
-        table.add_row([region.to_string(), bound(&range.start, "(first)"), bound(&range.end, "(last)")]);
-    }
-    table
 }
 
 fn bound(key: &[u8], unbounded: &str) -> String {
     match mvcc::key::decode(key).filter(|beginning| key.starts_with(beginning)) {
         _ if key.is_empty() => unbounded.to_owned(),
         // The padding of the first borders says nothing to a reader.
-        Some(beginning) => format!("{}…", Readable(&beginning)),
-        None => Readable(key).to_string(),
+        Some(beginning) => format!("{}…", Notation::Escaped.show(&beginning)),
+        None => Notation::Escaped.show(key),
     }
 }
 
-fn peers(peers: &[(StoreId, bool)]) -> String {
-    let shown = peers.iter().map(|(store, is_up)| if *is_up { store.to_string() } else { format!("{store} (down)") });
-    shown.collect::<Vec<_>>().join(", ")
-}
-
-fn table(header: &[&str], numbers: &[usize]) -> Table {
-    let mut table = Table::new();
-    // No wider than a terminal is: long cells take several lines there.
-    table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.load_preset(UTF8_FULL_CONDENSED).set_header(header.iter().copied());
-    for column in numbers {
-        if let Some(column) = table.column_mut(*column) {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
-    }
-    table
+fn peer((store, is_up): &(StoreId, bool)) -> String {
+    if *is_up { store.to_string() } else { format!("{store} (down)") }
 }
 
 #[cfg(test)]
 mod tests {
-    use types::{LogIndex, Term};
+    use types::{KeyRange, LogIndex, RegionId, Term};
 
     use super::*;
 
@@ -203,8 +183,8 @@ mod tests {
             status_address: format!("127.0.0.1:2018{id}"),
             running,
         };
-        let shown = stores(&[row(1, Some(running)), row(2, None), row(3, Some(failed))]).to_string();
-        for part in ["serving", "16", "killed", "failed: disk full", "http://127.0.0.1:20182"] {
+        let shown = stores(&[row(1, Some(running)), row(2, None), row(3, Some(failed))]);
+        for part in ["serving", "16", "killed", "failed: disk full", "127.0.0.1:20182"] {
             assert!(shown.contains(part), "{part} is missing in {shown}");
         }
     }

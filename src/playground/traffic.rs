@@ -11,7 +11,8 @@ use types::KeyRange;
 use types::seed::{Rng, Seed};
 
 use super::keys::{load_key, load_value};
-use crate::key_client::{KeyClient, KeyClientError};
+use crate::ctl::CtlError;
+use crate::ctl::key_client::KeyClient;
 
 /// Most requests in a second.
 pub const MAX_RATE: u32 = 1000;
@@ -66,7 +67,7 @@ async fn go_on(client: KeyClient, pause: Duration) {
 }
 
 /// One request; the number chooses its kind, its key and its value.
-async fn request(client: KeyClient, number: u64) -> Result<(), KeyClientError> {
+async fn request(client: KeyClient, number: u64) -> Result<(), CtlError> {
     let mut rng = Rng::new(number);
     let key_number = rng.below(KEYS);
     let key = load_key(key_number);

@@ -1,6 +1,4 @@
-//! Lines into words, and bytes into something to read.
-
-use std::fmt;
+//! Lines into words.
 
 /// A line whose quotes do not come in pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,27 +35,6 @@ fn quoted(characters: &mut std::str::Chars<'_>, word: &mut String) -> Result<(),
     }
 }
 
-/// Shows bytes that are mostly text: everything that could disturb a terminal is escaped.
-pub struct Readable<'a>(pub &'a [u8]);
-
-impl fmt::Display for Readable<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for chunk in self.0.utf8_chunks() {
-            for character in chunk.valid().chars() {
-                match character {
-                    '\\' => f.write_str("\\\\")?,
-                    _ if character.is_control() => write!(f, "{}", character.escape_default())?,
-                    _ => write!(f, "{character}")?,
-                }
-            }
-            for byte in chunk.invalid() {
-                write!(f, "\\x{byte:02x}")?;
-            }
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,11 +48,5 @@ mod tests {
         assert_eq!(split(""), Ok(String::new()));
         assert_eq!(split_words(r#"put "a"#), Err(OpenQuote));
         assert_eq!(split_words(r#"put "a\"#), Err(OpenQuote));
-    }
-
-    #[test]
-    fn bytes_cannot_disturb_the_terminal() {
-        assert_eq!(Readable("grün\\".as_bytes()).to_string(), "grün\\\\");
-        assert_eq!(Readable(b"\x1b[2J\n\xff").to_string(), "\\u{1b}[2J\\n\\xff");
     }
 }

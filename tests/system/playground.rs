@@ -53,14 +53,14 @@ fn stores_die_and_come_back_while_keys_are_written_and_read() {
     assert_eq!(status, Some(1), "{said}");
     assert!(said.contains("4 of 18 commands failed"), "{said}");
     for (command, expected) in [
-        ("put fruit apple", "ok"),
+        ("put fruit apple", "'fruit' is set"),
         ("get fruit", "apple"),
-        ("put fruit pear", "ok"),
-        ("put \"two words\" -1", "ok"),
+        ("put fruit pear", "'fruit' is set"),
+        ("put \"two words\" -1", "'two words' is set"),
         ("restart 2", "store 2 is back"),
         ("get  fruit", "pear"),
-        ("scan f 5", "fruit = pear\ntwo words = -1\n(2 keys)"),
-        ("delete fruit", "ok"),
+        ("scan f 5", "KEY        VALUE\nfruit      pear\ntwo words  -1"),
+        ("delete fruit", "'fruit' is deleted"),
         ("get   fruit", "(there is no such key)"),
     ] {
         assert_eq!(answer(&said, command), expected, "{command}:\n{said}");
@@ -69,7 +69,7 @@ fn stores_die_and_come_back_while_keys_are_written_and_read() {
     assert!(answer(&said, "kill 9").contains("the stores are 1, 2, 3"), "{said}");
     let rows = answer(&said, "stores");
     let row = rows.lines().find(|line| line.contains("killed")).unwrap();
-    assert!(row.starts_with("│     2 ┆"), "{rows}");
+    assert_eq!(cells(row)[0], "2", "{rows}");
     assert!(said.contains("store 2 is not running") && said.contains("store 2 is running"), "{said}");
     assert_eq!(answer(&said, "regions").matches(", ").count(), 4 * 2, "four regions of three peers:\n{said}");
 }
@@ -95,9 +95,9 @@ fn a_region_gets_the_leader_that_it_is_given() {
     assert_eq!(answer(&said, "transfer 4 1"), "region 4 is led by store 1", "{said}");
     assert_eq!(answer(&said, "transfer 4 3"), "region 4 is led by store 3", "{said}");
     let rows = answer(&said, "regions");
-    assert!(rows.lines().any(|line| line.starts_with("│      4 ┆ (first) ┆ (last) ┆      3 ┆")), "{rows}");
+    assert!(rows.lines().any(|line| cells(line).starts_with(&["4", "(first)", "(last)", "3"])), "{rows}");
     assert!(answer(&said, "transfer 4 9").starts_with("error: there is no store 9"), "{said}");
-    assert!(answer(&said, "transfer 5 1").starts_with("error: there is no region 5"), "{said}");
+    assert!(answer(&said, "transfer 5 1").starts_with("error: the coordinator knows no region 5"), "{said}");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_transactional_playground_has_plain_keys_and_keeps_its_kind() {
     let (status, said) = run(&arguments, "get pear\nscan p\nregions\nquit\n");
     assert!(status == Some(0) && said.contains("kind: txn"), "{said}");
     assert_eq!(answer(&said, "get pear"), "green", "{said}");
-    assert_eq!(answer(&said, "scan p"), "pear = green\nquince = hard\n(2 keys)", "{said}");
+    assert_eq!(answer(&said, "scan p"), "KEY     VALUE\npear    green\nquince  hard", "{said}");
     let regions = answer(&said, "regions");
     assert_eq!((rows(&regions, "q").len(), rows(&regions, "4000").len()), (2, 2), "{regions}");
 
@@ -166,9 +166,38 @@ fn the_prompt_follows_the_first_client_of_an_open_playground() {
 fn the_playground_ends_with_its_pipe() {
     let (status, said) = run(&["playground", "--stores", "1", "--regions", "1"], "PUT fruit apple\nst\n");
     assert_eq!(status, Some(0), "{said}");
-    assert_eq!(answer(&said, "PUT fruit apple"), "ok", "{said}");
+    assert_eq!(answer(&said, "PUT fruit apple"), "'fruit' is set", "{said}");
     assert_eq!(rows(&answer(&said, "st"), "serving").len(), 1, "{said}");
     assert!(said.contains("store 1 is stopped"), "{said}");
+}
+
+#[test]
+fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
+    let commands = [
+        r"put a\x41 -",
+        "put b 2",
+        r"ctl get a\\x41",
+        "scan 1",
+        "scan b a",
+        "get nothing",
+        "ctl scan --from b",
+        "ctl help",
+        "scheduler pause all",
+        "ctl --pd 127.0.0.1:1 store",
+    ];
+    let (status, said) = run(&["playground", "--stores", "1", "--regions", "1"], &commands.join("\n"));
+    assert!(status == Some(1) && said.contains("1 of 10 commands failed"), "{said}");
+    for (command, end) in [
+        (r"ctl get a\\x41", "-"),
+        ("scan 1", "-\n… and more, from 'b' on"),
+        ("scan b a", "there is no key in this range"),
+        ("ctl scan --from b", "KEY  VALUE\nb    2"),
+        ("scheduler pause all", "until `scheduler resume all`"),
+    ] {
+        assert!(answer(&said, command).ends_with(end), "{command}:\n{said}");
+    }
+    assert!(answer(&said, "ctl help").contains("consistency-check"), "{said}");
+    assert!(answer(&said, commands[9]).starts_with("error: unexpected argument '--pd'"), "{said}");
 }
 
 /// Takes the port that a coordinator has by default. Other playgrounds have it for a while; `None` when another process keeps it.
@@ -207,13 +236,13 @@ fn lines_are_edited_on_a_terminal() {
         terminal.press(keys);
         terminal.wait_for(end)
     };
-    say("put fruit apple\r", "\nok");
+    say("put fruit apple\r", "\n'fruit' is set");
     say("get fruit\r", "\napple");
     // Up, and five times back.
     say("\x1b[A\x7f\x7f\x7f\x7f\x7fcolour\r", "(there is no such key)");
-    let stores = say("stor\t\r", "└");
+    let stores = say("stor\t\r", "leads it");
     assert!(stores.contains("stores"), "Tab completes the word:\n{stores}");
-    let widths = stores.lines().filter(|line| line.starts_with('│')).map(|line| line.trim_end().chars().count());
+    let widths = stores.lines().filter(|line| line.contains("serving")).map(|line| line.trim_end().chars().count());
     assert!(widths.clone().count() >= 3 && widths.clone().all(|width| width <= 80), "{stores}");
     say("watch\r", "more: `regions` shows them all");
     terminal.press("\r");
@@ -236,7 +265,7 @@ fn watch_until(terminal: &mut Terminal, what: &str, is_wanted: impl Fn(&[(usize,
     enter(terminal, "watch");
     let deadline = Instant::now() + Duration::from_secs(120);
     loop {
-        let shown = terminal.wait_for("┌");
+        let shown = terminal.wait_for("REGION");
         let number = |text: &str| text.split_whitespace().next()?.parse().ok();
         let share = |rest: &str| Some((number(rest)?, number(rest.split_once(" leaders ")?.1)?));
         let shares: Vec<(usize, usize)> = shown.split(" replicas ").skip(1).filter_map(share).collect();
@@ -278,8 +307,7 @@ fn a_new_store_is_filled_and_a_restarted_store_leads_again() {
 
 /// The rows of a table that have this in one of their cells.
 fn rows<'a>(table: &'a str, cell: &str) -> Vec<&'a str> {
-    let cells = |row: &str| row.split(['│', '┆']).any(|found| found.trim() == cell);
-    table.lines().filter(|row| cells(row)).collect()
+    table.lines().filter(|row| cells(row).contains(&cell)).collect()
 }
 
 #[test]
@@ -336,8 +364,8 @@ fn a_leader_that_is_cut_off_is_followed_by_another() {
     let (status, said) = run(&["playground", "--regions", "1"], &commands.join("\n"));
     assert_eq!(status, Some(1), "{said}");
     assert_eq!(answer(&said, "partition 1|2 3"), "the network is cut; `heal` reconnects the stores", "{said}");
-    assert_eq!(answer(&said, "put fruit apple"), "ok", "{said}");
-    let leader = rows(&answer(&said, "regions"), "4").first().map(|row| cell(row, 3)).unwrap();
+    assert_eq!(answer(&said, "put fruit apple"), "'fruit' is set", "{said}");
+    let leader = rows(&answer(&said, "regions"), "4").first().map(|row| cells(row)[3].to_owned()).unwrap();
     assert!(["2", "3"].contains(&leader.as_str()), "store {leader} leads:\n{said}");
     assert_eq!(rows(&answer(&said, "watch"), "1, 2, 3").len(), 1, "{said}");
     assert!(answer(&said, "partition 1|9").contains("there is no store 9"), "{said}");
@@ -346,7 +374,7 @@ fn a_leader_that_is_cut_off_is_followed_by_another() {
     assert_eq!(answer(&said, "get fruit"), "apple", "{said}");
 }
 
-/// A cell of a row; the first is 0.
-fn cell(row: &str, place: usize) -> String {
-    row.split(['│', '┆']).nth(place + 1).unwrap_or_default().trim().to_owned()
+/// The cells of a row that are not empty.
+fn cells(row: &str) -> Vec<&str> {
+    row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect()
 }

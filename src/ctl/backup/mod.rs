@@ -152,7 +152,7 @@ impl Bulk<'_> {
         answer["start_key"] = json!(HexKey(&options.range.start).to_string());
         answer["end_key"] = json!(HexKey(&options.range.end).to_string());
         drop(options);
-        Ok(output.show(&answer, || format!("restored and compared {}; the keys are {keys}", self.summary(contents)))?)
+        output.show(&answer, || format!("restored and compared {}; the keys are {keys}", self.summary(contents)))
     }
 
     fn restored_range(&self, header: &Header, wanted: &KeyRange) -> Result<KeyRange, CtlError> {
@@ -189,7 +189,7 @@ impl Bulk<'_> {
         if input.may_be_cut() {
             progress::tell("the last line has no line end: if the input was cut, its last value is wrong");
         }
-        Ok(output.show(&self.amounts(contents), || format!("imported {}", self.summary(contents)))?)
+        output.show(&self.amounts(contents), || format!("imported {}", self.summary(contents)))
     }
 
     async fn export(&self, file: Option<&Path>, range: &RangeArgs, deletes: RangeDeleteArgs) -> Result<(), CtlError> {
@@ -217,12 +217,12 @@ impl Bulk<'_> {
             progress::tell(&summary);
             return Ok(());
         }
-        Ok(output.show(&self.amounts(contents), || summary)?)
+        output.show(&self.amounts(contents), || summary)
     }
 
     /// An open cluster is treated as one of the kind `if_open`.
     async fn connect(&self, if_open: ClusterKind) -> Result<Connected, CtlError> {
-        let timeout = Duration::from_secs(self.args.timeout);
+        let timeout = self.args.timeout();
         let pd = data::connect(self.args, timeout).await?;
         let found = self.admin.kind().await?;
         let was_open = found == ClusterKind::Open;
@@ -277,7 +277,7 @@ impl Bulk<'_> {
             ("files", bytes(backup.stored_bytes())),
             (done, self.summary(backup.contents())),
         ];
-        Ok(output.show(&answer, || card(&rows))?)
+        output.show(&answer, || card(&rows))
     }
 }
 

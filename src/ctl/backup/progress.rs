@@ -1,14 +1,14 @@
 //! Shows the progress on standard error: a bar on a terminal, and elsewhere a line now and then.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backup::{OnProgress, Progress, Stage};
-use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 
-use crate::ctl::output::{bytes, duration};
+use crate::ctl::output::bytes;
+use crate::progress::{bar, estimate, show};
 
 /// The time between two lines.
 const LINE_PAUSE: Duration = Duration::from_secs(10);
@@ -32,10 +32,7 @@ pub fn waits() -> OnProgress {
 
 /// The progress of one command. The bar leaves the screen with the last clone of the listener.
 pub fn listener() -> OnProgress {
-    let bar = io::stderr().is_terminal().then(|| {
-        let style = ProgressStyle::with_template("[{bar:30}] {wide_msg}").expect("the template is fixed and sound");
-        ProgressBar::new(1).with_style(style.progress_chars("=> ")).with_finish(indicatif::ProgressFinish::AndClear)
-    });
+    let bar = bar();
     let state = Mutex::new((None, Instant::now(), Instant::now()));
     let waits = waits();
     Arc::new(move |progress| {
@@ -46,13 +43,12 @@ pub fn listener() -> OnProgress {
             };
         }
         let (stage, began, told) = &mut *state.lock();
-        if stage.replace(progress.stage) != Some(progress.stage) {
+        if *stage != Some(progress.stage) {
+            *stage = Some(progress.stage);
             *began = Instant::now();
         }
         if let Some(bar) = &bar {
-            bar.set_length(progress.total.max(1));
-            bar.set_position(progress.done.min(progress.total));
-            bar.set_message(line(progress, began.elapsed()));
+            show(bar, progress.done, progress.total, line(progress, began.elapsed()));
         } else if told.elapsed() >= LINE_PAUSE {
             *told = Instant::now();
             tell(&line(progress, began.elapsed()));
@@ -72,12 +68,7 @@ fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Durat
             );
         }
     };
-    let line = format!("{stage}: {}, {}", bytes(so_far), rate(so_far, elapsed));
-    if done == 0 || done > total {
-        return line;
-    }
-    let left = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (total - done) as f64 / done as f64);
-    format!("{line}, {} %, about {} left", done * 100 / total, duration(left.unwrap_or_default()))
+    format!("{stage}: {}, {}{}", bytes(so_far), rate(so_far, elapsed), estimate(done, total, elapsed))
 }
 
 /// Bytes in a second.

@@ -52,7 +52,8 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &Rec
         seeds: args.pd.iter().map(Destination::at).collect(),
         directory: Some(Arc::new(Outside::new(args, cluster))),
         tell: Arc::new(move |step| {
-            if std::mem::replace(&mut *last_step.lock(), step.to_owned()) != step {
+            let before = std::mem::replace(&mut *last_step.lock(), step.to_owned());
+            if before != step {
                 eprintln!("{step} …");
             }
         }),
@@ -62,7 +63,7 @@ pub async fn run(args: &CtlArgs, cluster: &Cluster, output: Output, wanted: &Rec
         output.show(&to_json(recovery, is_done), || told(recovery, is_done, output.keys))
     };
     match recover(around, wanted.failed.iter().copied().map(StoreId).collect(), wanted.accept).await {
-        Ok(recovery) => Ok(show(&recovery, recovery.is_needed && wanted.accept.is_some())?),
+        Ok(recovery) => show(&recovery, recovery.is_needed && wanted.accept.is_some()),
         Err(error) => {
             if let RecoverError::NotAccepted(plan) = &error {
                 show(plan, false)?;
@@ -120,7 +121,7 @@ fn losses(recovery: &Recovery, keys: Notation) -> String {
         [
             left("range", what),
             left("from", source.store.map_or("nowhere".to_owned(), |store| format!("store {store}"))),
-            left("loss", texts[source.loss as usize].to_owned()),
+            left("loss", texts[source.loss as usize]),
         ]
     };
     let of_settings =

@@ -118,11 +118,12 @@ pub fn run(arguments: &[&str], input: &str) -> (Option<i32>, String) {
     (status.code(), said)
 }
 
-/// What is said between a command at the prompt and the next one, but for words about a long wait.
+/// What is said between a command at the prompt and the next one, but for the notices on standard error, which may come late.
 pub fn answer(said: &str, command: &str) -> String {
     let at = format!("raftyard> {command}\n");
     let from = said.find(&at).unwrap_or_else(|| panic!("{command:?} was not reached in:\n{said}")) + at.len();
     let rest = &said[from..];
     let lines = rest[..rest.find("raftyard> ").unwrap_or(rest.len())].lines();
-    lines.filter(|line| !line.starts_with("waiting for ")).collect::<Vec<_>>().join("\n").trim_end().to_owned()
+    let is_notice = |line: &str| line.starts_with("waiting for ") || line.starts_with("the cluster was open");
+    lines.filter(|line| !is_notice(line)).collect::<Vec<_>>().join("\n").trim_end().to_owned()
 }

@@ -1,33 +1,14 @@
 //! Reads and writes keys in a cluster of either kind, for `ctl` and the playground.
 
 use bytes::Bytes;
-use client::{ClientConfig, ClientError, PdClient, RawClient, ScanOptions};
+use client::{ClientConfig, PdClient, RawClient, ScanOptions};
 use txn::{Snapshot, Transaction};
-use types::{ClusterKind, ErrorCode, KeyRange};
+use types::{ClusterKind, KeyRange};
+
+use super::error::CtlError;
 
 /// Keys that one transaction of a range's deletion removes.
 const DELETES_AT_ONCE: usize = 512;
-
-/// Why a key was not read or written.
-#[derive(Debug, thiserror::Error)]
-pub enum KeyClientError {
-    /// A raw request failed, or the coordinator was not reached.
-    #[error(transparent)]
-    Raw(#[from] ClientError),
-    /// A transaction failed.
-    #[error(transparent)]
-    Txn(#[from] txn::Error),
-}
-
-impl KeyClientError {
-    /// The error's stable code.
-    pub const fn code(&self) -> ErrorCode {
-        match self {
-            Self::Raw(error) => error.code(),
-            Self::Txn(error) => error.code(),
-        }
-    }
-}
 
 /// A client of the cluster's kind; cheap to clone.
 #[derive(Clone)]
@@ -49,7 +30,7 @@ impl KeyClient {
     }
 
     /// The value of a key; `None` when the key does not exist.
-    pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>, KeyClientError> {
+    pub async fn get(&self, key: Bytes) -> Result<Option<Bytes>, CtlError> {
         Ok(match self {
             Self::Raw(client) => client.get(key).await?,
             Self::Txn(client) => client.snapshot(client.timestamp().await?).get(key).await?,
@@ -57,26 +38,12 @@ impl KeyClient {
     }
 
     /// Sets a key, or removes it if there is no value.
-    pub async fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<(), KeyClientError> {
-        match (self, value) {
-            (Self::Raw(client), Some(value)) => client.put(key, value).await?,
-            (Self::Raw(client), None) => client.delete(key).await?,
-            (Self::Txn(client), value) => {
-                let write = move |txn: Transaction| {
-                    match value.clone() {
-                        Some(value) => txn.put(key.clone(), value),
-                        None => txn.delete(key.clone()),
-                    }
-                    std::future::ready(Ok::<_, txn::Error>(()))
-                };
-                client.transact(write).await?;
-            }
-        }
-        Ok(())
+    pub async fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<(), CtlError> {
+        self.write_all(vec![(key, value)]).await
     }
 
     /// The values of keys, in their order. A transactional cluster reads them at one moment.
-    pub async fn get_all(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, KeyClientError> {
+    pub async fn get_all(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Bytes>>, CtlError> {
         match self {
             Self::Raw(client) => {
                 let mut values = Vec::with_capacity(keys.len());
@@ -89,27 +56,35 @@ impl KeyClient {
         }
     }
 
-    /// Sets keys. A transactional cluster sets all of them or none.
-    pub async fn put_all(&self, pairs: Vec<(Bytes, Bytes)>) -> Result<(), KeyClientError> {
+    /// Sets keys, and removes those without a value. A transactional cluster writes all of them or none.
+    pub async fn write_all(&self, writes: Vec<(Bytes, Option<Bytes>)>) -> Result<(), CtlError> {
         match self {
             Self::Raw(client) => {
-                for (key, value) in pairs {
-                    client.put(key, value).await?;
+                for (key, value) in writes {
+                    match value {
+                        Some(value) => client.put(key, value).await?,
+                        None => client.delete(key).await?,
+                    }
                 }
             }
             Self::Txn(client) => {
-                let put = move |txn: Transaction| {
-                    pairs.iter().for_each(|(key, value)| txn.put(key.clone(), value.clone()));
+                let write = move |txn: Transaction| {
+                    for (key, value) in writes.clone() {
+                        match value {
+                            Some(value) => txn.put(key, value),
+                            None => txn.delete(key),
+                        }
+                    }
                     std::future::ready(Ok::<_, txn::Error>(()))
                 };
-                client.transact(put).await?;
+                client.transact(write).await?;
             }
         }
         Ok(())
     }
 
     /// Removes the keys of a range, part by part. Running transactions keep their snapshots.
-    pub async fn delete_range(&self, range: KeyRange) -> Result<(), KeyClientError> {
+    pub async fn delete_range(&self, range: KeyRange) -> Result<(), CtlError> {
         match self {
             Self::Raw(client) => {
                 // A transactional cluster refuses this scan. It would answer the deletion with success, and keep its keys.
@@ -121,11 +96,7 @@ impl KeyClient {
                 while let Some(range) = rest {
                     let (pairs, behind) = client.snapshot(client.timestamp().await?).scan_page(range).await?;
                     for pairs in pairs.chunks(DELETES_AT_ONCE) {
-                        let delete = |txn: Transaction| {
-                            pairs.iter().for_each(|(key, _)| txn.delete(key.clone()));
-                            std::future::ready(Ok::<_, txn::Error>(()))
-                        };
-                        client.transact(delete).await?;
+                        self.write_all(pairs.iter().map(|(key, _)| (key.clone(), None)).collect()).await?;
                     }
                     rest = behind;
                 }
@@ -135,7 +106,7 @@ impl KeyClient {
     }
 
     /// Begins a scan of one or more pages.
-    pub async fn scanner(&self) -> Result<Scanner, KeyClientError> {
+    pub async fn scanner(&self) -> Result<Scanner, CtlError> {
         Ok(match self {
             Self::Raw(client) => Scanner::Raw(client.clone()),
             Self::Txn(client) => Scanner::Txn(client.snapshot(client.timestamp().await?)),
@@ -153,12 +124,7 @@ pub enum Scanner {
 
 impl Scanner {
     /// The first `limit` pairs of a range, or the last ones from the end down.
-    pub async fn page(
-        &self,
-        range: KeyRange,
-        limit: usize,
-        reverse: bool,
-    ) -> Result<Vec<(Bytes, Bytes)>, KeyClientError> {
+    pub async fn page(&self, range: KeyRange, limit: usize, reverse: bool) -> Result<Vec<(Bytes, Bytes)>, CtlError> {
         Ok(match self {
             Self::Raw(client) => client.scan(range, limit, ScanOptions { reverse, key_only: false }).await?,
             Self::Txn(snapshot) if reverse => snapshot.scan_back(range, limit).await?,
