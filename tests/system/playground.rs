@@ -2,7 +2,6 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use crate::support::program::terminal::Terminal;
@@ -200,22 +199,10 @@ fn the_prompt_takes_keys_as_they_are_and_runs_the_commands_of_ctl() {
     assert!(answer(&said, commands[9]).starts_with("error: unexpected argument '--pd'"), "{said}");
 }
 
-/// Takes the port that a coordinator has by default. Other playgrounds have it for a while; `None` when another process keeps it.
-fn take_usual_port() -> Option<TcpListener> {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let (_never, pause) = channel::<()>();
-    while Instant::now() < deadline {
-        if let Ok(taken) = TcpListener::bind("127.0.0.1:2379") {
-            return Some(taken);
-        }
-        let _ = pause.recv_timeout(Duration::from_millis(20));
-    }
-    None
-}
-
 #[test]
 fn a_playground_without_commands_serves_until_sigterm_and_says_where() {
-    let _taken = take_usual_port();
+    // The playground must choose another port than the usual one. If this call fails, another process has taken the port already.
+    let _taken = TcpListener::bind("127.0.0.1:2379");
     let mut playground = Program::start(&["playground", "--stores", "1", "--regions", "1"], "");
     let said = playground.wait_for("raftyard ctl --pd ");
     let pd = said.split_whitespace().nth(3).unwrap();
