@@ -22,7 +22,7 @@ endif
 RELEASE :=
 CARGO := scripts/cargo
 
-.PHONY: help run dashboards test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
+.PHONY: help run dashboards build test s3 page picture chaos balance upgrade power-cuts sim sim-soak hunts lint verify fix bench protocol release deb clean setup
 
 # Builds one executable and prints its path.
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(1) --message-format json-render-diagnostics \
@@ -47,6 +47,9 @@ dashboards: ARGS ?= --load 10000 --traffic 300
 dashboards: export WANTED := prometheus
 dashboards: setup ## start a playground under load and a Prometheus that watches it; says how to add Grafana
 	@$(PROGRAM); exec etc/prometheus/playground.sh "$$program" playground $(ARGS)
+
+build: setup ## build all code: program, tests, examples and benches; target/cargo-timings shows where the time went
+	$(CARGO) build $(CARGO_FLAGS) $(FEATURES) --workspace --bins --tests --examples --bench '*' --timings
 
 # The crate `features` keeps the features of the whole workspace, so one crate's tests need no other build.
 PACKAGE = $(shell sed -n 's/^name = "\(raftyard.*\)"/\1/p' components/*/$(CRATE)/Cargo.toml 2>/dev/null | head -n 1)
